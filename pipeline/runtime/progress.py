@@ -4,6 +4,7 @@ import html
 import json
 import math
 import os
+import re
 import sys
 import time
 from collections.abc import Callable, Iterator
@@ -120,9 +121,9 @@ class Reporter:
         self._json = environment.PROGRESS.read() == "json"
 
     def say(self, text: str) -> None:
-        """Print a line, unless quiet."""
+        """Print a line, unless quiet. Paths below the working directory become relative."""
         if not self.quiet:
-            self.console.print(self._format_message(text))
+            self.console.print(self._format_message(_shorten_paths(text)))
 
     def warn(self, text: str) -> None:
         """Print a warning, even when quiet."""
@@ -164,6 +165,19 @@ class Reporter:
             yield counter
             if counter.done > counter.resumed_at:
                 counter.show()
+
+
+def _shorten_paths(text: str) -> str:
+    """Return `text` without the working directory at the start of its paths."""
+    try:
+        folder = os.getcwd()
+    except FileNotFoundError:  # it has been deleted
+        return text
+    if folder.endswith(os.sep) or re.search(r"\bcd .* && ", text):  # a command for another folder
+        return text
+    # What remains must not begin with - or ~, which a command would not take for a file.
+    prefix = "[/\\\\]".join(map(re.escape, folder.split(os.sep)))
+    return re.sub(rf"""(?<![^\s'"(=]){prefix}[/\\](?=\.?\w)""", "", text)
 
 
 def _is_in_notebook() -> bool:

@@ -18,5 +18,6 @@ each with its datasets and hyperparameters. A *run* trains these stages into one
     distributed         DDP on several GPUs and nodes
     a2s/                the unsupervised method A2S-v2
 
-`checks`, `review` and `leaks` only refuse, warn or advise, so a first reading can skip them.
+`checks`, `review`, `leaks`, `overview` and `next_stage` only refuse, warn, inform or advise, so a
+first reading can skip them.
 """

@@ -140,7 +140,7 @@ def run(options: TrainOptions, reporter: Reporter) -> Outcome:
             raise distributed.explain_communication_error(error) from error
         with explain_errors(options, job, is_started):
             weights = train(job, reporter, resume=is_started)
-    return summarise_run(options.model, job, weights)
+    return summarise_run(options, job, weights)
 
 
 def _check_start(job: Job, resume: bool) -> None:

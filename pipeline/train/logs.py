@@ -156,7 +156,7 @@ class Throughput:
             text += f" and {duration} for {counted(steps, 'more step')}"
         if later_steps:
             later = format_duration(step_seconds * later_steps)
-            text += f"; the later stages about {later} at this rate"
+            text += f", and the later stages about {later} at this rate"
         return text
 
     def _name_device(self) -> str:

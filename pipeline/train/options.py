@@ -30,6 +30,7 @@ from vsodpipe.train import (
     checks,
     continuing,
     distributed,
+    next_stage,
     run_folder,
 )
 from vsodpipe.train.settings import Job
@@ -187,6 +188,7 @@ def prepare_job(
         compute=ComputeResources(options.device if options.cluster else device, options.cluster),
         cache=options.cache_dir,
         cache_bytes=int(options.cache_size * 2**30),
+        implied_stages=_find_implied_stages(options, name, stages),
     )
     checks.check_same_recipe(job)
     if is_started:
@@ -196,6 +198,15 @@ def prepare_job(
         if (interrupted := continuing.find_interrupted(job)) is not None:
             options.warn_of_interrupted_run(interrupted, reporter)
     return job, False
+
+
+def _find_implied_stages(
+    options: TrainOptions, model: str, stages: Sequence[Stage]
+) -> tuple[str, ...]:
+    """Return the names of `stages` if they are those for a CPU, and no option has chosen them."""
+    names = tuple(stage.name for stage in stages)
+    is_implied = not options.has_explicit_stages and names == choose.name_cpu_stages(model)
+    return names if is_implied else ()
 
 
 def _find_run(options: TrainOptions, model: str) -> tuple[Path, bool]:
@@ -303,6 +314,10 @@ def explain_errors(options: TrainOptions, job: Job, is_started: bool) -> Iterato
         if is_started or options.from_python or not _has_offline_stage(job):
             raise
         raise options.add_offline_hint(error) from error.__cause__
+    except VsodpipeError as error:
+        if job.implied_stages and "--set " in str(error):
+            error.args = (job.add_stage_options(str(error)),)
+        raise
     except (RuntimeError, MemoryError) as error:
         if devices.is_out_of_memory(error):
             raise _explain_out_of_memory(job, error) from error
@@ -325,7 +340,7 @@ def _explain_out_of_memory(job: Job, cause: BaseException) -> VsodpipeError:
         remedy = f"{cuda.OCCUPIED_REMEDY}, or use --device cpu."
     if job.ranks.world > 1:
         init_option = f" and --init {shell(job.run)}" if job.last.is_file() else ""
-        remedy = (
+        remedy = job.add_stage_options(
             f"Start a new run with --set gradient_checkpointing=true, or with smaller "
             f"micro-batches, such as --set accumulate=2{init_option}."
         )
@@ -336,9 +351,15 @@ def _explain_out_of_memory(job: Job, cause: BaseException) -> VsodpipeError:
     )
 
 
-def summarise_run(model: str, job: Job, weights: Path) -> Outcome:
+def summarise_run(options: TrainOptions, job: Job, weights: Path) -> Outcome:
     """Return the paths of run folder and weights, as a dict and as text, and the next command."""
-    next_command = _propose_test(model, job)
+    # A recipe of the user's own need not continue as the built-in one does.
+    has_own_recipe = options.file or options.recipe
+    arguments = [] if has_own_recipe else next_stage.list_train_arguments(job, options.model)
+    if arguments:
+        next_command = options.format_command("train", *arguments)
+    else:
+        next_command = _propose_test(options.model, job)
     value = {"run": str(job.run), "weights": str(weights)}
     summary = [f"weights: {weights}"]
     if job.last.is_file():

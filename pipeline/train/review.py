@@ -4,6 +4,7 @@ Nothing here affects the weights, so a first reading can skip this file.
 """
 
 import math
+from collections import Counter
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 
@@ -17,7 +18,6 @@ from vsodpipe.errors import DataError, counted, few, shell
 from vsodpipe.io.files import shorten_location
 from vsodpipe.manifest import mask_encodings
 from vsodpipe.manifest.mask_encodings import sample_annotated_frames
-from vsodpipe.manifest.schema import Split
 from vsodpipe.models import choose, data_hooks
 from vsodpipe.models.optimisers import find_group, find_group_module
 from vsodpipe.models.provenance import TrainingProvenance
@@ -28,10 +28,9 @@ from vsodpipe.runtime import devices
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.score.dataset_names import NON_TEST_SPLITS
 from vsodpipe.store.reader import Store
-from vsodpipe.stream import loader
 from vsodpipe.stream.loader import Clips
-from vsodpipe.stream.reading.readers import FileReader
 from vsodpipe.stream.sampling.shard_window import REMOTE_WINDOW
+from vsodpipe.train.overview import format_overview
 from vsodpipe.train.run_provenance import account_for_datasets, find_changed_data
 from vsodpipe.train.settings import Job, Position, StageData, StageRun
 from vsodpipe.train.stage_data import (
@@ -43,6 +42,8 @@ from vsodpipe.train.state import TrainState, find_updating_layers
 
 FEW_VIDEOS = 500
 """Videos or still images below which a recipe that lacks some of its datasets gets a warning."""
+BETTER_WHEN_SMALL = ("dbsnet",)
+"""The networks whose CPU variant beats the full one on DAVIS-2016 in docs/benchmarks.md."""
 WATCHED_STEPS = 3
 """Steps after which a parameter must have had a gradient; a branch may be skipped in some."""
 
@@ -104,17 +105,17 @@ def announce_stage(run: StageRun, state: TrainState) -> None:
     job = run.job
     stage = run.stage
     reporter = run.reporter
-    store_names = [shorten_location(r.packing.url) for r in run.clips.readers if r.packing]
-    for line in describe_data(stage, run.data, store_names):
+    for line in format_overview(run, state):
         reporter.say(line)
+    _note_late_drops(stage, reporter)
     is_built_in = not models.is_own(job.model)
     note = describe_changing_statistics(state.network, stage.optim, is_built_in=is_built_in)
     if note:
-        reporter.say(f"stage {stage.name}: {note}")
+        reporter.say(f"stage {stage.name}: {job.add_stage_options(note)}")
     warn_of_narrow_batch_norm(run, state.network)
     if job.ranks.is_main:
         _warn_of_test_data(stage, run.data, reporter)
-        report_datasets(stage, run.data, run.clips, reporter)
+        _report_unused_datasets(run)
         report_masks(stage, run.clips, run.data, reporter)
         if not is_built_in:
             data_hooks.warn_of_unused_hooks(job.model, state.network, stage, reporter.warn)
@@ -157,34 +158,13 @@ def _review_cpu_bf16(job: Job, reporter: Reporter) -> None:
         )
 
 
-def describe_data(stage: Stage, data: StageData, stores: Sequence[str] = ()) -> list[str]:
-    """Return a line that describes the data of a stage, and a line per doubtful setting.
-
-    `stores` are the names of the stores that the stage reads.
-    """
-    lacking = (
-        f" (not in the manifest: {', '.join(data.missing_datasets)})"
-        if data.missing_datasets
-        else ""
-    )
-    facts = [f"trains on {', '.join(data.datasets)}{lacking}"]
-    if stores:
-        facts.append(f"streams from {', '.join(stores)}")
-    for key in stage.data.aux_inputs:
-        providers = [dataset.name for dataset in data.training if FileReader(dataset).provides(key)]
-        facts.append(f"{key} for the loss: {', '.join(providers) or 'none'}")
-    notes = []
+def _note_late_drops(stage: Stage, reporter: Reporter) -> None:
     drops = stage.optim.step_epochs if stage.optim.schedule == "step" else ()
     if max(drops, default=0) >= stage.epochs:
-        notes.append(
-            f"optim.step_epochs={list(drops)} is after its {stage.epochs} epochs, so the learning "
-            "rate will not drop there"
+        reporter.say(
+            f"stage {stage.name}: optim.step_epochs={list(drops)} is after its "
+            f"{counted(stage.epochs, 'epoch')}, so the learning rate will not drop there"
         )
-    if data.validation:
-        facts.append(_describe_validation(stage, [dataset.split for dataset in data.validation]))
-    elif stage.validate.split == "val":
-        facts.append("no validation data, so no best.pt (--set validate.split=train adds it)")
-    return [f"stage {stage.name}: {note}" for note in ("; ".join(facts), *notes)]
 
 
 def report_missing_datasets(job: Job, data: Sequence[StageData], reporter: Reporter) -> None:
@@ -205,21 +185,27 @@ def report_missing_datasets(job: Job, data: Sequence[StageData], reporter: Repor
             f"note: the manifest has none of the recipe's datasets ({lacking}), so {job.model} "
             f"trains on {', '.join(used_datasets)}"
         )
-    video_count = sum(len(job.source.split(name).videos) for name in used_datasets)
+    splits = [job.source.split(name) for name in used_datasets]
     cpu_stages = choose.name_cpu_stages(job.model)
-    if (
-        cpu_stages
-        and video_count < FEW_VIDEOS
-        and job.stages[0].name in models.load(job.model).CHAIN
-    ):
-        epochs = counted(sum(stage.epochs for stage in job.stages), "epoch")
+    is_full = cpu_stages and job.stages[0].name in models.load(job.model).CHAIN
+    if not is_full or sum(len(split.videos) for split in splits) >= FEW_VIDEOS:
+        return
+    counts: Counter[str] = Counter()
+    for split in splits:
+        counts["image" if split.is_still else "video"] += len(split.videos)
+    amount = " and ".join(counted(count, noun) for noun, count in counts.items())
+    epochs = counted(sum(stage.epochs for stage in job.stages), "epoch")
+    advice = ""
+    if job.model in BETTER_WHEN_SMALL:
         flags = [word for name in cpu_stages for word in ("--stage", name)]
         command = shell("vsodpipe", "train", job.model, *flags, "--manifest", job.source.file)
-        reporter.warn(
-            f"the recipe of {job.model} is meant for more data: without {lacking}, it runs "
-            f"{epochs} on {counted(video_count, 'video')}, and may overfit. For few videos, the "
-            f"measured choice is its small variant, on a GPU too: {command}"
+        advice = (
+            f" For few videos, the measured choice is its small variant, on a GPU too: {command}"
         )
+    reporter.warn(
+        f"the recipe of {job.model} is meant for more data: without {lacking}, it runs "
+        f"{epochs} on {amount}, and may overfit.{advice}"
+    )
 
 
 def report_masks(stage: Stage, clips: Clips, data: StageData, reporter: Reporter) -> None:
@@ -228,18 +214,6 @@ def report_masks(stage: Stage, clips: Clips, data: StageData, reporter: Reporter
         return
     for reader, dataset in zip(clips.readers, data.training, strict=True):
         reader.report_masks(dataset.split, reporter, is_known=dataset.is_encoding_known())
-
-
-def _describe_validation(stage: Stage, splits: Sequence[Split]) -> str:
-    names = ", ".join(split.dataset for split in splits)
-    is_held_out = stage.validate.split == "train"
-    if is_held_out:
-        text = f"validation holds out {' and '.join(map(_count_videos, splits))}"
-    else:
-        text = f"{stage.name}-best.pt is chosen on {names}"
-    if len(splits) > 1:
-        text += ", with equal weight per dataset"
-    return text
 
 
 def _warn_of_test_data(stage: Stage, data: StageData, reporter: Reporter) -> None:
@@ -256,36 +230,22 @@ def _warn_of_test_data(stage: Stage, data: StageData, reporter: Reporter) -> Non
             )
 
 
-def _count_videos(split: Split) -> str:
-    """Return a text such as `3 videos of DAVIS_train` or `50 images of DUTS_train`."""
-    count = counted(len(split.videos), "image" if split.is_still else "video")
-    return f"{count} of {split.dataset}"
-
-
-def report_datasets(stage: Stage, data: StageData, clips: loader.Clips, reporter: Reporter) -> None:
-    """Print the samples per dataset. An unused dataset is a warning, unless the recipe omits it."""
-    usages = account_for_datasets(stage, data, clips)
-    counts = {name: usage["samples"] for name, usage in usages.items() if usage["samples"]}
-    counts_text = ", ".join(
-        f"{counted(count, 'sample')} of {name}" for name, count in counts.items()
-    )
-    steps_text = counted(clips.steps(), "step")
-    epoch_samples = clips.steps() * stage.batch
-    subset_note = (
-        f"; it takes {epoch_samples} of them at random"
-        if epoch_samples < sum(counts.values())
-        else ""
-    )
-    reporter.say(f"stage {stage.name}: an epoch has {counts_text}{subset_note}, in {steps_text}")
+def _report_unused_datasets(run: StageRun) -> None:
+    """Say why a dataset gives no samples. That is a warning, unless the recipe omits it."""
+    stage = run.stage
+    data = run.data
+    reporter = run.reporter
+    usages = account_for_datasets(stage, data, run.clips)
     reasons = {name: usage["left_out"] for name, usage in usages.items() if "left_out" in usage}
     unnamed = [dataset.name for dataset in data.left_out] if stage.data.datasets else []
     if unnamed:
         reason = reasons[unnamed[0]] if len(unnamed) == 1 else _explain_unnamed(stage, data)
+        reason = run.job.add_stage_options(reason)
         reporter.say(f"stage {stage.name}: does not use {', '.join(unnamed)}: {reason}")
     names_by_reason: dict[str, list[str]] = {}
     for name, reason in reasons.items():
         if name not in unnamed:
-            names_by_reason.setdefault(reason, []).append(name)
+            names_by_reason.setdefault(run.job.add_stage_options(reason), []).append(name)
     for reason, names in names_by_reason.items():
         reporter.warn(f"stage {stage.name}: does not use {', '.join(names)}: {reason}")
 
@@ -411,10 +371,11 @@ def warn_of_narrow_batch_norm(run: StageRun, network: nn.Module) -> None:
     shard_count = max(2, 2 * window.size // micro_batch_count)
     min_shards = min(REMOTE_WINDOW, run.stage.batch // micro_batch_count)
     if micro_batch_count > 1 and shard_count < min_shards:
+        setting = f"--set data.window={math.ceil(min_shards * micro_batch_count / 2)}"
         run.reporter.warn(
             f"stage {run.stage.name}: batch norm sees few videos, as each micro-batch comes from "
             f"{shard_count} shards. For {min_shards}, start a run with "
-            f"--set data.window={math.ceil(min_shards * micro_batch_count / 2)}."
+            f"{run.job.add_stage_options(setting)}."
         )
 
 

@@ -4,6 +4,8 @@ import shutil
 
 import pytest
 
+from vsodpipe.runtime.progress import Reporter
+
 ENCODING = "masks: white on black"
 
 
@@ -56,3 +58,10 @@ def test_a_dry_run_says_that_it_leaves_out_maps(say, with_flow, tmp_path):
     call = ("pack", "TINY_test", "--size", "32", "--dry-run")
     assert "--map" not in say(*call)
     assert say(*call, "--map", "edge=edges").count("leaves out the maps of --map") == 1
+
+
+def test_paths_below_the_working_directory_are_relative(tmp_path, monkeypatch, capsys):
+    monkeypatch.chdir(tmp_path)
+    kept = f"{tmp_path} {tmp_path}2/a /copy{tmp_path}/a file://{tmp_path}/a {tmp_path}/-a"
+    Reporter().say(f"{tmp_path}/a.zarr: '{tmp_path}/b c' flow={tmp_path}/d {kept}")
+    assert capsys.readouterr().err == f"a.zarr: 'b c' flow=d {kept}\n"

@@ -125,7 +125,7 @@ def test_a2s_trains_on_own_videos_without_masks(call, with_flow, choice):
     shutil.copytree(with_flow / "TINY_train", with_flow / "other")
     call("manifest --name all")
     said = call(f"train a2s-v2 --task o --manifest all --stage debug --run run {TINY} {choice}")
-    assert f"trains on {'other' if choice else 'TINY'}_pseudo" in said
+    assert f"samples of {'other' if choice else 'TINY'}_pseudo" in said
     assert list(json.loads(Path("run/scores.json").read_text())["o"]["stage 2"]) == ["TINY_test"]
 
 

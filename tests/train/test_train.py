@@ -47,7 +47,8 @@ def equal(a: dict[str, torch.Tensor], b: dict[str, torch.Tensor]) -> bool:
 
 
 @pytest.mark.slow
-def test_a_run_folder_records_its_origin(source: Source, tmp_path: Path) -> None:
+def test_a_run_folder_records_its_origin(source: Source, tmp_path: Path, monkeypatch) -> None:
+    monkeypatch.chdir(tmp_path)
     printed: list[str] = []
     reporter = Reporter(quiet=True)
     reporter.say = printed.append  # type: ignore[method-assign]
@@ -55,12 +56,21 @@ def test_a_run_folder_records_its_origin(source: Source, tmp_path: Path) -> None
     last = train_job.train(job(source, run, "epochs=2"), reporter)
     assert last == run / "checkpoints" / "last.pt" and (run / "checkpoints" / "debug.pt").is_file()
     assert len(losses(run)) == 2 * 4
-    assert "packing TINY_train" in printed.pop(0) and len(printed) == 3
-    assert "an epoch has 9 samples of TINY_train; it takes 8 of them" in printed.pop(1)
-    trains, streams, validates = printed[0].split("; ")
-    assert trains == "stage debug: trains on TINY_train (not in the manifest: DAVIS_train)"
-    assert streams.startswith("streams from") and "no validation data, so no best.pt" in validates
-    assert re.search(r"runs on cpu \(1 thread\), needs about [\d.]+ GB .* more step", printed[1])
+    packing, *block, forecast = printed
+    assert "packing TINY_train" in packing
+    assert re.fullmatch(r"store       streams from \S+\.zarr", block.pop(4))
+    assert block == [
+        f"network     {NETWORK}, stage debug",
+        "device      cpu, fp32",
+        "data        9 samples of TINY_train",
+        "            not in the manifest: DAVIS_train",
+        "validation  none, so no best.pt",
+        "            to add it in a new run: --set validate.split=train",
+        "steps       8 in 2 epochs, batch size 2",
+        "            an epoch takes 8 of the samples, at random",
+        "run folder  runs/a",
+    ]
+    assert re.search(r"runs on cpu \(1 thread\), needs about [\d.]+ GB .* more step", forecast)
     note = json.loads((run / "run.json").read_text())
     assert {*note["trained_on"]["debug"]["TINY_train"]} == {"ball", "cube"}
     assert note["recipe_also_names"] == {"debug": ["DAVIS_train"]}

@@ -30,7 +30,7 @@ from vsodpipe.runtime.progress import Reporter
 from vsodpipe.store import reader
 from vsodpipe.store.settings import PackSettings
 from vsodpipe.stream.loader import Clips
-from vsodpipe.train import epoch_loop, review, run_provenance, step
+from vsodpipe.train import epoch_loop, overview, run_provenance, step
 from vsodpipe.train import job as train_job
 from vsodpipe.train import stage_data as train_data
 from vsodpipe.train.a2s import chain as a2s_chain
@@ -130,7 +130,7 @@ def test_a_missing_second_image_is_zero(mini: Source, quiet: Reporter) -> None:
         assert found["thermal"][3:].mean() > 0.3 and not found["thermal"][:3].any()
         assert not found["flow"].any()
     chosen = train_data.select_data(stage, mini)
-    assert review.describe_data(stage, chosen)[0].split("; ")[1:4] == [
+    assert overview.describe_aux_inputs(chosen) == [
         "depth for the loss: RGBD-TR_train",
         "flow for the loss: none",
         "thermal for the loss: VT5000_train",

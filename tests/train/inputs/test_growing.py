@@ -16,6 +16,7 @@ from helpers.stores import serve_folder
 from vsodpipe import models
 from vsodpipe.errors import RefusedError
 from vsodpipe.io import remote
+from vsodpipe.io.files import shorten_location
 from vsodpipe.io.output import OutputFolder
 from vsodpipe.models import checkpoint
 from vsodpipe.pack.features.encoder_worker import FeatureWriter
@@ -202,7 +203,9 @@ def test_what_is_derived_from_a_read_only_store_goes_to_the_cache(
             err = train(run, *words, manifest=manifest)
         assert data.measure_files() == files
         assert not computed or (
-            "cannot be written" in err and str(folder) in err and re.search(r"\d (kB|bytes)", err)
+            "cannot be written" in err
+            and shorten_location(str(folder)) in err
+            and re.search(r"\d (kB|bytes)", err)
         )
         return len(computed)
 

@@ -18,7 +18,7 @@ from vsodpipe.models.checkpoint import Checkpoint
 from vsodpipe.predict.seen_videos import find_seen_videos
 from vsodpipe.resolve.dataset import Dataset
 from vsodpipe.runtime.progress import Reporter
-from vsodpipe.train import epoch_loop, review, run_provenance
+from vsodpipe.train import epoch_loop, overview, run_provenance
 from vsodpipe.train import job as train_job
 from vsodpipe.train import stage_data as train_data
 
@@ -95,7 +95,7 @@ def test_checkpoints_record_their_progress(
 
 def told(source: Source, *assignments: str) -> str:
     (stage,) = stages(*assignments)
-    return "\n".join(review.describe_data(stage, train_data.select_data(stage, source)))
+    return "\n".join(overview.describe_validation(train_data.select_data(stage, source)))
 
 
 def test_best_weights_chosen_on_test_videos_are_reported(source: Source) -> None:

@@ -1,0 +1,61 @@
+"""What `train` advises must lead somewhere."""
+
+from pathlib import Path
+from unittest.mock import Mock
+
+import pytest
+
+from vsodpipe.errors import UsageError
+from vsodpipe.train import review
+from vsodpipe.train.distributed import Distributed
+from vsodpipe.train.options import TrainOptions, explain_errors, prepare_job, summarise_run
+from vsodpipe.train.stage_data import select_data
+
+
+@pytest.fixture(autouse=True)
+def project(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+
+
+def prepare(source, model, *stages, **values):
+    options = TrainOptions(model=model, manifest=source, stage=stages, run=Path("run"), **values)
+    return options, prepare_job(options, "cpu", Distributed(), Mock())[0]
+
+
+@pytest.mark.parametrize(
+    ("stages", "added"), [((), "--stage cpu_pretrain --stage cpu "), (("cpu_pretrain", "cpu"), "")]
+)
+def test_a_setting_comes_with_the_stages_that_the_command_lacks(source, stages, added):
+    options, job = prepare(source, "dpa", *stages)
+    with pytest.raises(UsageError) as raised, explain_errors(options, job, is_started=False):
+        raise UsageError("Use --set a=1 --set b=2.")
+    assert str(raised.value) == f"Use {added}--set a=1 --set b=2."
+
+
+@pytest.mark.parametrize("model", ["dbsnet", "ianet"])
+def test_the_small_variant_is_advised_only_where_it_was_better(source, model):
+    _, job = prepare(source, model, backbone_weights="none")
+    reporter = Mock()
+    review.report_missing_datasets(job, [select_data(job.stages[0], source)], reporter)
+    (warning,) = reporter.warn.call_args.args
+    assert "on 2 videos" in warning and ("measured choice" in warning) == (model == "dbsnet")
+
+
+def test_the_next_stage_follows_a_pretraining(source):
+    def propose(*arguments, **values):
+        options, job = prepare(source, *arguments, **values)
+        command = summarise_run(options, job, job.last).next
+        return command.removeprefix("vsodpipe ").partition(" --manifest")[0]
+
+    finetune = "--stage finetune --init run/checkpoints/pretrain.pt"
+    changed = propose("dbsnet", "pretrain", assignments=["network.dim=16", "epochs=2"])
+    assert changed == f"train dbsnet {finetune} --set network.dim=16"
+    assert propose("dpa_pretrain") == f"train dpa {finetune}"
+    assert propose("dbsnet", "finetune").startswith("test dbsnet")
+    assert propose("smcf", "pretrain_rgb") == "train smcf --stage pretrain_flow"
+    Path("rgb/checkpoints").mkdir(parents=True)
+    Path("rgb/checkpoints/pretrain_rgb.pt").touch()
+    assert propose("smcf", "pretrain_flow") == (
+        "train smcf --stage finetune --init rgb/checkpoints/pretrain_rgb.pt "
+        "--init run/checkpoints/pretrain_flow.pt"
+    )
