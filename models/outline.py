@@ -16,8 +16,15 @@ from vsodpipe.models.recipe import Data, Stage
 from vsodpipe.models.recipe_toml import apply_assignments
 
 _FOLDER = Path(__file__).with_name("networks")
+_STAGES_LINE = "STAGES = read_stages(__file__, Options)"
 _OPTIONS_ORIGIN = re.compile(r"(\w+)(?:\.Options\):| import Options\b)")
 """The module from which a network's file inherits or imports its class `Options`."""
+
+
+def has_outline(model: str) -> bool:
+    """Return whether a file in `networks/` takes all its stages from the TOML file beside it."""
+    file = _FOLDER / f"{model}.py"
+    return file.is_file() and _STAGES_LINE in file.read_text(encoding="utf-8").splitlines()
 
 
 def check_names(model: str, stages: Sequence[str], assignments: Sequence[str]) -> None:

@@ -45,7 +45,7 @@ def _check_trainable(
 
 
 def _check_network(name: str, stages: Sequence[str], assignments: Sequence[str]) -> None:
-    if name in models.list_built_in():
+    if name in models.list_built_in() and outline.has_outline(name):
         outline.check_names(name, stages, assignments)
     elif own_code.parse_file_spec(name) is None:
         models.check_name(name)

@@ -20,7 +20,7 @@ TYPOS = {
 }
 
 
-@pytest.mark.parametrize("name", models.list_built_in())
+@pytest.mark.parametrize("name", list(filter(outline.has_outline, models.list_built_in())))
 def test_the_outline_agrees_with_the_imported_network(name):
     stages = models.stages(name)
     options = recipe.to_dict(stages["debug"].network)

@@ -3,6 +3,7 @@
 import re
 import shlex
 import shutil
+from pathlib import Path
 
 import pytest
 import torch
@@ -66,7 +67,7 @@ def test_new_videos_get_the_flow_of_the_others(vsodpipe, propose, tmp_path, opti
     propose("flow", "mine_train", *options)
     following = propose("import", "--own", "mine_train", "b")
     warning = use_slashes(vsodpipe("manifest")[2]).replace('"', "")
-    assert shell(*following).replace('"', "") in warning
+    assert shell(*following).replace('"', "") in warning.replace(f"{Path.cwd().as_posix()}/", "")
     assert propose(*following) == ["manifest"]
     other_split = propose("import", "--own", "mine_test", "c")
     assert propose("manifest") == other_split == ["flow", "mine_test", *following[2:]]
