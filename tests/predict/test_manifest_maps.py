@@ -92,6 +92,15 @@ def test_stored_vectors_and_the_crf(weightless, stored):
     assert np.abs(levels[4] - 255 * crf.refine(FRAMES[4], saliency[4], "dss")).max() < 1.1
 
 
+def test_corrected_vectors_of_a_store_get_new_maps(weightless, stored, tmp_path):
+    predict(with_vectors(weightless), stored)
+    url = str(tmp_path / "lab_test.zarr")
+    videos = {name: {"img": FRAMES[rows], "flow": -FLOWS[rows]} for name, rows in VIDEOS.items()}
+    vp.write_store(url, videos, size="native", compression="lossless", quiet=True)
+    levels, _ = predict(with_vectors(weightless), stores.describe_store(Store(url)))
+    assert np.abs(levels - 255 * expit(FRAMES[..., 0] / 255 - FLOWS[..., 0])).max() < 0.51
+
+
 @pytest.mark.parametrize("form", ["stored", "unpacked"])
 def test_computed_flow_skips_repeats(weightless, form, request, monkeypatch, tmp_path):
     engine = flows.create(lambda frame, target: np.float32(target[..., 1:] / 255))
