@@ -8,6 +8,7 @@ import mmap
 import os
 from collections.abc import Callable, Iterator
 from contextlib import suppress
+from itertools import pairwise
 from pathlib import Path
 
 from vsodpipe.datasets.hints import manifest_commands
@@ -116,7 +117,10 @@ def explain_outdated_selection(dataset: Dataset) -> str | None:
             is_origin = listed.original_name == split.original_name and reading.reading
             if is_origin and not given.complete_from(reading).reads_like(split.chosen_reading):
                 return f"{input_file} now reads the masks of {listed.dataset} {reading.describe()}"
-    if any("mask_" in (step.where or "") for step in split.selections or ()):
+    # An expression that has kept every frame is only in the command.
+    expressions = [value for flag, value in pairwise(commands[-1]) if flag == "--where"]
+    expressions += [step.where or "" for step in split.selections or ()]
+    if any("mask_" in expression for expression in expressions):
         current = dataset.fingerprint_videos(("gt",))
         videos = (video for video in dataset.videos if video.contents)
         changed = [

@@ -309,14 +309,14 @@ def test_txt_rows_come_with_a_way_to_plain_masks(lab):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("road", ["import", "manifest"])
-def test_a_selection_is_outdated_by_another_reading(lab, road):
+@pytest.mark.parametrize(("road", "area"), [("import", 0.035), ("import", 0), ("manifest", 0.035)])
+def test_a_selection_is_outdated_by_another_reading(lab, road, area):
     command, name, *_ = ROADS[road]
     if road == "import":
         lab.use_own_folders()
     lab.add_video("a")
     lab.run(f"{command} --class 2")
-    select = f"manifest {name} --name large --where 'mask_area > 0.035'"
+    select = f"manifest {name} --name large --where 'mask_area >= {area}'"
     lab.run(select)
     lab.run(f"{command} --class 7")
     assert select in "".join(lab.vsodpipe("trace")[1:])

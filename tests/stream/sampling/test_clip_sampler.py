@@ -32,7 +32,9 @@ class Accelerating(Made):
 
     @property
     def packing(self):
-        return StoreFacts("", "", None, {"vectors": {"gap": self.gap}})
+        return StoreFacts(
+            "", "", None, {"vectors": {"gap": self.gap}}, is_newer_than_manifest=False
+        )
 
     def cuts(self, video):
         return [8]

@@ -171,7 +171,7 @@ def test_all_remaining_samples_are_downloaded_ahead(start):
 def test_vectors_are_composed_only_for_clips_that_skip_frames(frame_step, expected):
     class Vectors(Made):
         has_vectors = True
-        packing = StoreFacts("", "", None, {"vectors": None})
+        packing = StoreFacts("", "", None, {"vectors": None}, is_newer_than_manifest=False)
 
         def read_clips(self, clips, out, *_, **__):
             for array in out.values():

@@ -111,9 +111,10 @@ def test_rank_0_computes_remote_features_first(backend, monkeypatch, quiet, plac
     dataset = Mock(locate_stem=lambda: f"{place}/set")
     monkeypatch.setattr(packing.StageStore, "find", Mock())
     monkeypatch.setattr(packing.StageStore, "provide", backend.pack)
+    backend.pack.return_value.url = f"{place}/set.zarr"
     monkeypatch.setattr(packing, "add_features", backend.add_features)
     (stage,) = small_job.stages("data.features=true")
-    job = Mock(ranks=Distributed(rank, 2))
+    job = Mock(ranks=Distributed(rank, 2), cache=None)
     packing.pack_missing_stores(
         job, Mock(stage=stage, whole_training=[dataset]), quiet, encoder=Mock()
     )
