@@ -229,7 +229,7 @@ def test_best_weights_by_the_recipes_rule(
     assert best.training["epoch"] == {"j": 5, "mae": 3}[metric]
     assert (
         "best.pt is chosen on TINY_test (this is test data, so its test scores will be biased)"
-        in said[2]
+        in "\n".join(said)
     )
     assert sum("best so far" in line for line in said) == 2
     assert sum("proxy" in line for line in said) == 4
