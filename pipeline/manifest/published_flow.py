@@ -10,7 +10,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
-from vsodpipe.errors import DataError
+from vsodpipe.errors import DataError, counted
 from vsodpipe.flows.foreign import adoption, alignment, conversion
 from vsodpipe.flows.records import record as flow_record
 from vsodpipe.manifest.dataset_entry import DatasetFiles
@@ -100,6 +100,6 @@ def _adapt_foreign_flow(
 def report_repeated_flow(dataset: str, video_count: int, reporter: Reporter) -> None:
     """Tell the user that `video_count` videos lack the flow of one end frame."""
     reporter.say(
-        f"note: {dataset}: {video_count} videos have N - 1 flows for N frames; one frame reuses "
-        "the nearest flow"
+        f"note: {dataset}: N - 1 flows for N frames in {counted(video_count, 'video')}; one frame "
+        "reuses the nearest flow"
     )

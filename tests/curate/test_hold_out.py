@@ -118,7 +118,7 @@ def test_a_held_out_store_is_trained_beside_a_folder(succeed, with_flow, network
     assert set(scores["clips_val"]["record"]["inputs"]) == {"maps", "masks"}
     assert "notes" not in scores["TINY_test"]
     grown = read_manifest("manifests/mix.json")
-    other_val = val.model_copy(update={"videos": (*val.videos, *train.videos)})
+    other_val = val.model_copy(update={"videos": train.videos})
     manifest = grown.manifest.model_copy(update={"datasets": (train, other_val)})
     grown = replace(grown, manifest=manifest, is_built=True)
     assert run_folder.read_saved_stages(Path("run"), "Held", grown), "a finished run is kept"

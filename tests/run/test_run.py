@@ -164,7 +164,7 @@ def test_results_of_the_single_commands_are_kept_and_never_replaced(vsodpipe: Ru
     for options, words in (
         ((), "was trained on other datasets"),
         (("--with", "more", "--set", "epochs=3"), "has other settings (epochs 2 instead of 3)"),
-        (("--with", "more", "--engine", "dis"), "--force"),
+        (("--with", "more", "--engine", "dis", "--preset", "fast"), "--force"),
     ):
         code, _, err = vsodpipe(*FIRST, *options)
         assert code == 2 and words in err, err
