@@ -103,8 +103,9 @@ def test_every_format_direction_gap_and_tail_continues(tmp_path, direction, gap,
     check_result(root, options)
 
 
-@pytest.mark.slow
-@pytest.mark.parametrize("colour", ["frame", "video", "radius:3"])
+@pytest.mark.parametrize(
+    "colour", ["frame", *(pytest.param(c, marks=pytest.mark.slow) for c in ("video", "radius:3"))]
+)
 def test_interruptions_in_a_row(tmp_path, colour):
     root = write_frames(tmp_path / "broken")
     options = FlowOptions(formats=("jpg", "raw"), colour=colour)

@@ -213,11 +213,11 @@ def test_force_stops_for_videos_that_it_cannot_rebuild(project):
     project.assert_fresh(*jpeg)
 
 
-@pytest.mark.slow
-def test_an_interrupted_new_store_continues(project, monkeypatch):
-    with monkeypatch.context() as patch:
-        interrupt_after(patch, "write", 1, "notes/")
-        project.create(code=130)
+def test_a_new_store_continues_after_two_interruptions(project, monkeypatch):
+    for _ in range(2):
+        with monkeypatch.context() as patch:
+            interrupt_after(patch, "write", 1, "notes/")
+            project.create(code=130)
     with pytest.raises(DataError, match="not a store"):
         Store(project.url)
     project.create()
