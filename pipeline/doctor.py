@@ -31,7 +31,7 @@ EXTRAS = {
     "plots": (("matplotlib",), "eval --curves"),
     "detections": (("supervision",), "vsodpipe.detections in Python"),
     "remote": (("aiohttp", "s3fs", "yarl"), "manifests and stores at https:// and s3://"),
-    "serve": (("httptools", "starlette", "uvicorn", "uvloop"), "serve"),
+    "serve": (("fastapi", "httptools", "starlette", "uvicorn", "uvloop"), "serve"),
     "tensorboard": (("tensorboard",), "train --log tensorboard"),
     "wandb": (("wandb",), "train --log wandb"),
     "mlflow": (("mlflow",), "train --log mlflow"),

@@ -1,9 +1,10 @@
-"""`--server URL`: run a command on a `vsodpipe serve`, using only the standard library.
+"""`--server URL`: run a command on a `vsodpipe serve`.
 
 Output, progress and exit code are those of the job. `predict` sends videos and gets the results.
 """
 
 import http.client
+import io
 import json
 import shutil
 import ssl
@@ -20,6 +21,7 @@ from urllib.parse import urlsplit
 
 from vsodpipe.errors import Interrupted, UsageError, VsodpipeError
 from vsodpipe.runtime.progress import Counter, Reporter
+from vsodpipe.service.input_files import compute_checksum
 
 T = TypeVar("T")
 
@@ -29,6 +31,10 @@ _TIMEOUT_SECONDS = 60.0
 """Seconds without data after which a connection counts as lost; event streams send more often."""
 _CHUNK_BYTES = 8 * 2**20
 """Bytes of a file sent at once."""
+
+
+class _NotFoundError(UsageError):
+    """The response 404."""
 
 
 class Server:
@@ -57,6 +63,7 @@ class Server:
         """The curl option for the token, without revealing it."""
         self._last_response = time.monotonic()
         """When the server last responded."""
+        self._has_responded = False
 
     @contextmanager
     def open(
@@ -75,6 +82,7 @@ class Server:
                     if answer.status >= 300:
                         raise self._parse_error(answer, method)
                     self._last_response = time.monotonic()
+                    self._has_responded = True
                     yield answer
                     if answer.length:  # http.client does not report the end of a broken connection
                         raise ConnectionError("the connection broke")
@@ -91,7 +99,7 @@ class Server:
             return ConnectionError(reason)
         if answer.status == 401:
             return UsageError(f"{self.url}: {reason} Set VSODPIPE_TOKEN.")
-        return UsageError(reason)
+        return _NotFoundError(reason) if answer.status == 404 else UsageError(reason)
 
     def post_job_request(self, path: str, body: Any = None) -> int:
         """Send a POST request; return the id of the job in the response. Raises UsageError."""
@@ -105,6 +113,7 @@ class Server:
     def retry(self, reporter: Reporter, step: Callable[[], T]) -> T:
         """Return `step()`, and repeat it while the connection fails."""
         warned = 0.0
+        self._last_response = time.monotonic()  # reading large files may have taken long
         while True:
             try:
                 return step()
@@ -119,29 +128,64 @@ class Server:
                     ) from error
                 time.sleep(1)
 
-    def upload_video(self, file: Path, arguments: dict[str, Any], reporter: Reporter) -> int:
-        """Upload a video for a prediction with these arguments; return its job."""
-        size = file.stat().st_size
-        about = {"name": file.name, "bytes": size, "predict": arguments}
-        with open(file, "rb") as video, reporter.task(f"send {file.name}", size, "byte") as counter:
-            with self.open("POST", "/api/uploads", about) as answer:
-                upload = json.load(answer)
-            path = f"/api/uploads/{upload['id']}"
+    def check_is_running(self) -> None:
+        """Raise VsodpipeError at once for a wrong address, which `retry` would try for minutes."""
+        if not self._has_responded:
+            with _explain_unreachable(self), self.open("GET", "/api/me") as answer:
+                answer.read()
 
-            def send_chunk() -> dict[str, Any]:
+    def ask(self, method: str, path: str, reporter: Reporter, body: Any = None) -> Any:
+        """Return the JSON response to a request that may be repeated."""
+
+        def read_response() -> bytes:
+            with self.open(method, path, body) as answer:
+                return answer.read()
+
+        try:
+            return json.loads(self.retry(reporter, read_response) or "null")
+        except json.JSONDecodeError:
+            raise UsageError(f"{self.url}: this is not a vsodpipe serve.") from None
+
+    def download(self, url: str, file: Path) -> None:
+        """Write a file of the server to `file`."""
+        with self.open("GET", url) as answer, open(file, "wb") as copy:
+            shutil.copyfileobj(answer, copy)
+
+    def upload_files(
+        self, files: Sequence[Path], about: dict[str, Any], counter: Counter, reporter: Reporter
+    ) -> dict[str, Any]:
+        """Send one file or several small ones as the upload `about`; return its last state."""
+        size = sum(file.stat().st_size for file in files)
+        if "inputs" in about:  # with a checksum, a later command continues this upload
+            about = {**about, "crc32c": compute_checksum(*files)}
+        upload = self.ask("POST", "/api/uploads", reporter, {**about, "bytes": size})
+        path = f"/api/uploads/{upload['id']}"
+
+        def send_chunk() -> dict[str, Any]:
+            try:
                 with self.open("GET", path) as answer:  # an interrupted part may have arrived
-                    upload = json.load(answer)
-                if upload["job"] is None:
-                    video.seek(upload["offset"])
-                    headers = {"Upload-Offset": str(upload["offset"])}
-                    with self.open("PATCH", path, video.read(_CHUNK_BYTES), **headers) as answer:
-                        upload = json.load(answer)
-                return dict(upload)
+                    state = json.load(answer)
+            except _NotFoundError:
+                if "inputs" not in about:
+                    raise
+                return {"offset": size}  # it has ended, and only the last response was lost
+            if state["job"] is None:
+                content.seek(state["offset"])
+                if not (chunk := content.read(_CHUNK_BYTES)) and state["offset"] < size:
+                    raise VsodpipeError(f"{files[0]}: has changed. Run the same command again.")
+                headers = {"Upload-Offset": str(state["offset"])}
+                with self.open("PATCH", path, chunk, **headers) as answer:
+                    state = json.load(answer)
+            return dict(state)
 
-            while upload["job"] is None:
-                upload = self.retry(reporter, send_chunk)
-                counter.advance(upload["offset"] - counter.done)
-        return int(upload["job"])
+        start = counter.done
+        joined = io.BytesIO(b"".join(map(Path.read_bytes, files))) if len(files) > 1 else None
+        with joined or open(files[0], "rb") as content:
+            while True:
+                state = self.retry(reporter, send_chunk)
+                counter.advance(start + state["offset"] - counter.done)
+                if state["offset"] == size:
+                    return state
 
     def download_results(
         self, job: int, folder: Path, force: bool, reporter: Reporter
@@ -149,15 +193,8 @@ class Server:
         """Write the results of a prediction into `folder`; return their paths."""
         from vsodpipe.io.files import replace_atomically
 
-        def download(url: str, file: Path) -> None:
-            with self.open("GET", url) as answer, open(file, "wb") as copy:
-                shutil.copyfileobj(answer, copy)
-
-        def list_files() -> list[dict[str, str]]:
-            with self.open("GET", f"/api/jobs/{job}/results") as answer:
-                return [file for video in json.load(answer)["videos"] for file in video["files"]]
-
-        files = self.retry(reporter, list_files)
+        videos = self.ask("GET", f"/api/jobs/{job}/results", reporter)["videos"]
+        files = [file for video in videos for file in video["files"]]
         targets = [folder / Path(file["name"].removesuffix(".zip")).name for file in files]
         for target in targets:
             if target.exists() and not force:
@@ -169,7 +206,7 @@ class Server:
             with replace_atomically(target) as draft, tempfile.TemporaryDirectory() as unpacked:
                 is_folder = file["name"].endswith(".zip")
                 copy = Path(unpacked, "zip") if is_folder else draft
-                self.retry(reporter, partial(download, file["url"], copy))
+                self.retry(reporter, partial(self.download, file["url"], copy))
                 if is_folder:
                     zipfile.ZipFile(copy).extractall(unpacked)
                     shutil.copytree(Path(unpacked, target.name), draft)
@@ -191,15 +228,24 @@ class Server:
 
 
 def run_remote_job(
-    server: Server, kind: str, arguments: dict[str, Any], reporter: Reporter, *, show: bool
-) -> None:
-    """Run a command as a job on a server until it ends; with `show`, print its output.
+    server: Server,
+    kind: str,
+    arguments: dict[str, Any],
+    reporter: Reporter,
+    *,
+    show: bool = False,
+    shows_next: bool = True,
+) -> int:
+    """Run a command as a job on a server until it ends; return its number.
 
+    With `show`, print its output, and with `shows_next` the command that it proposes.
     Raises VsodpipeError if it failed, and Interrupted if the user leaves it.
     """
-    with _explain_unreachable(server):
-        job = server.post_job_request("/api/jobs", {"kind": kind, "arguments": arguments})
-    _wait_for_job(server, job, reporter, lines=True, show=show)
+    submit = partial(server.post_job_request, "/api/jobs", {"kind": kind, "arguments": arguments})
+    server.check_is_running()
+    job = server.retry(reporter, submit)  # equal requests share their job
+    _wait_for_job(server, job, reporter, lines=True, show=show, shows_next=shows_next)
+    return job
 
 
 def predict_remotely(
@@ -210,10 +256,12 @@ def predict_remotely(
     reporter: Reporter,
 ) -> dict[str, Any]:
     """Predict local videos on the server; write the results next to them, or in `out`."""
+    server.check_is_running()
     written = {}
     for file in files:
-        with _explain_unreachable(server):
-            job = server.upload_video(file, arguments, reporter)
+        about = {"name": file.name, "predict": arguments}
+        with reporter.task(f"send {file.name}", file.stat().st_size, "byte") as counter:
+            job = server.upload_files([file], about, counter, reporter)["job"]
         _wait_for_job(server, job, reporter, lines=False)  # they name paths of the server
         folder = file.parent if out is None else out
         folder.mkdir(parents=True, exist_ok=True)
@@ -238,20 +286,26 @@ def _explain_unreachable(server: Server) -> Iterator[None]:
 
 
 def _wait_for_job(
-    server: Server, job: int, reporter: Reporter, *, lines: bool, show: bool = False
+    server: Server,
+    job: int,
+    reporter: Reporter,
+    *,
+    lines: bool,
+    show: bool = False,
+    shows_next: bool = True,
 ) -> None:
     """Follow a job to its end, with its `lines` or only its warnings.
 
     Raises VsodpipeError with the exit code of the command if it failed.
     """
     try:
-        files = ", with its files" if lines else ""
+        files = ", with its files" if lines and shows_next else ""
         reporter.say(f"running on {server.url}{files} (--server or VSODPIPE_SERVER)")
-        ended = _follow_job(server, job, reporter, lines)
+        ended = _follow_job(server, job, reporter, lines, shows_next)
     except KeyboardInterrupt:
         _ask_to_cancel(server, job)
         reporter.say("cancelling; finished work is saved")
-        ended = _follow_job(server, job, reporter, lines)
+        ended = _follow_job(server, job, reporter, lines, shows_next)
     if show:
         with server.open("GET", f"/api/jobs/{job}/output") as answer:
             shutil.copyfileobj(answer, sys.stdout.buffer)
@@ -262,7 +316,9 @@ def _wait_for_job(
         raise failure
 
 
-def _follow_job(server: Server, job: int, reporter: Reporter, lines: bool) -> dict[str, Any]:
+def _follow_job(
+    server: Server, job: int, reporter: Reporter, lines: bool, shows_next: bool
+) -> dict[str, Any]:
     """Show the events of a job until it ends; return it. Reconnects if the connection breaks."""
     after = "0"
 
@@ -275,7 +331,7 @@ def _follow_job(server: Server, job: int, reporter: Reporter, lines: bool) -> di
                 return data
         raise ConnectionError("the stream ended")
 
-    with _EventPrinter(reporter, lines) as view:
+    with _EventPrinter(reporter, lines, shows_next) as view:
         try:
             return server.retry(reporter, show_events)
         except (ValueError, KeyError, TypeError) as error:
@@ -288,14 +344,16 @@ def _follow_job(server: Server, job: int, reporter: Reporter, lines: bool) -> di
 class _EventPrinter(ExitStack):
     """Shows events on the terminal: lines as they are, progress as a bar, which it can close."""
 
-    def __init__(self, reporter: Reporter, lines: bool) -> None:
+    def __init__(self, reporter: Reporter, lines: bool, shows_next: bool = True) -> None:
         super().__init__()
         self._reporter = reporter
         self._lines = lines
+        # The error is also the job's message.
+        self._hidden_starts = ("error: ",) if shows_next else ("error: ", "Next: ")
         self._counter: Counter | None = None
         self._finished: set[tuple[str, int]] = set()
         """Tasks whose end was shown. After a reconnection, they are sent again."""
-        self._waiting_state = ""
+        self._awaited = ""
 
     def show(self, event: str, data: dict[str, Any]) -> None:
         """Show one event."""
@@ -304,17 +362,17 @@ class _EventPrinter(ExitStack):
         elif event == "progress":
             self._show_progress(data)
         elif event == "job":
-            if data["state"] in ("queued", "waiting") and data["state"] != self._waiting_state:
-                self._waiting_state = data["state"]
-                why = "its turn" if data["state"] == "queued" else "another job"
-                self._reporter.say(f"job {data['id']} is waiting for {why}")
+            awaited = " and ".join(f"job {job}" for job in data.get("waits_for", ())) or "its turn"
+            if data["state"] in ("queued", "waiting") and awaited != self._awaited:
+                self._awaited = awaited
+                self._reporter.say(f"job {data['id']} is waiting for {awaited}")
 
     def _show_line(self, text: str) -> None:
         if self._counter is not None and self._counter.done >= self._counter.total:
             self.close()  # so that the line appears below the finished bar
         if text.startswith("warning: "):
             self._reporter.warn(text.removeprefix("warning: "))
-        elif self._lines and not text.startswith("error: "):  # the error is also the job's message
+        elif self._lines and not text.startswith(self._hidden_starts):
             self._reporter.say(text)
 
     def _show_progress(self, data: dict[str, Any]) -> None:

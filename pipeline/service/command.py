@@ -107,6 +107,11 @@ def _wrap_with_server_option(function: Callable[..., None]) -> Callable[..., Non
         kind = str(ctx.info_name)
         options = _collect_given_options(ctx, values)
         reporter = Reporter(options.pop("quiet", False))
+        source = ctx.get_parameter_source("server")
+        if source and source.name == "ENVIRONMENT" and "://" in str(options.get("manifest")):
+            # The variable is set for the token, and a job could not read a URL.
+            reporter.say("note: running on this machine, as the manifest is a URL")
+            return function(**values)
         connection = client.Server(server, remote.read_token())
         if kind == "predict" and (files := _find_local_files(options["names"], reporter)):
             arguments = {k: v for k, v in options.items() if k not in ("names", "out", "json")}
@@ -118,7 +123,13 @@ def _wrap_with_server_option(function: Callable[..., None]) -> Callable[..., Non
         show = "json" in options or KINDS[kind].prints
         if not KINDS[kind].prints:  # these always return JSON
             options.pop("json", None)
-        client.run_remote_job(connection, kind, options, reporter, show=show)
+        if kind in ("pack", "import", "flow"):
+            from vsodpipe.service.local_inputs import run_with_inputs
+
+            outcome = run_with_inputs(connection, kind, options, reporter)
+            print_outcome(outcome, reporter, as_json=show)
+        else:
+            client.run_remote_job(connection, kind, options, reporter, show=show)
 
     signature = inspect.signature(function, eval_str=True)
     kind = inspect.Parameter.KEYWORD_ONLY

@@ -93,6 +93,18 @@ def write_data(root: Path) -> Path:
     return root
 
 
+def format_coco(video: str) -> str:
+    """Return a COCO file with a rectangle in three frames of 48x64 pixels."""
+    frames = [
+        {"id": n, "file_name": f"{video}/{n:05d}.jpg", "width": 64, "height": 48} for n in range(3)
+    ]
+    shape = {"category_id": 1, "segmentation": [[8, 20, 30, 20, 30, 40, 8, 40]]}
+    labels = [{"id": n, "image_id": n, **shape} for n in range(3)]
+    return json.dumps(
+        {"categories": [{"id": 1, "name": "cat"}], "images": frames, "annotations": labels}
+    )
+
+
 def quiet_port() -> int:
     """Return a free port that the system does not assign to other programs.
 

@@ -7,6 +7,7 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 
 import cv2
+import fsspec
 import numpy as np
 import zarr
 from PIL import Image
@@ -112,12 +113,13 @@ def check_flow_files(pattern: Path, form: str, key: str, frames: list[Frame]) ->
 # Stores
 
 
-def check_store_format(path: Path, compression: str, stored_flow: str) -> None:
+def check_store_format(path: str, compression: str, stored_flow: str) -> None:
     """Raise Fault unless a store has this compression, and only the forms of flow asked for."""
     if compression == "hdf5":
-        require(path.read_bytes().startswith(b"\x89HDF"), "other format", str(path))
+        require(Path(path).read_bytes().startswith(b"\x89HDF"), "other format", str(path))
         return
-    attributes = json.loads((path / "zarr.json").read_text())["attributes"]
+    with fsspec.open(f"{path}/zarr.json") as file:
+        attributes = json.load(file)["attributes"]
     require(attributes["compression"] == compression, "other compression", str(path))
     forms = {"images": {"flow_picture"}, "vectors": {"flow"}, "both": {"flow", "flow_picture"}}
     found = forms["both"].intersection(attributes["arrays"])

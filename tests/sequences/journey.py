@@ -61,6 +61,8 @@ SEED = 3
 HELD_OUT_SHARE = 0.3
 INFERENCE_BATCH = 3
 ENGINE = Path(__file__).with_name("engine.py")
+SERVED_ENGINE = "known"
+"""The same engine as a plug-in, since a server takes no files with code."""
 NETWORK = Path(probe.__file__)
 MASKS = "far/from/frames"
 """Where no command finds the masks without --masks."""
@@ -141,6 +143,8 @@ class Journey:
             self.choices.direction = "forward"  # both directions are stored as vectors
         self.segment_ends: dict[Path, float] | None = {} if choices.get("segments") else None
         """If video files go on past their videos: the second at which each video ends."""
+        self.server = choices.get("server")
+        """The URL of a server that computes the flow, and packs video files."""
         self.log: list[str] = []
         self.names = [MAIN, OTHER] if self.choices.mixture else [MAIN]
         self.files: dict[str, Expected] = {}
@@ -213,6 +217,14 @@ class Journey:
     def type(self, *words: object) -> shell.Result:
         """Run a command that has to work; the first time, the chosen one is interrupted."""
         command = [str(word) for word in words]
+        if self.server and self.is_for_server(command):
+            if command[0] == "flow":  # the name of a dataset would mean that of the server
+                command[1] = self.locate_files(command[1])
+            names = {str(ENGINE): SERVED_ENGINE}
+            command = [
+                names.get(word, word.removeprefix(f"{self.server}/data/")) for word in command
+            ]
+            command += ["--server", self.server]
         if command[0] == self._interruption:
             self._interruption = None
             self.log.append(f"# Ctrl-C in {command[0]}")
@@ -225,6 +237,11 @@ class Journey:
         is_outdated = command[0] in ("train", "test", "eval") and result.names(*OUTDATED)
         require(not is_outdated, "false alarm", result.text)
         return result
+
+    def is_for_server(self, command: list[str]) -> bool:
+        """Return whether a command computes flow, or writes a store of the server."""
+        is_served = command[0] == "pack" and any(self.server in word for word in command[2:])
+        return command[0] == "flow" or is_served
 
     # From the user's files to flow and stores
 
@@ -284,6 +301,8 @@ class Journey:
     def locate_store(self, name: str) -> str:
         """Return the path of the store that the user packs of a dataset."""
         folder = "datasets/" if self.choices.form in IN_DATA_ROOT else ""
+        if self.server and self.choices.form == "video files":
+            folder = f"{self.server}/data/"
         return f"{folder}{name}.{'h5' if self.choices.compression == 'hdf5' else 'zarr'}"
 
     def write_files(self, name: str, videos: dict[str, Video]) -> None:
@@ -462,7 +481,7 @@ class Journey:
         choices = self.choices
         is_copy_of_hdf5 = choices.compression == "hdf5" and path.endswith(".zarr")
         compression = "lossless" if is_copy_of_hdf5 else choices.compression
-        checks.check_store_format(Path(path), compression, choices.stored_flow)
+        checks.check_store_format(path, compression, choices.stored_flow)
         inputs = {"img": "img", "gt": "gt", "flow": "flow"}
         options = {}
         inputs |= {"depth": "depth"} if choices.depth else {}

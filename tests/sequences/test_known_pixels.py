@@ -1,16 +1,19 @@
 """Known pixels come out right at every step, for every pair of the values that users vary."""
 
+import os
 from itertools import combinations, product
 
 import numpy as np
 import pytest
 
+from helpers.serving import serving
 from helpers.slow import slow_except
 from sequences import reference_metrics
 from sequences.combinations import Choice, Table
 from sequences.covering import read_combinations, shrink_cover
-from sequences.journey import travel
+from sequences.journey import ENGINE, SERVED_ENGINE, travel
 from sequences.table import IMPORTED, TABLE
+from vsodpipe.io.files import write_bytes
 from vsodpipe.score.metrics.table import METRICS
 
 COMBINATIONS = read_combinations()
@@ -35,6 +38,34 @@ def test_from_imported_flow_to_metrics(row):
 def test_from_segments_to_metrics(row):
     # The given flow of the reference would lead out of the segments at their ends.
     travel(row | {"segments": True, "origin": "engine"})
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("wanted", "changes"),
+    [
+        ({"form": "video files", "origin": "given to pack", "update": "none"}, {}),
+        ({"form": "video files", "origin": "engine", "update": "other frames"}, {"segments": True}),
+        ({"form": "flat", "way": "flow and pack", "update": "other frames"}, {}),
+        ({"form": "davis", "way": "flow and pack", "update": "corrected masks"}, {}),
+    ],
+)
+def test_through_a_server_to_metrics(wanted, changes, tmp_path):
+    """The journey has a folder of its own, so the server has only what it is sent."""
+    plugin = {
+        "known-1.dist-info/METADATA": "Name: known\nVersion: 1",
+        "known-1.dist-info/entry_points.txt": f"[vsodpipe.engines]\n{SERVED_ENGINE} = known",
+        "known.py": f"from vsodpipe import flows\n"
+        f"create = lambda name: flows.create({str(ENGINE)!r})",
+    }
+    for name, text in plugin.items():
+        write_bytes(tmp_path / "plugin" / name, text.encode())
+    paths = os.pathsep.join([str(tmp_path / "plugin"), str(ENGINE.parents[1])])
+    (tmp_path / "datasets").mkdir()
+    row = next(row for row in COMBINATIONS if wanted.items() <= row.items())
+    with serving(tmp_path / "datasets", log=tmp_path / "log", PYTHONPATH=paths) as server:
+        travel(row | changes | {"server": server.url, "interruption": "none"})
+        assert server.get("/api/jobs?state=done").json["jobs"]
 
 
 def test_every_metric_has_a_reference():

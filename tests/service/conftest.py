@@ -28,5 +28,6 @@ def server(shared_server: Server) -> Iterator[Server]:
         if job["state"] in OPEN:
             shared_server.post(f"/api/jobs/{job['id']}/cancel")
             shared_server.wait(job["id"])
-    for folder in (*home.glob("datasets/[!.]*"), *home.glob("manifests"), *home.glob("runs")):
+    data = (*home.glob("datasets/[!.]*"), *home.glob("datasets/.sources"))
+    for folder in (*data, *home.glob("manifests"), *home.glob("runs")):
         shutil.rmtree(folder)

@@ -108,12 +108,12 @@ def test_wrong_addresses(server: Server, vsodpipe: Run) -> None:
         ("http://me:secret@x", "put the token in VSODPIPE_TOKEN"),
         ("http://a..b", "expected http://HOST:PORT"),
         ("http://[::1", "expected http://HOST:PORT"),
-        (f"{server.url}/static", "/static/api/jobs: not found"),
+        (f"{server.url}/static", "/static/api/me: not found"),
     ):
         code, _, err = vsodpipe("flow", "TINY_test", "--server", url)
         assert code in (1, 2) and said in err and len(err.splitlines()) == 1, err
-    code, _, err = vsodpipe("flow", "TINY_test", "--out", "x", "--server", server.url)
-    assert code == 2 and "--out is not available over HTTP" in err
+    code, _, err = vsodpipe("flow", "TINY_test", "--data", "x", "--server", server.url)
+    assert code == 2 and "--data is not available over HTTP: the server has one" in err
 
 
 def child(server: Server, **more: Any) -> subprocess.Popen[bytes]:

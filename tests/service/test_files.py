@@ -11,7 +11,6 @@ import pytest
 
 pytest.importorskip("starlette", reason="the extra serve is not installed")
 
-from starlette.applications import Starlette
 from starlette.testclient import TestClient
 
 from helpers import epochs
@@ -25,6 +24,7 @@ from vsodpipe.manifest.saving import make_root_relative
 from vsodpipe.manifest.schema import Source, resolve_root
 from vsodpipe.resolve.names import open_source
 from vsodpipe.service.data import files as data_files
+from vsodpipe.service.server.app import assemble_app
 from vsodpipe.service.server.settings import Settings
 
 BODY = bytes(range(256)) * 12289  # a little more than three chunks
@@ -41,7 +41,7 @@ def settings(tmp_path: Path) -> Settings:
 
 @pytest.fixture
 def client(settings: Settings) -> Iterator[TestClient]:
-    with TestClient(Starlette(routes=data_files.create_routes(settings))) as made:
+    with TestClient(assemble_app(settings, data_files.create_router(settings))) as made:
         yield made
 
 
@@ -140,7 +140,7 @@ def test_the_root_of_a_manifest_leads_to_the_data(tmp_path: Path, inside: str) -
     (settings.data / "x.txt").write_bytes(b"x")
     root = make_root_relative(settings.data, settings.manifests)
     url = resolve_root(root, "http://testserver/manifests/a.json")
-    with TestClient(Starlette(routes=data_files.create_routes(settings))) as client:
+    with TestClient(assemble_app(settings, data_files.create_router(settings))) as client:
         assert client.get(f"{url}/x.txt").content == b"x"
         assert client.get("/data/x.txt").content == b"x"
         assert client.get("/other/x.txt").status_code == 404
@@ -155,7 +155,9 @@ def url(source: Source, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iter
     pytest.importorskip("aiohttp", reason="aiohttp is not installed")
     use_small_shards(monkeypatch)
     pack_train(source, Path(source.root) / "TINY_train.zarr")
-    with served(Starlette(routes=data_files.create_routes(settings_of(tmp_path)))) as started:
+    with served(
+        assemble_app(settings_of(tmp_path), data_files.create_router(settings_of(tmp_path)))
+    ) as started:
         yield started
 
 

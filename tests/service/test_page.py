@@ -260,7 +260,7 @@ def test_from_videos_to_a_report_by_clicks(page: Any, server: Server, tmp_path: 
     (tmp_path / "broken.mp4").write_bytes(b"no video")
     drop_files(page, "#source-drop", sorted(tmp_path.glob("*.mp4")))
     expect(page.locator("#source-faults")).to_contain_text("broken.mp4: not a known video")
-    page.get_by_label("Choose a folder of masks").set_input_files(tmp_path / "masks")
+    page.get_by_label("Choose a folder").set_input_files(tmp_path / "masks")
     expect(page.locator("#sources td:nth-child(3)")).to_have_text(["8", "8"])
 
     page.get_by_role("link", name="Next: prepare").click()
@@ -290,7 +290,7 @@ def test_from_videos_to_a_report_by_clicks(page: Any, server: Server, tmp_path: 
     report.value.close()
     expect(page.locator("#run .scores")).to_contain_text("J&F")
     page.get_by_role("link", name="Jobs").click()
-    assert str(server.log.parent) not in page.locator("#past").inner_text()
+    assert str(server.log.parent) not in page.locator("#past").text_content()
 
 
 def test_from_an_upload_over_a_dragged_selection_to_training(page, server, tmp_path) -> None:
@@ -308,7 +308,7 @@ def test_from_an_upload_over_a_dragged_selection_to_training(page, server, tmp_p
     page.get_by_label("Name of the new dataset").fill("lab")
     with page.expect_request("**/api/uploads/*"):
         drop_files(page, "#source-drop", sorted(tmp_path.glob("*.mp4")))
-    page.get_by_label("Choose a folder of masks").set_input_files(tmp_path / "masks")
+    page.get_by_label("Choose a folder").set_input_files(tmp_path / "masks")
     open_step(page, "Prepare")
     prepare = page.get_by_role("button", name="Prepare")
     expect(page.locator("#unsent")).to_contain_text("Still sending 6 files")
@@ -535,7 +535,10 @@ def test_a_job_that_is_refused_and_one_that_is_cancelled(page: Any, server: Serv
     page.get_by_role("button", name="Start").click()
     card = page.locator("#open article")
     expect(card).to_contain_text("vsodpipe flow --engine=dis TINY_train TINY_test")
-    card.get_by_role("button", name="cancel").click()
+    with page.expect_event("dialog") as asked:
+        page.once("dialog", lambda dialog: dialog.accept())
+        card.get_by_role("button", name="cancel").click()
+    assert "(flow TINY_train and 1 more)?" in asked.value.message
     row = page.locator("#past tbody tr").first
     expect(row).to_contain_text("cancelled")
     held.release()

@@ -13,7 +13,6 @@ import pytest
 
 pytest.importorskip("starlette", reason="the extra serve is not installed")
 
-from starlette.applications import Starlette
 from starlette.testclient import TestClient
 
 from faults.proxy import proxy
@@ -25,6 +24,7 @@ from vsodpipe.service import client
 from vsodpipe.service.data import files, state
 from vsodpipe.service.jobs import requests, routes
 from vsodpipe.service.server import process as server_process
+from vsodpipe.service.server.app import assemble_app
 from vsodpipe.service.server.settings import Settings
 
 Run = Callable[..., tuple[int, str, str]]
@@ -64,7 +64,7 @@ def test_results_are_at_urls(settings: Settings) -> None:
         write_bytes(file, b"content")
     row = {"video": "a b", "maps": {"motion": str(maps)}, "overlay": str(overlay), "frames": 1}
     row["elsewhere"] = str(settings.data / "x")
-    app = Starlette(routes=[*routes.create_routes(), *files.create_routes(settings)])
+    app = assemble_app(settings, routes.router, files.create_router(settings))
     jobs = {1: {"kind": "predict", "summary": {"videos": [row]}}}
     app.state.jobs, app.state.settings = SimpleNamespace(get=jobs.__getitem__), settings
     client = TestClient(app)
@@ -137,7 +137,7 @@ def test_a_server_starts_in_an_empty_folder(
 def test_maps_are_a_layer_of_the_viewer(settings: Settings) -> None:
     write_video(settings.data / "TINY_test" / "dice", 1, 2, (32, 32))
     write_bytes(settings.runs / "p/maps/TINY_test/dice_maps/00001.png", b"content")
-    client = TestClient(Starlette(routes=state.create_routes(settings)))
+    client = TestClient(assemble_app(settings, state.create_router(settings)))
     answer = client.get("/api/data/TINY_test/frames?video=dice").json()
     url = "/runs/p/maps/TINY_test/dice_maps/00001.png"
     assert answer["maps"] == [{"run": "p", "files": [None, url]}]
@@ -156,7 +156,7 @@ def test_deleting_leaves_the_files_of_others(settings):
     done = {"id": 1, "kind": "predict", "state": "done", "created": 0.0}
     done |= {"arguments": {"names": [str(others[2])]}, "summary": {"videos": [row]}}
     jobs = {1: done, 2: done | {"id": 2, "state": "running"}, 3: done | {"id": 3, "kind": "train"}}
-    app = Starlette(routes=routes.create_routes())
+    app = assemble_app(settings, routes.router)
     app.state.jobs = SimpleNamespace(get=jobs.__getitem__, delete=jobs.pop)
     app.state.settings = settings
     client = TestClient(app)

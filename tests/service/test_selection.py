@@ -1,10 +1,8 @@
 """The routes behind the page's filter give what the commands give."""
 
 import base64
-import json
 import os
 import shutil
-from urllib.parse import urlencode
 
 import numpy as np
 import pytest
@@ -12,17 +10,17 @@ import pytest
 pytest.importorskip("starlette", reason="the extra serve is not installed")
 
 from starlette.exceptions import HTTPException
-from starlette.requests import Request
+from starlette.testclient import TestClient
 
 import vsodpipe as vp
 from vsodpipe import models
-from vsodpipe.errors import UsageError
 from vsodpipe.io import images
 from vsodpipe.manifest.schema import read_manifest
 from vsodpipe.models.choose import choose_stage_names
 from vsodpipe.resolve import names
 from vsodpipe.service.data import state
 from vsodpipe.service.jobs.requests import validate_request
+from vsodpipe.service.server.app import assemble_app
 from vsodpipe.service.server.settings import Settings
 
 NAME = "TINY_train"
@@ -38,12 +36,14 @@ def settings(data_root, tmp_path, monkeypatch):
 @pytest.fixture
 def get(settings):
     """Call a route of a dataset in this process; return its JSON or its bytes."""
-    routes = {route.path.rpartition("/")[2]: route for route in state.create_routes(settings)}
+    client = TestClient(assemble_app(settings, state.create_router(settings)))
 
     def call(route, dataset=NAME, **query):
-        scope = {"type": "http", "path_params": {"dataset": dataset}}
-        answer = routes[route].endpoint(Request({**scope, "query_string": urlencode(query)}))
-        return json.loads(answer.body) if "json" in answer.media_type else answer.body
+        start = "/api" if route == "machine" else f"/api/data/{dataset}"
+        answer = client.get(f"{start}/{route}", params=query)
+        if answer.is_error:
+            raise HTTPException(answer.status_code, answer.json()["error"])
+        return answer.json() if "json" in answer.headers["content-type"] else answer.content
 
     return call
 
@@ -83,7 +83,7 @@ def test_statistics_of_other_frames_are_never_used(get, data_root, monkeypatch):
     with monkeypatch.context() as patch:
         patch.setattr(names, "open_source", None)
         assert get("statistics")["version"] == version
-    with pytest.raises(UsageError, match="Did you mean motion"):
+    with pytest.raises(HTTPException, match="400: .*Did you mean motion"):
         get("selection", where="moton > 1", version=version)
     (data_root / NAME / "cube").rename(data_root / NAME / "box")
     assert get("statistics")["version"] not in (None, version)
@@ -93,7 +93,7 @@ def test_statistics_of_other_frames_are_never_used(get, data_root, monkeypatch):
     shutil.copy(masks / "11.png", masks / "8.png")
     assert get("statistics") == {"version": None}
     with pytest.raises(HTTPException, match="no such dataset"):
-        get("statistics", "..")
+        get("statistics", "%2E%2E")
 
 
 def test_the_overlay_shows_the_mask_as_it_is_read(get, data_root):

@@ -18,6 +18,7 @@ from starlette.responses import Response
 
 from helpers import files_below
 from helpers.serving import Server, Stuck, quiet_port, serving, start, write_data
+from vsodpipe.cli.parameters import list_parameters
 from vsodpipe.errors import UsageError
 from vsodpipe.service.jobs import processes, requests
 from vsodpipe.service.jobs.hub import Hub
@@ -134,6 +135,7 @@ def test_a_failed_job_reports_its_error(server: Server) -> None:
     ended = server.wait(server.submit("flow", names=["NOPE"], engine="dis")["id"])
     assert (ended["state"], ended["code"]) == ("failed", 2)
     assert ended["message"].startswith("unknown dataset 'NOPE'") and ended["summary"] is None
+    assert '"reason": "unknown dataset' in server.log.read_text()
 
 
 WRONG = [
@@ -143,7 +145,7 @@ WRONG = [
     ({"kind": "flow", "arguments": {"names": ["a"], "gap": 0}}, "gap: input should be greater"),
     ({"kind": "flow", "arguments": {"names": ["a"], "gap": "1"}}, "gap: input should be a valid"),
     ({"kind": "flow", "arguments": {"names": ["a"], "engin": "dis"}}, "Did you mean engine?"),
-    ({"kind": "flow", "arguments": {"names": ["a"], "out": "/tmp"}}, "--out is not available"),
+    ({"kind": "flow", "arguments": {"names": ["a"], "out": "a/b"}}, "a folder of /api/inputs"),
     ({"kind": "flow", "arguments": {"names": ["a"], "data": "/"}}, "--data is not available"),
     ({"kind": "flow", "arguments": {"names": ["../x"]}}, "expected a path inside"),
     ({"kind": "flow", "arguments": {"names": ["/etc"]}}, "is not inside the folder datasets"),
@@ -217,6 +219,10 @@ def test_descriptions(server: Server) -> None:
     document = server.get("/openapi.json").json
     validate(document)
     assert document["paths"]["/api/jobs"]["post"]["summary"].startswith("Submit a job")
+    for path, methods in document["paths"].items():
+        for operation in methods.values():
+            status, response = min(operation["responses"].items())
+            assert status == "204" or all(c["schema"] for c in response["content"].values()), path
     flow = document["components"]["schemas"]["FlowArguments"]
     assert flow["properties"]["gap"] == {
         "default": 1,
@@ -335,9 +341,7 @@ def test_a_training_continues_in_its_run(tmp_path: Path) -> None:
     }
     Path(run).mkdir(parents=True)
     (Path(run) / "run.json").write_text("{}")
-    again = requests.build_command_line(job, home)
-    resumed = {"train", manifest, f"--resume={run}", "--workers=0", "--json", "--", "dbsnet"}
-    assert set(again) == resumed
+    assert requests.build_command_line(job, home) == first, "settings were dropped"
 
 
 def test_order_of_jobs_on_the_same_data(tmp_path: Path) -> None:
@@ -357,7 +361,8 @@ def test_order_of_jobs_on_the_same_data(tmp_path: Path) -> None:
     scored, again = submit("eval", **score), submit("eval", **score, metric=["mae"])
     everything = submit("manifest")
     own = submit("import", name="holiday", source=["clips"], own=True)
-    assert queue.schedule_jobs(10) == ([first, other], [test, scored, again, everything, own])
+    assert queue.schedule_jobs(10) == ([first, other, own], [test, scored, again, everything])
+    queue.end(own, "done", 0)
     queue.begin(first)
     queue.begin(other)
     assert queue.schedule_jobs(10)[0] == []
@@ -366,11 +371,10 @@ def test_order_of_jobs_on_the_same_data(tmp_path: Path) -> None:
     queue.begin(test)
     queue.end(test, "done", 0)
     queue.end(other, "done", 0)
-    assert queue.schedule_jobs(10)[0] == [scored, again], "two readers cannot run together"
+    assert queue.schedule_jobs(10)[0] == [scored, again, everything]
+    assert queue.schedule_jobs(0)[0] == [] and queue.schedule_jobs(1)[0] == [scored]
     for job in (scored, again, everything):
         queue.end(job, "done", 0)
-    assert queue.schedule_jobs(0)[0] == [] and queue.schedule_jobs(1)[0] == [own]
-    queue.end(own, "done", 0)
     train = {"model": "dbsnet", "manifest": "mix.json"}
     trained = submit("train", **train), submit("train", **train, device="cpu", workers=0)
     assert queue.schedule_jobs(10)[0] == [trained[0]] or Path("/dev/nvidia0").exists()
@@ -403,6 +407,13 @@ def test_forms_offer_only_what_the_server_accepts(kind: str) -> None:
     schema = json.dumps(requests.build_arguments_model(kind).model_json_schema())
     assert not re.search(r"\.py|URL|\.txt", schema), "add a help text to kinds.toml"
     assert KINDS[kind].help.keys() <= list_available_options(kind).keys()
+
+
+@pytest.mark.parametrize("kind", KINDS)
+def test_each_option_is_offered_or_has_a_reason(kind: str) -> None:
+    options = list_parameters(kind).keys()
+    reasons = {option for option in options if KINDS[kind].refused.get(option)}
+    assert options - list_available_options(kind).keys() == reasons, "add it to kinds.toml"
 
 
 def test_too_much_at_once(tmp_path: Path) -> None:

@@ -9,17 +9,22 @@ import pytest
 
 pytest.importorskip("starlette", reason="the extra serve is not installed")
 
-from starlette.applications import Starlette
+import shutil
+from pathlib import Path
+
 from starlette.testclient import TestClient
 
-from helpers import files_below
+import vsodpipe as vp
+from helpers import files_below, write_video
 from helpers.routed import settings_of
+from helpers.serving import format_coco
 from helpers.videos import render_shot, write_file
-from vsodpipe.errors import DataError, UsageError, VsodpipeError
+from vsodpipe.errors import DataError, UsageError
 from vsodpipe.io.files import write_bytes
-from vsodpipe.service.data import sources, upload
+from vsodpipe.service.data import removal, sorting, sources, upload
 from vsodpipe.service.jobs import requests
-from vsodpipe.service.server import guard
+from vsodpipe.service.server.app import assemble_app
+from vsodpipe.store.reader import Store
 
 
 @pytest.fixture
@@ -39,15 +44,13 @@ def add_archive(tmp_path, files):
             archive.writestr(name, data)
     file = tmp_path / f"upload{len(list(tmp_path.glob('upload*')))}" / "a.zip"
     write_bytes(file, content.getvalue())
-    sources.add_file(file, tmp_path / "clips")
+    sorting.add_file(file, tmp_path / "clips")
     return list_files(tmp_path / "clips")
 
 
 @pytest.mark.slow
 def test_an_upload_is_kept_listed_and_deleted(settings, tmp_path):
-    refused = {VsodpipeError: lambda _, error: guard.build_error_response(400, str(error))}
-    routes = [*upload.create_routes(settings), *sources.create_routes(settings)]
-    app = Starlette(routes=routes, exception_handlers=refused)
+    app = assemble_app(settings, upload.create_router(settings), sources.create_router(settings))
     app.state.jobs = None
     client = TestClient(app)
     video = write_file(tmp_path / "cat.mp4", render_shot(0, 3)).read_bytes()
@@ -84,15 +87,44 @@ def test_masks_lose_the_folders_around_their_videos(tmp_path, names, kept):
     assert files == {"videos/cat.mp4", *(f"masks/{name}" for name in kept)}
 
 
+@pytest.mark.slow
+@pytest.mark.parametrize("form", ["nested", "davis", "video with COCO", "frames with COCO"])
+def test_two_archives_of_frames_or_labels_become_one_store(settings, monkeypatch, form):
+    monkeypatch.chdir(settings.data.parent)
+    for seed, name in enumerate(("cat", "dog")):
+        tree = Path("trees", str(seed))
+        write_bytes(tree / "notes.pdf", b"x")
+        write_video(tree / name, seed, 3, (48, 64))
+        if form == "davis":
+            shutil.move(tree / name / "RGB", tree / "JPEGImages" / name)
+            shutil.move(tree / name / "GT", tree / "Annotations" / name)
+        elif "COCO" in form:
+            (tree / "labels.json").write_text(format_coco(name))
+            shutil.rmtree(tree / name / "GT" if "frames" in form else tree / name)
+        if "video" in form:
+            write_file(tree / f"{name}.mp4", render_shot(seed, 3))
+        archive = Path(shutil.make_archive(f"upload{seed}/all", "zip", tree)).absolute()
+        assert sorting.add_file(archive, settings.sources / "a") == ["notes.pdf"]
+    client = TestClient(assemble_app(settings, sources.create_router(settings)))
+    (listed,) = client.get("/api/sources").json()["sources"]
+    values = requests.validate_request("pack", listed["pack_arguments"], settings).values
+    vp.commands.pack(values.pop("name"), **values, engine="dis", size=32, quiet=True)
+    store = Store("datasets/a.zarr")
+    assert list(store.videos) == ["cat", "dog"] and store.has("gt").sum() == 6
+    plan = removal.plan_removal("a", listed["videos"][0]["name"], settings)
+    assert plan.video == "cat" and len(plan.masks) == (0 if "COCO" in form else 3)
+
+
 def test_no_video_replaces_another(tmp_path):
     before = add_archive(tmp_path, {"cat.mp4": b"one"})
     assert add_archive(tmp_path, {"again/cat.mp4": b"one"}) == before
-    for files in ({"cat.avi": b"two", "dog.mp4": b"3"}, {"a/dog.mp4": b"4", "b/dog.mp4": b"5"}):
-        with pytest.raises(DataError, match="has another video of this name"):
-            add_archive(tmp_path, files)
+    with pytest.raises(DataError, match="has another video of this name"):
+        add_archive(tmp_path, {"cat.avi": b"two", "dog.mp4": b"3"})
     with pytest.raises(DataError, match="neither videos nor masks"):
         add_archive(tmp_path, {"list.txt": b"cat.mp4"})
     assert list_files(tmp_path / "clips") == before
+    added = add_archive(tmp_path, {"a/dog.mp4": b"4", "b/dog.mp4": b"5"}) - before
+    assert added == {"videos/a-dog.mp4", "videos/b-dog.mp4"}
 
 
 @pytest.mark.parametrize(

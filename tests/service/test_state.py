@@ -14,7 +14,6 @@ import pytest
 
 pytest.importorskip("starlette", reason="the extra serve is not installed")
 
-from starlette.applications import Starlette
 from starlette.testclient import TestClient
 
 import vsodpipe as vp
@@ -23,7 +22,6 @@ from helpers.stores import pack_train, use_small_shards
 from helpers.videos import render_shot, write_file
 from vsodpipe import record_files
 from vsodpipe.datasets.naming import folders as dataset_folders
-from vsodpipe.errors import VsodpipeError
 from vsodpipe.flows.records import record as flow_record
 from vsodpipe.io import images
 from vsodpipe.io.files import write_bytes
@@ -31,7 +29,7 @@ from vsodpipe.manifest.schema import Source
 from vsodpipe.service.data import inventory
 from vsodpipe.service.data import state as data_state
 from vsodpipe.service.jobs import requests as job_requests
-from vsodpipe.service.server import guard
+from vsodpipe.service.server.app import assemble_app
 from vsodpipe.service.server.settings import Settings
 
 
@@ -43,10 +41,7 @@ def settings(source: Source, tmp_path: Path) -> Settings:
 @pytest.fixture
 def client(settings: Settings, monkeypatch: pytest.MonkeyPatch) -> Iterator[TestClient]:
     monkeypatch.setattr(inventory, "RESCAN_SECONDS", 0.0)
-    refused = {VsodpipeError: lambda _, error: guard.build_error_response(400, str(error))}
-    with TestClient(
-        Starlette(routes=data_state.create_routes(settings), exception_handlers=refused)
-    ) as made:
+    with TestClient(assemble_app(settings, data_state.create_router(settings))) as made:
         yield made
 
 
@@ -254,7 +249,9 @@ def test_still_images_whose_names_look_like_frames(tmp_path: Path) -> None:
         for file in (f"RGB/{name}.png", f"GT/{name}.png"):
             image = images.encode_png(np.full((8, 8), 255, np.uint8))
             write_bytes(tmp_path / "datasets/DUTS_train" / file, image)
-    client = TestClient(Starlette(routes=data_state.create_routes(settings_of(tmp_path))))
+    client = TestClient(
+        assemble_app(settings_of(tmp_path), data_state.create_router(settings_of(tmp_path)))
+    )
     (row,) = client.get("/api/data").json()["datasets"]
     assert (row["videos"], row["frames"], row["masks"]) == (0, 3, 3)
     (video,) = client.get("/api/data/DUTS_train").json()["videos"]

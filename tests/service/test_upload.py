@@ -20,7 +20,6 @@ import pytest
 
 pytest.importorskip("starlette", reason="the extra serve is not installed")
 
-from starlette.applications import Starlette
 from starlette.testclient import TestClient
 
 import vsodpipe.cli.main  # noqa: F401  (the commands that requests are made from)
@@ -29,11 +28,11 @@ from helpers.routed import settings_of
 from vsodpipe import record_files
 from vsodpipe.datasets import catalogue
 from vsodpipe.datasets.importing.user_videos import import_own
-from vsodpipe.errors import DataError, UsageError, VsodpipeError
+from vsodpipe.errors import DataError, UsageError
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.service.data import probe, upload, watch
 from vsodpipe.service.jobs import requests
-from vsodpipe.service.server import guard
+from vsodpipe.service.server.app import assemble_app
 from vsodpipe.service.server.settings import Settings
 
 
@@ -79,8 +78,7 @@ def jobs(settings: Settings) -> Jobs:
 
 @pytest.fixture
 def client(settings: Settings, jobs: Jobs) -> Iterator[TestClient]:
-    refused = {VsodpipeError: lambda _, error: guard.build_error_response(400, str(error))}
-    app = Starlette(routes=upload.create_routes(settings), exception_handlers=refused)
+    app = assemble_app(settings, upload.create_router(settings))
     app.state.jobs = jobs
     with TestClient(app) as made:
         yield made
@@ -158,6 +156,25 @@ def test_folders_without_a_record_are_deleted(client: TestClient, settings: Sett
     os.utime(left, (0, 0))
     announce(client, "surf.mp4", b"x")
     assert not left.exists()
+
+
+def test_abandoned_uploads_block_nobody(client, settings, monkeypatch) -> None:
+    monkeypatch.setattr(upload, "MAX_OPEN_UPLOADS", 1)
+    numbers = []
+    for hours in (3, 2, 1):
+        numbers.append(announce(client, "a.mp4", b"x").json()["id"])
+        folder = settings.state / "uploads" / numbers[-1]
+        for path in (folder, *folder.iterdir()):
+            os.utime(path, (time.time() - 3600 * hours,) * 2)
+    assert {each["id"] for each in client.get("/api/uploads").json()["uploads"]} == {*numbers[1:]}
+
+
+def test_two_new_datasets_never_merge(client) -> None:
+    answers = [
+        announce(client, "a.mp4", b"x", dataset=None, sources="clips", is_new=is_new)
+        for is_new in (True, True, False)
+    ]
+    assert [answer.status_code for answer in answers] == [201, 409, 201]
 
 
 def test_the_probe_has_no_token(

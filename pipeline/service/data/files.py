@@ -17,11 +17,12 @@ from importlib import resources
 from pathlib import Path
 from urllib.parse import urlsplit
 
+from fastapi import APIRouter
 from starlette.datastructures import Headers
 from starlette.exceptions import HTTPException
 from starlette.requests import Request
 from starlette.responses import FileResponse, Response, StreamingResponse
-from starlette.routing import BaseRoute, Mount, Route
+from starlette.routing import Mount
 from starlette.staticfiles import NotModifiedResponse, StaticFiles
 from starlette.types import Receive, Scope, Send
 
@@ -30,6 +31,7 @@ from vsodpipe.errors import use_slashes
 from vsodpipe.io import images
 from vsodpipe.manifest.saving import make_root_relative
 from vsodpipe.manifest.schema import resolve_root
+from vsodpipe.service.server import schemas
 from vsodpipe.service.server.settings import Settings
 from vsodpipe.store.updates import COMMIT, STAGED
 
@@ -62,39 +64,53 @@ _REPORT_POLICY = (
 """Reports are self-contained. Without an origin, they cannot use the viewer's session."""
 
 
-def create_routes(settings: Settings) -> list[BaseRoute]:
-    """Return the routes of the page, the three folders, and the data root as manifests name it."""
+def create_router(settings: Settings) -> APIRouter:
+    """Return the routes of the three folders and of the page."""
+    router = APIRouter()
     runs = ServedFolder(settings.runs)
+    _add_folder(router, "data", ServedFolder(settings.data), "a file of a store or dataset")
+    _add_folder(router, "manifests", ServedFolder(settings.manifests), "a manifest")
+    _add_folder(router, "runs", runs, "a file of a run, such as its weights")
 
-    async def get_page(request: Request) -> Response:
+    @router.get("/", **schemas.declare_content("text/html"))
+    async def get_page() -> Response:
         """Return the page."""
         return FileResponse(_PAGE / "page.html", headers={"cache-control": "no-cache"})
 
-    async def get_asset(request: Request) -> Response:
+    @router.get("/static/{name}", **schemas.declare_content("text/css", "text/javascript"))
+    async def get_asset(name: str) -> Response:
         """Return a script or stylesheet of the page."""
-        file = _ASSETS.get(request.path_params["name"])
+        file = _ASSETS.get(name)
         if file is None:
             raise HTTPException(404, "no such file.")
         return FileResponse(file, headers={"cache-control": "no-cache"})
 
-    def download_folder(request: Request) -> Response:
+    @router.get("/api/folders/{folder:path}.zip", **schemas.declare_content("application/zip"))
+    def download_folder(folder: str) -> Response:
         """Return a folder of a run, such as its maps, as a zip file."""
-        path, status = runs.lookup_path(request.path_params["folder"])
+        path, status = runs.lookup_path(folder)
         if status is None or not os.path.isdir(path):
             raise HTTPException(404, "no such folder.")
         return StreamingResponse(_stream_zip(Path(path)), media_type="application/zip")
 
+    return router
+
+
+def _add_folder(router: APIRouter, name: str, folder: "ServedFolder", content: str) -> None:
+    async def get_file(request: Request, path: str) -> Response:
+        return await folder.get_response(os.path.normpath(path.lstrip("/")), request.scope)
+
+    url = f"/{name}/{{path:path}}"
+    files = schemas.declare_content("application/octet-stream", "*/*", statuses=(200, 206))
+    router.get(url, description=f"Return {content}, or a Range of its bytes.", **files)(get_file)
+    router.head(url, include_in_schema=False)(get_file)
+
+
+def mount_data_root(settings: Settings) -> Mount:
+    """Return the data root at the URL by which manifests name it, which may match any path."""
     root = make_root_relative(settings.data, settings.manifests)
     named = urlsplit(resolve_root(root, "http://host/manifests/x.json")).path
-    return [
-        Route("/", get_page, methods=["GET"]),
-        Route("/static/{name}", get_asset, methods=["GET"]),
-        Route("/api/folders/{folder:path}.zip", download_folder, methods=["GET"]),
-        Mount("/data", ServedFolder(settings.data)),
-        Mount("/manifests", ServedFolder(settings.manifests)),
-        Mount("/runs", runs),
-        Mount(named, ServedFolder(settings.data)),
-    ]
+    return Mount(named, ServedFolder(settings.data))
 
 
 class ServedFolder(StaticFiles):
@@ -119,7 +135,7 @@ class ServedFolder(StaticFiles):
             if self._is_private(path) or not self._may_serve(real):
                 return "", None
             return real, os.stat(real)
-        except OSError:
+        except (OSError, ValueError):
             return "", None
 
     def _may_serve(self, real: str) -> bool:

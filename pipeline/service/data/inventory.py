@@ -211,7 +211,7 @@ class Inventory:
                     where = video_folders.flow.with_name(form) / video_folders.inner
                     if identity := self.read_cached(where, _identify_flow):
                         flows[form, *identity] += 1
-                        row["bytes"] += self.read_cached(where, _sum_file_sizes) or 0
+                        row["bytes"] += self.read_cached(where, sum_file_sizes) or 0
         return {**row, "flow": _list_flows(flows)}
 
 
@@ -225,7 +225,7 @@ def _count_flat_dataset(frame_folder: Path) -> dict[str, Any]:
         "videos": len(videos),
         "frames": len(frames),
         "masks": sum(frame.gt is not None for frame in frames),
-        "bytes": _sum_file_sizes(folder),
+        "bytes": sum_file_sizes(folder),
         "flow": _list_flows(
             Counter((form, *identity) for form, identity in identities if identity)
         ),
@@ -251,9 +251,9 @@ def _measure_images(folder: Path) -> tuple[int, int]:
     return len(files), sum(file.stat().st_size for file in files if file.exists())
 
 
-def _sum_file_sizes(folder: Path) -> int:
-    """Return the total bytes of all files below a folder."""
-    return sum(path.stat().st_size for path in folder.rglob("*") if path.is_file())
+def sum_file_sizes(path: Path) -> int:
+    """Return the bytes of a file, or of all files below a folder."""
+    return sum(file.stat().st_size for file in (path, *path.rglob("*")) if file.is_file())
 
 
 def _list_subfolders(folder: Path) -> list[str]:

@@ -1,13 +1,10 @@
 """Checking an uploaded file in a separate process, as decoders may crash.
 
-python -m vsodpipe.service.data.probe FILE CRC32C    prints an error to stderr if FILE is invalid
+python -m vsodpipe.service.data.probe FILE    prints an error to stderr if FILE is invalid
 """
 
 import sys
-from collections import deque
 from pathlib import Path
-
-import google_crc32c
 
 from vsodpipe.errors import DataError, VsodpipeError
 from vsodpipe.io import archive, images
@@ -25,18 +22,8 @@ _SIGNATURES = (
 """Signatures of video containers. FFmpeg would also accept playlists that refer to other files."""
 
 
-def check_upload(file: Path, crc32c: str = "") -> None:
-    """Raise DataError unless `file` is a safe archive, or a video that can be decoded.
-
-    `crc32c` is its expected checksum, if known.
-    """
-    if crc32c:
-        checksum = google_crc32c.Checksum()
-        with open(file, "rb") as opened:
-            deque(checksum.consume(opened, 2**20), maxlen=0)
-        digest = checksum.digest().hex()
-        if digest != crc32c:
-            raise DataError(f"{file}: got checksum {digest}, expected {crc32c}. Upload it again.")
+def check_upload(file: Path) -> None:
+    """Raise DataError unless `file` is a safe archive, or a video that can be decoded."""
     if file.suffix.lower() not in images.VIDEO_SUFFIXES:
         if not archive.is_archive(file):
             raise DataError(f"{file}: not an archive (zip, tar).")
@@ -51,6 +38,6 @@ def check_upload(file: Path, crc32c: str = "") -> None:
 
 if __name__ == "__main__":
     try:
-        check_upload(Path(sys.argv[1]), *sys.argv[2:])
+        check_upload(Path(sys.argv[1]))
     except (VsodpipeError, OSError) as error:
         sys.exit(str(error))

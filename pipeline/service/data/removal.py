@@ -25,6 +25,7 @@ from vsodpipe.provenance.records.source_list import find_origin
 from vsodpipe.resolve.compact import locate_store
 from vsodpipe.resolve.stores import describe_videos
 from vsodpipe.runtime import locks
+from vsodpipe.service.data.sorting import LABEL_SUFFIXES, get_stem
 from vsodpipe.service.server.settings import MASKS, VIDEOS, Settings
 from vsodpipe.store.reader import Store
 
@@ -77,9 +78,12 @@ def plan_removal(dataset: str, upload: str, settings: Settings) -> UploadRemoval
 def _list_masks(folder: Path, upload: str, packed: Sequence[str]) -> list[str]:
     """Return the uploaded masks of a video; `pack` might give those that stay to another one."""
     masks = folder / MASKS
-    files = {*(masks / Path(upload).stem).rglob("*"), *map(Path, packed)}
+    own = masks / get_stem(folder / VIDEOS / upload)
+    files = {*own.rglob("*"), *map(Path, packed)}
     if len(folders.list_entries(folder / VIDEOS)) == 1:  # whose masks need no folder
         files.update(folders.list_entries(masks))
+    else:  # an export may also have the labels of other videos
+        files = {f for f in files if f.suffix.lower() not in LABEL_SUFFIXES or own in f.parents}
     root = masks.resolve()
     existing = {file.resolve() for file in files if file.is_file()}
     return sorted(str(file.relative_to(root)) for file in existing if file.is_relative_to(root))

@@ -12,13 +12,15 @@ from vsodpipe.errors import DataError
 from vsodpipe.io.files import read_json
 from vsodpipe.score import saved
 from vsodpipe.score.protocols import METRICS
-from vsodpipe.service.data.inventory import Inventory, build_url
+from vsodpipe.service.data.inventory import Inventory, build_url, sum_file_sizes
 from vsodpipe.service.server.settings import Settings
 
 RUN_RECORDS = (record_files.RUN, record_files.A2S_CHAIN)
 """Files that mark a folder as a run, of one network or a chain."""
 FINAL_STEPS = "stage2-*"
 """The runs inside a chain whose networks are evaluated."""
+SIZE_SECONDS = 300.0
+"""Seconds for which the size of a folder is kept, unless its own entries change."""
 SCORE_CHECK_SECONDS = 30.0
 """Seconds for which a comparison of a result with its files is kept."""
 
@@ -55,6 +57,15 @@ def describe_runs(inventory: Inventory, root: Path) -> list[dict[str, Any]]:
                 reports += sorted(folder.parent.glob("[!.]*.html"))
             row = {
                 "checkpoints": sorted(p.stem for p in folders.list_entries(folder / "checkpoints")),
+                "weights": [
+                    build_url("runs", file.relative_to(root).as_posix())
+                    for run in (folder, *sorted(folder.glob(FINAL_STEPS)))
+                    for file in sorted(folders.list_entries(run / "checkpoints"))
+                ],
+                "bytes": sum(
+                    inventory.read_cached(entry, sum_file_sizes, SIZE_SECONDS) or 0
+                    for entry in folders.list_entries(folder)
+                ),
                 "maps": sorted(path.name for path in folders.list_entries(folder / "maps")),
                 "scores": [
                     row

@@ -14,15 +14,14 @@ from contextlib import suppress
 from dataclasses import asdict, dataclass
 from itertools import chain
 from pathlib import Path
-from typing import Any
+from typing import Annotated, Any
 
 import cv2
 import numpy as np
+from fastapi import APIRouter, Query
 from numpy.typing import NDArray
 from starlette.exceptions import HTTPException
-from starlette.requests import Request
-from starlette.responses import JSONResponse, Response
-from starlette.routing import BaseRoute, Route
+from starlette.responses import Response
 
 from vsodpipe.datasets import card
 from vsodpipe.errors import VsodpipeError
@@ -34,6 +33,7 @@ from vsodpipe.resolve.dataset import Dataset, list_datasets
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.service.data.inventory import Inventory
 from vsodpipe.service.data.stores import JPEG_QUALITY, locate_metadata, open_store
+from vsodpipe.service.server import schemas
 from vsodpipe.service.server.settings import Settings
 from vsodpipe.stats import findings, summary, where
 from vsodpipe.stats.distributions import BinnedValues
@@ -103,47 +103,45 @@ class _Snapshot:
             return self.statistics
 
 
-def create_routes(settings: Settings, inventory: Inventory) -> list[BaseRoute]:
-    """Return the routes. Starlette runs these functions in threads, as they read the disk."""
+def create_router(settings: Settings, inventory: Inventory) -> APIRouter:
+    """Return the routes. FastAPI runs these functions in threads, as they read the disk."""
+    router = APIRouter()
     datasets = _OpenDatasets(settings, inventory)
 
-    def get_statistics(request: Request) -> JSONResponse:
+    @router.get("/api/data/{dataset}/statistics", response_model=schemas.Statistics)
+    def get_statistics(dataset: str) -> dict[str, Any]:
         """Return what `stats --json` prints, and its `version`, null until `stats` has run."""
-        statistics = datasets.open_dataset(request.path_params["dataset"]).load_statistics()
+        statistics = datasets.open_dataset(dataset).load_statistics()
         if statistics is None:
-            return JSONResponse({"version": None})
-        return JSONResponse({**statistics.summary, "version": statistics.version})
+            return {"version": None}
+        return {**statistics.summary, "version": statistics.version}
 
-    def get_selection(request: Request) -> JSONResponse:
+    @router.get("/api/data/{dataset}/selection", response_model=schemas.Selection)
+    def get_selection(
+        dataset: str, text: Annotated[str, Query(alias="where")] = "", version: str | None = None
+    ) -> dict[str, Any]:
         """Return the frames that `manifest --where` would keep of the statistics in `version`."""
-        name = request.path_params["dataset"]
-        text = request.query_params.get("where", "")
         expression = where.parse_expression(text) if text.strip() else where.Expression("", ())
-        statistics = datasets.get_statistics(name, request.query_params.get("version"))
-        return JSONResponse(_describe_selection(statistics, expression))
+        statistics = datasets.get_statistics(dataset, version)
+        return _describe_selection(statistics, expression)
 
-    def get_overlay(request: Request) -> Response:
+    @router.get("/api/data/{dataset}/overlay", **schemas.declare_content("image/jpeg"))
+    def get_overlay(dataset: str, video: str = "", frame: str = "") -> Response:
         """Return a frame, given by its name, with its mask as training reads it laid over it."""
-        name = request.path_params["dataset"]
-        place = (request.query_params.get("video", ""), request.query_params.get("frame", ""))
-        content = datasets.render_image(name, lambda dataset: _render_overlay(dataset, *place))
+        content = datasets.render_image(
+            dataset, lambda opened: _render_overlay(opened, video, frame)
+        )
         return Response(content, media_type="image/jpeg", headers={"cache-control": "no-cache"})
 
-    def get_thumbnail(request: Request) -> Response:
+    @router.get("/api/data/{dataset}/thumbnail", **schemas.declare_content("image/jpeg"))
+    def get_thumbnail(dataset: str, video: str = "", v: str = "") -> Response:
         """Return a small image of a video: its first frame with a mask, else its first."""
-        name = request.path_params["dataset"]
-        video = request.query_params.get("video", "")
-        content = datasets.render_image(name, lambda dataset: _render_thumbnail(dataset, video))
+        content = datasets.render_image(dataset, lambda opened: _render_thumbnail(opened, video))
         # the page adds the version of the statistics, which changes with the dataset
-        caching = "private, max-age=3600" if "v" in request.query_params else "no-cache"
+        caching = "private, max-age=3600" if v else "no-cache"
         return Response(content, media_type="image/jpeg", headers={"cache-control": caching})
 
-    return [
-        Route("/api/data/{dataset}/statistics", get_statistics, methods=["GET"]),
-        Route("/api/data/{dataset}/selection", get_selection, methods=["GET"]),
-        Route("/api/data/{dataset}/overlay", get_overlay, methods=["GET"]),
-        Route("/api/data/{dataset}/thumbnail", get_thumbnail, methods=["GET"]),
-    ]
+    return router
 
 
 class _OpenDatasets:

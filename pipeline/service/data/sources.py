@@ -1,94 +1,103 @@
 """Uploaded videos and masks, kept as they are until `pack` makes a store of them.
 
     DATA/.sources/clips/videos/cat.mp4
+    DATA/.sources/clips/videos/dog/00000.jpg
     DATA/.sources/clips/masks/cat/00000.png
+    DATA/.sources/clips/masks/labels.json
 
 The folder is hidden, so it is neither served nor taken for a dataset.
 """
 
 import asyncio
-import filecmp
-import os
 import re
-from collections.abc import Container, Sequence
 from pathlib import Path
 from typing import Any
 
+from fastapi import APIRouter
 from starlette.exceptions import HTTPException
 from starlette.requests import Request
-from starlette.responses import JSONResponse, Response
-from starlette.routing import BaseRoute, Route
+from starlette.responses import Response
 
 from vsodpipe import record_files
 from vsodpipe.datasets import card
 from vsodpipe.datasets.naming import folders
-from vsodpipe.errors import DataError, UsageError
-from vsodpipe.io import archive, images
+from vsodpipe.errors import UsageError
+from vsodpipe.io import images
 from vsodpipe.io.files import remove
-from vsodpipe.runtime.progress import Reporter
 from vsodpipe.service.data import removal as removals
-from vsodpipe.service.jobs import requests
+from vsodpipe.service.data.inventory import sum_file_sizes
+from vsodpipe.service.data.sorting import LABEL_SUFFIXES, get_stem, list_files
+from vsodpipe.service.jobs import conflicts
+from vsodpipe.service.server import schemas
 from vsodpipe.service.server.settings import MASKS, VIDEOS, Settings
 
 NAME = r"^[A-Za-z0-9_][A-Za-z0-9_.-]{0,127}$"
 """The name of a dataset."""
 
 
-def create_routes(settings: Settings) -> list[BaseRoute]:
+def create_router(settings: Settings) -> APIRouter:
     """Return the routes. They read the disk in threads."""
+    router = APIRouter()
     removing = asyncio.Lock()
 
-    def list_sources(request: Request) -> Response:
+    @router.get("/api/sources", response_model=schemas.SourcesList)
+    def list_sources() -> dict[str, Any]:
         """List the uploaded videos and masks of each dataset, and how `pack` names them."""
-        datasets = map(_describe_sources, sorted(folders.list_entries(settings.sources)))
-        return JSONResponse({"sources": list(datasets)})
+        datasets = map(
+            _describe_sources, sorted({*folders.list_entries(settings.sources)} - {settings.inputs})
+        )
+        return {"sources": list(datasets)}
 
-    def delete_source(request: Request) -> Response:
+    @router.delete("/api/sources/{dataset}/{kind}/{name}", status_code=204)
+    def delete_source(dataset: str, kind: str, name: str) -> Response:
         """Delete an uploaded video, or a folder of masks; a store keeps what it has packed."""
-        dataset = request.path_params["dataset"]
-        remove(_find_upload(request, request.path_params["kind"], settings))
-        if not _list_files(settings.sources / dataset):
+        remove(_find_upload(dataset, kind, name, settings))
+        if not list_files(settings.sources / dataset):
             remove(settings.sources / dataset)
         return Response(status_code=204)
 
-    async def get_removal(request: Request) -> Response:
+    @router.get("/api/sources/{dataset}/videos/{name}/removal", response_model=schemas.RemovalPlan)
+    async def get_removal(request: Request, dataset: str, name: str) -> dict[str, Any]:
         """Say what removing an uploaded video would do to masks, store and manifests."""
-        removal = await _plan_removal(request, settings)
-        return JSONResponse(await asyncio.to_thread(removals.describe_removal, removal, settings))
+        removal = await _plan_removal(request, dataset, name, settings)
+        return await asyncio.to_thread(removals.describe_removal, removal, settings)
 
-    async def remove_video(request: Request) -> Response:
+    @router.post(
+        "/api/sources/{dataset}/videos/{name}/removal",
+        response_model=schemas.RemovalStart,
+        responses={202: {"model": schemas.RemovalStart}},
+    )
+    async def remove_video(
+        request: Request, response: Response, dataset: str, name: str
+    ) -> dict[str, Any]:
         """Remove an uploaded video from store, manifests and uploads; `job` is null if done."""
         async with removing:
-            removal = await _plan_removal(request, settings)
+            removal = await _plan_removal(request, dataset, name, settings)
             if removal.video is not None and not removal.is_last:
-                return JSONResponse({"job": request.app.state.jobs.submit_removal(removal)}, 202)
+                response.status_code = 202
+                return {"job": request.app.state.jobs.submit_removal(removal)}
             await asyncio.to_thread(removals.remove_without_job, removal, settings)
-            return JSONResponse({"job": None})
+            return {"job": None}
 
-    return [
-        Route("/api/sources", list_sources, methods=["GET"]),
-        Route("/api/sources/{dataset}/videos/{name}/removal", get_removal, methods=["GET"]),
-        Route("/api/sources/{dataset}/videos/{name}/removal", remove_video, methods=["POST"]),
-        Route("/api/sources/{dataset}/{kind}/{name}", delete_source, methods=["DELETE"]),
-    ]
+    return router
 
 
-def _find_upload(request: Request, kind: str, settings: Settings) -> Path:
-    dataset = request.path_params["dataset"]
+def _find_upload(dataset: str, kind: str, name: str, settings: Settings) -> Path:
     is_known = re.fullmatch(NAME, dataset) and kind in (VIDEOS, MASKS)
     for path in folders.list_entries(settings.sources / dataset / kind) if is_known else []:
-        if path.name == request.path_params["name"]:
+        if path.name == name:
             return path
     raise HTTPException(404, "no such upload.")
 
 
-async def _plan_removal(request: Request, settings: Settings) -> removals.UploadRemoval:
+async def _plan_removal(
+    request: Request, dataset: str, name: str, settings: Settings
+) -> removals.UploadRemoval:
     """Return the requested removal. It is refused while a job needs what it would change."""
-    dataset = request.path_params["dataset"]
-    upload = await asyncio.to_thread(_find_upload, request, VIDEOS, settings)
+    upload = await asyncio.to_thread(_find_upload, dataset, VIDEOS, name, settings)
 
     def check_is_free(is_exclusive: bool) -> None:
-        locks = {requests.get_dataset_group(dataset): is_exclusive}
+        locks: conflicts.Locks = {conflicts.get_dataset_group(dataset): is_exclusive}
         if job := request.app.state.jobs.queue.find_conflict(locks):
             raise HTTPException(
                 409,
@@ -109,68 +118,28 @@ def check_name(dataset: str, settings: Settings) -> None:
         raise UsageError(f"{dataset}: is the name of another dataset. Choose a new name.")
 
 
-def add_file(file: Path, folder: Path) -> None:
-    """Move an uploaded video into a dataset's `folder`, or the videos and masks of an archive.
-
-    A mask replaces an earlier one. Raises DataError, before anything is moved, for an archive
-    without either, and for another video under a name that is taken.
-    """
-    videos = [file]
-    masks: list[Path] = []
-    if file.suffix.lower() not in images.VIDEO_SUFFIXES:
-        unpacked = file.with_name("unpacked")
-        archive.extract_archive(file, unpacked, Reporter(quiet=True))
-        files = _list_files(unpacked)
-        videos = [path for path in files if path.suffix.lower() in images.VIDEO_SUFFIXES]
-        masks = [path for path in files if path.suffix.lower() in images.IMAGE_SUFFIXES]
-        if not videos and not masks:
-            raise DataError(f"{file.name}: has neither videos nor masks.")
-    by_stem = {path.stem: path for path in folders.list_entries(folder / VIDEOS)}
-    for video in videos:
-        if not filecmp.cmp(by_stem.setdefault(video.stem, video), video, shallow=False):
-            raise DataError(
-                f"{video.name}: {folder.name} has another video of this name. Rename one of them, "
-                "or remove the other."
-            )
-    targets = {video: folder / VIDEOS / by_stem[video.stem].name for video in videos}
-    if masks:
-        outer = _find_outer_folder(masks, unpacked, by_stem)
-        targets |= {mask: folder / MASKS / mask.relative_to(outer) for mask in masks}
-    for source, target in targets.items():
-        target.parent.mkdir(parents=True, exist_ok=True)
-        os.replace(source, target)
-
-
-def _find_outer_folder(masks: Sequence[Path], root: Path, video_names: Container[str]) -> Path:
-    """Return the folder below `root` that has a folder of `masks` for each video."""
-    common = Path(os.path.commonpath([mask.parent for mask in masks]))
-    for folder in (common, *common.parents):
-        if folder == root:
-            break
-        if folder.name in video_names:
-            return folder.parent
-    is_one_video = common != root and any(mask.parent == common for mask in masks)
-    return common.parent if is_one_video else common
-
-
-def _list_files(folder: Path) -> list[Path]:
-    """Return the files below `folder` that are not hidden."""
-    entries = folders.list_entries(folder)
-    return [file for path in entries for file in (_list_files(path) if path.is_dir() else [path])]
-
-
 def _describe_sources(folder: Path) -> dict[str, Any]:
     """Return the videos of a dataset, its masks by folder, and the arguments of `pack`."""
     videos = sorted(folders.list_entries(folder / VIDEOS), key=lambda v: images.natural_key(v.name))
     masks = {
-        path.name: len(_list_files(path)) if path.is_dir() else 1
+        path.name: len(list_files(path)) if path.is_dir() else 1
         for path in sorted(folders.list_entries(folder / MASKS))
     }
     source_dir = f"{record_files.SOURCES_FOLDER}/{folder.name}"
     arguments = {"name": f"{source_dir}/{VIDEOS}", "out": f"{folder.name}.zarr"}
+    if any(video.is_dir() for video in videos):  # or `pack` would take the folder for a dataset
+        arguments["name"] += "/*"
+    labels = {
+        file.relative_to(folder / MASKS).parts[0]
+        for file in list_files(folder / MASKS)
+        if file.suffix.lower() in LABEL_SUFFIXES
+    }
     return {
         "name": folder.name,
-        "videos": [{"name": v.name, "stem": v.stem, "bytes": v.stat().st_size} for v in videos],
+        "videos": [
+            {"name": v.name, "stem": get_stem(v), "bytes": sum_file_sizes(v)} for v in videos
+        ],
         "masks": masks,
+        "labels": sorted(labels),
         "pack_arguments": arguments | ({"masks": f"{source_dir}/{MASKS}"} if masks else {}),
     }

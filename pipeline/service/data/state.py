@@ -4,13 +4,12 @@ from collections.abc import Sequence
 from contextlib import suppress
 from importlib import resources
 from pathlib import Path
-from typing import Any
+from typing import Annotated, Any
 from urllib.parse import urlencode
 
+from fastapi import APIRouter, Query
 from starlette.exceptions import HTTPException
-from starlette.requests import Request
-from starlette.responses import JSONResponse, Response
-from starlette.routing import BaseRoute, Route
+from starlette.responses import Response
 
 from vsodpipe import models, record_files
 from vsodpipe.datasets import catalogue, scanning, video_layouts
@@ -30,6 +29,7 @@ from vsodpipe.service.data.inventory import (
 )
 from vsodpipe.service.data.manifests import describe_manifests
 from vsodpipe.service.data.runs import describe_runs, find_maps, list_result_folders
+from vsodpipe.service.server import schemas
 from vsodpipe.service.server.settings import Settings
 from vsodpipe.store.reader import Store
 
@@ -38,96 +38,102 @@ DEFAULT_NETWORK = "dbsnet"
 _KEYS = ("img", "gt", "flow")
 
 
-def create_routes(settings: Settings) -> list[BaseRoute]:
-    """Return the routes. Starlette runs these functions in threads, as they read the disk."""
+def create_router(settings: Settings) -> APIRouter:
+    """Return the routes. FastAPI runs these functions in threads, as they read the disk."""
+    router = APIRouter()
     inventory = Inventory(settings)
 
-    def list_datasets(request: Request) -> JSONResponse:
+    @router.get("/api/data", response_model=schemas.DatasetList)
+    def list_datasets() -> dict[str, Any]:
         """List datasets: videos, frames, masks, flow, manifests, stores and size."""
-        return JSONResponse({"datasets": inventory.list_datasets()})
+        return {"datasets": inventory.list_datasets()}
 
-    def list_videos(request: Request) -> JSONResponse:
+    @router.get(
+        "/api/data/{dataset}", response_model=schemas.VideoList, response_model_exclude_unset=True
+    )
+    def list_videos(
+        dataset: str, wants_changes: Annotated[bool, Query(alias="changes")] = False
+    ) -> dict[str, Any]:
         """List the videos of a dataset, and the arguments of a `flow` job that fit the others.
 
         With `?changes=true`, `outdated` says which sources have changed since import and packing.
         """
-        name, dataset = _open_dataset(inventory, request)
-        if isinstance(dataset, Store):
-            videos = stores.list_videos(dataset)
+        opened = _open_dataset(inventory, dataset)
+        if isinstance(opened, Store):
+            videos = stores.list_videos(opened)
         else:
-            videos = _list_folder_videos(dataset, inventory)
-        arguments = flow_hints.propose_arguments(name, settings.data)
-        answer = {"name": name, "videos": videos, "flow_arguments": arguments}
-        if request.query_params.get("changes") == "true":
-            answer["outdated"] = list(map(settings.hide_paths, _list_changes(dataset)))
-        return JSONResponse(answer)
+            videos = _list_folder_videos(opened, inventory)
+        arguments = flow_hints.propose_arguments(dataset, settings.data)
+        answer = {"name": dataset, "videos": videos, "flow_arguments": arguments}
+        if wants_changes:
+            answer["outdated"] = list(map(settings.hide_paths, _list_changes(opened)))
+        return answer
 
-    def list_frames(request: Request) -> JSONResponse:
+    @router.get(
+        "/api/data/{dataset}/frames",
+        response_model=schemas.FrameList,
+        response_model_exclude_unset=True,
+    )
+    def list_frames(dataset: str, video: str = "") -> dict[str, Any]:
         """List the frames of a video: URLs of img, gt, flow, objects, and maps from runs."""
-        name, dataset = _open_dataset(inventory, request)
-        video = request.query_params.get("video", "")
+        opened = _open_dataset(inventory, dataset)
         size = None
-        if isinstance(dataset, Store):
-            number = _find_video(dataset, video)
-            rows = _describe_stored_frames(dataset, name, number)
-            size = dataset.size(number)
+        if isinstance(opened, Store):
+            number = _find_video(opened, video)
+            rows = _describe_stored_frames(opened, dataset, number)
+            size = opened.size(number)
         else:
-            frames = _read_frames(dataset, video, inventory)
+            frames = _read_frames(opened, video, inventory)
             rows = [_describe_frame(frame, settings.data) for frame in frames]
-        maps = find_maps(settings, name, video, [str(row["name"]) for row in rows])
-        return JSONResponse({"name": video, "size": size, "frames": rows, "maps": maps})
+        maps = find_maps(settings, dataset, video, [str(row["name"]) for row in rows])
+        return {"name": video, "size": size, "frames": rows, "maps": maps}
 
-    def get_image(request: Request) -> Response:
+    @router.get("/api/data/{dataset}/image", **schemas.declare_content("image/jpeg", "image/png"))
+    def get_image(
+        dataset: str, frame: int, video: str = "", key: str = "img", v: str = ""
+    ) -> Response:
         """Return img, gt or flow of a frame in a store, as an image file."""
-        name, store = _open_dataset(inventory, request)
+        store = _open_dataset(inventory, dataset)
         if not isinstance(store, Store):
-            raise HTTPException(404, f"{name}: is not a store; its images are below /data.")
-        video = _find_video(store, request.query_params.get("video", ""))
-        frame = request.query_params.get("frame", "")
-        key = request.query_params.get("key", "img")
-        is_frame = frame.isdecimal() and len(frame) < 10 and int(frame) < len(store.frames(video))
-        if not is_frame or key not in stores.list_keys(store, video, int(frame)):
-            raise HTTPException(404, f"{name}: no such image.")
-        content, media_type = stores.render_frame(store, video, int(frame), key)
+            raise HTTPException(404, f"{dataset}: is not a store; its images are below /data.")
+        number = _find_video(store, video)
+        is_frame = 0 <= frame < len(store.frames(number))
+        if not is_frame or key not in stores.list_keys(store, number, frame):
+            raise HTTPException(404, f"{dataset}: no such image.")
+        content, media_type = stores.render_frame(store, number, frame, key)
         # the URLs of `list_frames` change with the store
-        headers = {"cache-control": "private, max-age=3600"} if "v" in request.query_params else {}
+        headers = {"cache-control": "private, max-age=3600"} if v else {}
         return Response(content, headers=headers, media_type=media_type)
 
-    def list_manifests(request: Request) -> JSONResponse:
+    @router.get("/api/data/{dataset}/manifests", response_model=schemas.ManifestList)
+    def list_manifests(dataset: str) -> dict[str, Any]:
         """List the manifests of a dataset, newest first: videos and expressions by split."""
-        name = request.path_params["dataset"]
-        return JSONResponse({"manifests": describe_manifests(inventory, settings.manifests, name)})
+        return {"manifests": describe_manifests(inventory, settings.manifests, dataset)}
 
-    def list_runs(request: Request) -> JSONResponse:
+    @router.get("/api/runs", response_model=schemas.RunList)
+    def list_runs() -> dict[str, Any]:
         """List runs: model, stages, checkpoints, scores and URLs of reports."""
-        return JSONResponse({"runs": describe_runs(inventory, settings.runs)})
+        return {"runs": describe_runs(inventory, settings.runs)}
 
-    def get_curves(request: Request) -> JSONResponse:
+    @router.get("/api/curves/{run:path}", response_model=schemas.Curves)
+    def get_curves(run: str) -> dict[str, Any]:
         """Return the loss and the validation metrics of each stage of a run, so far."""
-        run = settings.runs / request.path_params["run"]
-        if run not in list_result_folders(settings.runs):
-            return JSONResponse({"stages": []})  # its job may not have started yet
-        stages = inventory.read_cached(run / record_files.EVENTS, read_curves)
-        return JSONResponse({"stages": stages or []})
+        folder = settings.runs / run
+        if folder not in list_result_folders(settings.runs):
+            return {"stages": []}  # its job may not have started yet
+        stages = inventory.read_cached(folder / record_files.EVENTS, read_curves)
+        return {"stages": stages or []}
 
-    def describe_machine(request: Request) -> JSONResponse:
+    @router.get("/api/machine", response_model=schemas.Machine)
+    def describe_machine() -> dict[str, Any]:
         """List the networks with their stages, and the engine and size that suit this machine."""
         engine = "raft_large" if has_gpu() or settings.cluster else "dis"
         networks = {name: list(_read_recipe(name)) for name in models.names()}
         defaults = {"engine": engine, "network": DEFAULT_NETWORK, "size": _read_training_size()}
-        return JSONResponse({"has_gpu": has_gpu(), **defaults, "networks": networks})
+        return {"has_gpu": has_gpu(), **defaults, "networks": networks}
 
-    return [
-        Route("/api/data", list_datasets, methods=["GET"]),
-        Route("/api/data/{dataset}", list_videos, methods=["GET"]),
-        Route("/api/data/{dataset}/frames", list_frames, methods=["GET"]),
-        Route("/api/data/{dataset}/image", get_image, methods=["GET"]),
-        Route("/api/data/{dataset}/manifests", list_manifests, methods=["GET"]),
-        *selection.create_routes(settings, inventory),
-        Route("/api/runs", list_runs, methods=["GET"]),
-        Route("/api/curves/{run:path}", get_curves, methods=["GET"]),
-        Route("/api/machine", describe_machine, methods=["GET"]),
-    ]
+    router.include_router(selection.create_router(settings, inventory))
+    return router
 
 
 def _read_recipe(network: str) -> dict[str, Any]:
@@ -160,13 +166,12 @@ def _list_changes(dataset: Store | Path) -> list[str]:
     ]
 
 
-def _open_dataset(inventory: Inventory, request: Request) -> tuple[str, Store | Path]:
-    """Return the name of the requested dataset, and its store or folder."""
-    name = request.path_params["dataset"]
+def _open_dataset(inventory: Inventory, name: str) -> Store | Path:
+    """Return the store or folder of a dataset."""
     path = inventory.locate_dataset(name)
     if path is None:
         raise HTTPException(404, f"{name}: no such dataset.")
-    return name, stores.open_store(path) if names.is_store(path) else path
+    return stores.open_store(path) if names.is_store(path) else path
 
 
 def _find_video(store: Store, video: str) -> int:

@@ -8,6 +8,7 @@ If requests include `crc32c`, the same file always has the same id, so an interr
 resumed by repeating the request. Uploads are kept in a separate folder until they are imported.
 """
 
+import asyncio
 import hashlib
 import json
 import os
@@ -22,12 +23,13 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Annotated, Any
 
+from fastapi import APIRouter, Header
+from fastapi import Path as PathParameter
 from pydantic import BaseModel, ConfigDict, Field
 from starlette.concurrency import run_in_threadpool
 from starlette.exceptions import HTTPException
 from starlette.requests import ClientDisconnect, Request
-from starlette.responses import JSONResponse, Response
-from starlette.routing import BaseRoute, Route
+from starlette.responses import Response
 
 from vsodpipe import record_files
 from vsodpipe.datasets import card
@@ -35,15 +37,19 @@ from vsodpipe.errors import DataError, UsageError
 from vsodpipe.io import images
 from vsodpipe.io.files import read_json, remove, write_bytes
 from vsodpipe.runtime.progress import escape_unprintable
+from vsodpipe.service.data import inputs, sorting
 from vsodpipe.service.data import sources as source_files
+from vsodpipe.service.data.inputs import InputBatch
+from vsodpipe.service.input_files import ARCHIVE_SUFFIXES, compute_checksum
 from vsodpipe.service.jobs import processes, requests
+from vsodpipe.service.jobs.queue import OPEN
+from vsodpipe.service.server import schemas
 from vsodpipe.service.server.settings import Settings
 
-ARCHIVE_SUFFIXES = (".zip", ".tar", ".tgz", ".tar.gz", ".tbz2", ".tar.bz2", ".txz", ".tar.xz")
 KEPT_SECONDS = 7 * 24 * 3600
 """Unfinished uploads, and those with a failed import, are deleted after this time."""
 MAX_OPEN_UPLOADS = 64
-"""Maximum number of unfinished uploads."""
+"""Uploads without an open job that are kept; a new one displaces the longest unchanged."""
 CHECK_SECONDS = 120
 """Time limit for checking a complete upload."""
 WRITE_BUFFER_BYTES = 2**20
@@ -51,11 +57,13 @@ WRITE_BUFFER_BYTES = 2**20
 PART = "part"
 """File with the bytes of an unfinished upload."""
 
+UploadId = Annotated[str, PathParameter(alias="id")]
+
 
 class UploadRequest(BaseModel):
     """A planned upload: a video file or an archive, for a dataset, a prediction or a store."""
 
-    model_config = ConfigDict(extra="forbid", strict=True)
+    model_config = ConfigDict(extra="forbid", strict=True, use_attribute_docstrings=True)
     name: str = Field(max_length=200)
     bytes: int = Field(gt=0)
     dataset: Annotated[str, Field(pattern=source_files.NAME)] | None = None
@@ -64,6 +72,10 @@ class UploadRequest(BaseModel):
     """Instead of an import: the arguments of a prediction without `names`, {} for the defaults."""
     sources: Annotated[str, Field(pattern=source_files.NAME)] | None = None
     """Instead of an import: keep its videos and masks under this name, for `pack`; no job."""
+    is_new: bool = False
+    """With `sources`: refuse the upload (409) if a dataset or another upload has that name."""
+    inputs: InputBatch | None = None
+    """Instead of an import: the bytes are those of these files, one after the other; no job."""
     crc32c: Annotated[str, Field(pattern="^[0-9a-f]{8}$")] | None = None
     """Checksum of the whole file, in hexadecimal."""
 
@@ -74,35 +86,42 @@ class Uploads:
     def __init__(self, settings: Settings) -> None:
         self._settings = settings
         self._busy = set[str]()
+        self._starting = asyncio.Lock()
         self._folder = settings.state / "uploads"
 
-    async def start_upload(self, request: Request) -> Response:
+    async def start_upload(self, request: Request, about: UploadRequest) -> dict[str, Any]:
         """Start or resume an upload; returns its id and the offset at which to continue."""
-        about = requests.parse_body(UploadRequest, await request.body())
         _check_name(about, self._settings)
-        await self.delete_stale(request.app.state.jobs)
-        upload = await run_in_threadpool(self._create_upload, about)
+        async with self._starting:  # so that only one of two uploads gets a new name
+            await self.delete_stale(request.app.state.jobs)
+            upload = await run_in_threadpool(self._create_upload, about)
         if _get_job_state(request.app.state.jobs, upload["job"]) in ("failed", "cancelled"):
             # uploaded before, but the import failed: try it again
             with self._lock_upload(upload["id"]):
                 upload = await self._finish_upload(request, upload["id"])
-        return JSONResponse(upload, 201)
+        return upload
 
-    async def list_unfinished(self, request: Request) -> Response:
-        """List the videos and masks for `pack` whose upload has begun and not ended."""
-        return JSONResponse({"uploads": await run_in_threadpool(self._find_unfinished)})
+    async def list_unfinished(self) -> dict[str, Any]:
+        """List the uploads that have begun and not ended."""
+        return {"uploads": await run_in_threadpool(self._find_unfinished)}
 
-    async def get_upload(self, request: Request) -> Response:
+    async def get_upload(self, upload_id: UploadId, response: Response) -> dict[str, Any]:
         """Return the state of an upload, also in the header Upload-Offset."""
-        upload = await run_in_threadpool(self._read_state, request.path_params["id"])
-        return JSONResponse(upload, headers=_build_offset_headers(upload))
+        upload = await run_in_threadpool(self._read_state, upload_id)
+        response.headers.update(_build_offset_headers(upload))
+        return upload
 
-    async def append_bytes(self, request: Request) -> Response:
+    async def append_bytes(
+        self,
+        upload_id: UploadId,
+        request: Request,
+        response: Response,
+        upload_offset: Annotated[str, Header(description="The bytes that have arrived.")] = "",
+    ) -> dict[str, Any]:
         """Append bytes at Upload-Offset; the last ones start the check and import."""
-        upload_id = request.path_params["id"]
         with self._lock_upload(upload_id):  # first, as the offset may change otherwise
             upload = await run_in_threadpool(self._read_state, upload_id)
-            if request.headers.get("upload-offset") != str(upload["offset"]):
+            if upload_offset != str(upload["offset"]):
                 raise HTTPException(
                     409,
                     f"expected Upload-Offset: {upload['offset']}.",
@@ -112,11 +131,11 @@ class Uploads:
             upload = await run_in_threadpool(self._read_state, upload_id)
             if upload["offset"] == upload["bytes"] and upload["job"] is None:
                 upload = await self._finish_upload(request, upload_id)
-        return JSONResponse(upload, headers=_build_offset_headers(upload))
+        response.headers.update(_build_offset_headers(upload))
+        return upload
 
-    async def delete_upload(self, request: Request) -> Response:
+    async def delete_upload(self, upload_id: UploadId) -> Response:
         """Cancel an upload and delete its bytes."""
-        upload_id = request.path_params["id"]
         with self._lock_upload(upload_id):
             await run_in_threadpool(self._read_state, upload_id)
             await run_in_threadpool(remove, self._folder / upload_id)
@@ -135,11 +154,16 @@ class Uploads:
             self._busy.discard(upload_id)
 
     async def delete_stale(self, jobs: Any) -> None:
-        """Delete imported uploads, and those unchanged for a week."""
-        for folder, job, age in await run_in_threadpool(self._list_uploads):
-            if folder.name not in self._busy and (
-                age > KEPT_SECONDS or _get_job_state(jobs, job) == "done"
-            ):
+        """Delete imported uploads, those unchanged for a week, and the oldest of too many."""
+        kept = 0
+        uploads = await run_in_threadpool(self._list_uploads)
+        for folder, job, age in sorted(uploads, key=lambda upload: upload[2]):
+            state = _get_job_state(jobs, job)
+            if folder.name in self._busy or state in OPEN:
+                continue
+            if state != "done" and age <= KEPT_SECONDS and kept < MAX_OPEN_UPLOADS:
+                kept += 1
+            else:
                 with self._lock_upload(folder.name):
                     await run_in_threadpool(remove, folder)
 
@@ -164,7 +188,7 @@ class Uploads:
         for folder in sorted(self._folder.glob("*")):
             with suppress(OSError, ValueError, DataError, HTTPException):  # just being deleted
                 uploads.append(self._read_state(folder.name))
-        return [upload for upload in uploads if upload.get("sources")]
+        return [upload for upload in uploads if upload["job"] is None]
 
     def _create_upload(self, about: UploadRequest) -> dict[str, Any]:
         upload_id = secrets.token_hex(16)
@@ -176,9 +200,11 @@ class Uploads:
                 most = self._settings.upload_bytes
                 raise HTTPException(413, f"{about.name}: expected at most {most} bytes.")
             self._folder.mkdir(parents=True, exist_ok=True)
-            if len(os.listdir(self._folder)) >= MAX_OPEN_UPLOADS:
+            if about.is_new and about.sources is not None and self._is_taken(about.sources):
                 raise HTTPException(
-                    429, f"{MAX_OPEN_UPLOADS} uploads are unfinished. Finish or delete some."
+                    409,
+                    f"{about.sources}: someone has begun a dataset of this name. Choose another "
+                    "name, or open that dataset to add to it.",
                 )
             if about.bytes > shutil.disk_usage(self._folder).free:
                 raise HTTPException(507, f"{about.name}: not enough disk space on the server.")
@@ -188,6 +214,11 @@ class Uploads:
                 json.dumps({**about.model_dump(), "job": None}).encode(),
             )
         return self._read_state(upload_id)
+
+    def _is_taken(self, dataset: str) -> bool:
+        places = (self._settings.sources / dataset, self._settings.data / f"{dataset}.zarr")
+        is_begun = any(upload.get("sources") == dataset for upload in self._find_unfinished())
+        return is_begun or any(place.exists() for place in places)
 
     def _read_state(self, upload_id: str) -> dict[str, Any]:
         folder = self._folder / upload_id
@@ -222,19 +253,24 @@ class Uploads:
         about = read_json(folder / record_files.UPLOAD)
         part = folder / PART
         whole = folder / about["name"]
-        if part.exists():
+        if not whole.exists():
             os.replace(part, whole)  # the check needs the suffix
         try:
-            await run_in_threadpool(_probe_file, whole, about["crc32c"], self._settings)
+            await run_in_threadpool(_check_content, whole, about, self._settings)
         except DataError:
             await run_in_threadpool(remove, folder)
             raise
-        if about.get("sources") is not None:
+        if about.get("sources") or about.get("inputs"):
             state = self._read_state(upload_id)
             try:
-                await run_in_threadpool(
-                    source_files.add_file, whole, self._settings.sources / about["sources"]
-                )
+                if about.get("inputs"):
+                    batch = InputBatch.model_validate(about["inputs"])
+                    await run_in_threadpool(inputs.add_batch, whole, batch, self._settings)
+                else:
+                    target = self._settings.sources / about["sources"]
+                    state["left_out"] = await run_in_threadpool(sorting.add_file, whole, target)
+            except OSError as error:
+                raise HTTPException(507, f"cannot be written: {error.strerror}.") from None
             finally:
                 await run_in_threadpool(remove, folder)
             return state
@@ -251,16 +287,20 @@ class Uploads:
         return self._read_state(upload_id)
 
 
-def create_routes(settings: Settings) -> list[BaseRoute]:
+def create_router(settings: Settings) -> APIRouter:
     """Return the routes of uploads."""
     uploads = Uploads(settings)
-    return [
-        Route("/api/uploads", uploads.start_upload, methods=["POST"]),
-        Route("/api/uploads", uploads.list_unfinished, methods=["GET"]),
-        Route("/api/uploads/{id}", uploads.get_upload, methods=["GET"]),
-        Route("/api/uploads/{id}", uploads.append_bytes, methods=["PATCH"]),
-        Route("/api/uploads/{id}", uploads.delete_upload, methods=["DELETE"]),
-    ]
+    router = APIRouter(prefix="/api/uploads")
+    # The body is streamed to the disk, so it is no parameter.
+    body = {
+        "requestBody": {"required": True, "content": {"application/octet-stream": schemas.BINARY}}
+    }
+    router.post("", status_code=201, response_model=schemas.Upload)(uploads.start_upload)
+    router.get("", response_model=schemas.UploadList)(uploads.list_unfinished)
+    router.get("/{id}", response_model=schemas.Upload)(uploads.get_upload)
+    router.patch("/{id}", response_model=schemas.Upload, openapi_extra=body)(uploads.append_bytes)
+    router.delete("/{id}", status_code=204)(uploads.delete_upload)
+    return router
 
 
 def _get_job_state(jobs: Any, job: int | None) -> str | None:
@@ -274,11 +314,15 @@ def _get_job_state(jobs: Any, job: int | None) -> str | None:
 def _check_name(about: UploadRequest, settings: Settings) -> None:
     name = about.name
     is_plain = name.isprintable() and not name.startswith(".") and not re.search(r"[/\\]", name)
-    if not is_plain or name in (record_files.UPLOAD, PART) or len(name.encode()) > 200:
+    if not is_plain or name in ("", record_files.UPLOAD, PART) or len(name.encode()) > 200:
         raise UsageError(f"{name[:80]!r}: expected a file name without a path.")
-    if not _is_video(name) and not name.lower().endswith(ARCHIVE_SUFFIXES):
+    suffixes = (*ARCHIVE_SUFFIXES, *(sorting.EXPORT_SUFFIXES if about.sources else ()))
+    if about.inputs is not None:
+        if sum(file.bytes for file in about.inputs.files) != about.bytes:
+            raise UsageError("bytes: expected the sum of the files in inputs.")
+    elif not _is_video(name) and not name.lower().endswith(suffixes):
         raise UsageError(f"{name}: expected a video file, or an archive (zip, tar).")
-    if [about.dataset, about.predict, about.sources].count(None) != 2:
+    if [about.dataset, about.predict, about.sources, about.inputs].count(None) != 3:
         raise UsageError("expected either dataset, for an import, or predict, or sources.")
     if about.sources is not None:
         source_files.check_name(about.sources, settings)
@@ -295,11 +339,20 @@ def _is_video(name: str) -> bool:
     return Path(name).suffix.lower() in images.VIDEO_SUFFIXES
 
 
-def _probe_file(file: Path, crc32c: str | None, settings: Settings) -> None:
+def _check_content(file: Path, about: dict[str, Any], settings: Settings) -> None:
+    if about["crc32c"] and (digest := compute_checksum(file)) != about["crc32c"]:
+        raise DataError(
+            f"{file.name}: got checksum {digest}, expected {about['crc32c']}. Upload it again."
+        )
+    if not about.get("inputs") and file.suffix.lower() not in sorting.EXPORT_SUFFIXES:
+        _probe_file(file, settings)
+
+
+def _probe_file(file: Path, settings: Settings) -> None:
     """Check an uploaded file in a separate process, as decoders may crash or hang."""
     try:
         probe = subprocess.run(
-            [sys.executable, "-m", "vsodpipe.service.data.probe", str(file), crc32c or ""],
+            [sys.executable, "-m", "vsodpipe.service.data.probe", str(file)],
             stdin=subprocess.DEVNULL,
             stderr=subprocess.PIPE,
             env=processes.build_environment(settings),  # without the token

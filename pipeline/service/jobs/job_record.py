@@ -1,10 +1,14 @@
 """The type of a job as the queue returns it, and as the API sends it."""
 
+from pathlib import PurePath
 from typing import Any, TypedDict
+
+_SUBJECTS = ("name", "names", "model", "folders", "places")
+"""The arguments that say what a job is about."""
 
 
 class JobRecord(TypedDict):
-    """One job. `routes.JobView` describes the same keys for the OpenAPI schema."""
+    """One job. `schemas.Job` describes the same keys for the OpenAPI schema."""
 
     id: int
     kind: str
@@ -13,6 +17,9 @@ class JobRecord(TypedDict):
     """The arguments of the request."""
     command: str
     """The same job as a shell command."""
+    title: str
+    waits_for: list[int]
+    """The jobs directly ahead of it, while its state is `waiting`."""
     data_set: str | None
     """The first dataset that the job locks; None if it locks none."""
     state: str
@@ -29,3 +36,17 @@ class JobRecord(TypedDict):
     """The last line of its log, or why it has failed or is queued again."""
     summary: Any
     """The result of the command, as with --json."""
+
+
+def format_title(kind: str, arguments: dict[str, Any]) -> str:
+    """Return a few words for a job, such as `train dbsnet on davis.json`."""
+
+    def shorten(value: str | list[str]) -> str:
+        first, *others = [value] if isinstance(value, str) else value
+        name = PurePath(first.removesuffix("/maps")).name
+        return f"{name} and {len(others)} more" if others else name
+
+    keys = ("out", "name") if kind == "pack" else _SUBJECTS
+    subject = next((shorten(arguments[key]) for key in keys if key in arguments), "of all datasets")
+    data = f" on {shorten(arguments['manifest'])}" if "manifest" in arguments else ""
+    return f"{kind} {subject}{data}{' (estimate)' if arguments.get('dry_run') else ''}"

@@ -33,6 +33,7 @@ class Rule(Enum):
     )
     MANIFEST = "a manifest, such as manifests/davis.json"
     RUN = "a path inside the folder of runs"
+    RESULT = "a path in a folder of /api/inputs, from which the client fetches it"
     FILE = "a path inside the folder of runs or the data root"
     CHECKPOINT = "such a path, or the name of weights that come with vsodpipe"
     NAMED = "a checkpoint, or NAME=CHECKPOINT"
@@ -47,15 +48,15 @@ class JobKind:
     """A command that can run as a job."""
 
     rules: Mapping[str, Rule]
-    """What the options that take text accept; the others refer to local files."""
-    refused: Sequence[str] = ()
-    """Options that are not available although they take no text."""
+    """What the options that take text accept."""
+    refused: Mapping[str, str]
+    """The options that are not available, each with the reason."""
     help: Mapping[str, str] = field(default_factory=dict)
     """Descriptions of the options that accept less here than on the command line."""
     writes: Sequence[str] = ()
-    """The options with the datasets that it writes to; no other job may use them meanwhile."""
+    """The options with the datasets that it writes to."""
     reads: Sequence[str] = ()
-    """The options with the datasets that it reads; it waits for jobs that write to them."""
+    """The options with the datasets that it reads."""
     prints: bool = False
     """Whether it prints readable results without --json; other commands always run with --json."""
 
@@ -63,9 +64,14 @@ class JobKind:
 def _read_kinds() -> dict[str, JobKind]:
     """Return the commands in kinds.toml."""
     kinds = {}
-    for name, table in read_toml(Path(__file__).with_suffix(".toml")).items():
+    tables = read_toml(Path(__file__).with_suffix(".toml"))
+    always_refused = tables.pop("refused")
+    for name, table in tables.items():
         rules = {option: rule for rule in Rule for option in table.pop(rule.name.lower(), ())}
-        kinds[name] = JobKind(rules, **table)
+        refused = always_refused | table.pop("refused", {})
+        if table.get("prints"):
+            del refused["json"]
+        kinds[name] = JobKind(rules, refused, **table)
     return kinds
 
 
@@ -76,11 +82,10 @@ KINDS = _read_kinds()
 def list_available_options(kind: str) -> dict[str, Parameter]:
     """Return the parameters of a command that a job may set, by their JSON names."""
     about = KINDS[kind]
-    refused = {*about.refused, "quiet", *(() if about.prints else ("json",))}
     return {
         name: parameter
         for name, parameter in list_parameters(kind).items()
-        if name in about.rules or not (parameter.is_text or name in refused)
+        if name in about.rules or not (parameter.is_text or name in about.refused)
     }
 
 
@@ -121,10 +126,15 @@ def confine_value(text: Any, rule: Rule, settings: Settings) -> Any:
             if Path(store).parent != settings.data:
                 raise UsageError(f"{text}: expected {rule.value}.")
             return store
-        case Rule.DATA if text.endswith(".json"):
+        case Rule.DATA if (
+            Path(text).suffix.lower() == ".json"
+        ):  # an uploaded one could name any file
             return _resolve_inside(text, settings, [settings.manifests])
         case Rule.DATA if _has_folder(text) or _is_pattern(settings.data / text):
-            return _resolve_inside(text, settings, [settings.data])
+            path = _resolve_inside(text, settings, [settings.data])
+            if _is_uploaded_store(Path(path), settings):
+                raise UsageError(f"{text}: an uploaded store could name any file. Send its videos.")
+            return path
         case Rule.DATA if text.startswith((".", "-", "~")):
             raise UsageError(f"{text}: expected the name of a dataset.")
         case Rule.SOURCE:
@@ -135,6 +145,11 @@ def confine_value(text: Any, rule: Rule, settings: Settings) -> Any:
             return f"{key}={confine_value(folder, Rule.SOURCE, settings)}"
         case Rule.MANIFEST:
             return _resolve_inside(text, settings, [settings.manifests])
+        case Rule.RESULT:
+            result = _resolve_inside(text, settings, [settings.data])
+            if settings.inputs not in Path(result).parent.parents:
+                raise UsageError(f"{text}: expected {rule.value}.")
+            return result
         case Rule.RUN:
             return _resolve_inside(text, settings, [settings.runs])
         case Rule.CHECKPOINT if _names_shipped_weights(text, settings):
@@ -149,6 +164,13 @@ def confine_value(text: Any, rule: Rule, settings: Settings) -> Any:
             return _resolve_inside(text, settings, [settings.runs, settings.data])
         case _:
             return text
+
+
+def _is_uploaded_store(path: Path, settings: Settings) -> bool:
+    from vsodpipe.resolve.names import is_store  # too slow for --help
+
+    is_uploaded = path.is_relative_to(settings.sources) or path.is_relative_to(settings.state)
+    return is_uploaded and os.path.exists(path) and is_store(path)
 
 
 def _names_shipped_weights(text: str, settings: Settings) -> bool:

@@ -1,11 +1,12 @@
 """The job queue in an SQLite file, which survives crashes.
 
-A job is queued, waiting (for the job that it follows, or one on the same dataset or device),
+A job is queued (for a free slot), waiting (for a job that it follows or conflicts with),
 running, done, failed or cancelled. Identical requests share one job until it has ended.
 """
 
 import json
 import sqlite3
+import sys
 import time
 import weakref
 from dataclasses import asdict
@@ -14,7 +15,8 @@ from typing import Any, cast
 
 from vsodpipe.errors import VsodpipeError
 from vsodpipe.service.data.removal import UploadRemoval
-from vsodpipe.service.jobs.job_record import JobRecord
+from vsodpipe.service.jobs import conflicts
+from vsodpipe.service.jobs.job_record import JobRecord, format_title
 from vsodpipe.service.jobs.requests import Request
 
 OPEN = ("queued", "waiting", "running")
@@ -39,6 +41,7 @@ class Queue:
         # also the queue of an application that never starts; any thread may collect it
         weakref.finalize(self, self._db.close)
         self._db.row_factory = sqlite3.Row
+        self._blockers: dict[int, list[int]] = {}
         try:
             # WAL: safe against crashes, and submissions do not wait for the disk
             self._db.execute("PRAGMA journal_mode=WAL")
@@ -105,22 +108,41 @@ class Queue:
         ).fetchone()
         if row is None:
             raise KeyError(job)
-        return _decode_job(row)
+        return self._decode_job(row)
 
-    def list_jobs(self, state: str | None, limit: int, before: int | None) -> list[JobRecord]:
-        """Return up to `limit` jobs older than job `before`, newest first."""
-        where = "id < ?" if state is None else "id < ? AND state = ?"
-        values = [before or 2**62, *([] if state is None else [state]), limit]
+    def list_jobs(
+        self, state: str | None, limit: int, before: int | None, naming: str = ""
+    ) -> list[JobRecord]:
+        """Return up to `limit` jobs older than job `before` with `naming` in their arguments."""
+        where = "id < ? AND INSTR(arguments, ?)" + ("" if state is None else " AND state = ?")
+        values = [before or 2**62, naming, *([] if state is None else [state]), limit]
         call = f"SELECT {_PUBLIC_COLUMNS} FROM jobs WHERE {where} ORDER BY id DESC LIMIT ?"
-        return [_decode_job(row) for row in self._db.execute(call, values)]
+        return [self._decode_job(row) for row in self._db.execute(call, values)]
 
-    def find_conflict(self, locks: dict[str, bool]) -> JobRecord | None:
-        """Return the first open job that work with these `locks` would have to wait for."""
-        rows = self._db.execute(f"SELECT id, locks FROM jobs WHERE state IN {OPEN} ORDER BY id")
-        for row in rows.fetchall():
-            if _has_conflict(locks, set(json.loads(row["locks"]).items())):
-                return self.get(row["id"])
-        return None
+    def _decode_job(self, row: sqlite3.Row) -> JobRecord:
+        job = dict(row)
+        for key in _JSON_COLUMNS:
+            job[key] = None if job[key] is None else json.loads(job[key])
+        job["data_set"] = next(filter(conflicts.is_dataset, job.pop("locks")), None)
+        job["title"] = format_title(job["kind"], job["arguments"])
+        job["waits_for"] = self._blockers.get(job["id"], []) if job["state"] == "waiting" else []
+        return cast(JobRecord, job)
+
+    def _list_open_jobs(self) -> list[conflicts.OpenJob]:
+        rows = self._db.execute(
+            "SELECT id, locks, state, predecessor FROM jobs LEFT JOIN followers ON job = id "
+            f"WHERE state IN {OPEN}"
+        )
+        return [
+            conflicts.OpenJob(job, json.loads(locks), state == "running", predecessor)
+            for job, locks, state, predecessor in rows
+        ]
+
+    def find_conflict(self, locks: conflicts.Locks) -> JobRecord | None:
+        """Return an open job that work with these `locks` would have to wait for."""
+        work = conflicts.OpenJob(sys.maxsize, locks)
+        blockers = conflicts.find_blockers([*self._list_open_jobs(), work])[work.id]
+        return self.get(blockers[0]) if blockers else None
 
     def counts(self) -> dict[str, int]:
         """Return the number of jobs in each state."""
@@ -128,34 +150,19 @@ class Queue:
         return dict.fromkeys(STATES, 0) | {row["state"]: row["jobs"] for row in rows}
 
     def schedule_jobs(self, free: int) -> tuple[list[int], list[int]]:
-        """Return the jobs to start now, at most `free`, and those that have newly begun to wait.
-
-        Jobs wait for the job that they follow, and for earlier ones on the same dataset or device.
-        """
-        busy: set[tuple[str, bool]] = set()
-        earlier: set[int] = set()
-        start: list[int] = []
-        changed: list[int] = []
+        """Return the jobs to start now, at most `free`, and those whose wait has changed."""
+        blockers = conflicts.find_blockers(self._list_open_jobs())
+        start = [job for job in blockers if not blockers[job]][:free]
+        changed = [
+            job for job in blockers if job not in start and blockers[job] != self._blockers.get(job)
+        ]
         with self._db:  # commits, or rolls back after an error
             self._db.execute("BEGIN IMMEDIATE")
-            rows = self._db.execute(
-                "SELECT id, locks, state, predecessor FROM jobs LEFT JOIN followers ON job = id "
-                f"WHERE state IN {OPEN} ORDER BY state != 'running', id"
-            )
-            for row in rows:
-                locks = json.loads(row["locks"])
-                if row["state"] != "running":
-                    if len(start) >= free:
-                        break
-                    if row["predecessor"] not in earlier and not _has_conflict(locks, busy):
-                        start.append(row["id"])
-                    elif row["state"] == "queued":
-                        changed.append(row["id"])
-                busy.update(locks.items())
-                earlier.add(row["id"])
             self._db.executemany(
-                "UPDATE jobs SET state = 'waiting' WHERE id = ?", [(job,) for job in changed]
+                "UPDATE jobs SET state = ? WHERE id = ?",
+                [("waiting" if blockers[job] else "queued", job) for job in changed],
             )
+        self._blockers = blockers
         return start, changed
 
     def begin(self, job: int) -> None:
@@ -210,27 +217,5 @@ class Queue:
         return {row["id"]: bool(row["cancelled"]) for row in rows}
 
 
-def _has_conflict(locks: dict[str, bool], held: set[tuple[str, bool]]) -> bool:
-    """Return whether any of `locks` (name -> exclusive) conflicts with the `held` ones.
-
-    The name `*` stands for all datasets.
-    """
-    return any(
-        (wants_exclusive or is_exclusive)
-        and (name == other or ("*" in (name, other) and "device " not in f"{name}{other}"))
-        for name, wants_exclusive in locks.items()
-        for other, is_exclusive in held
-    )
-
-
 def _encode_json(value: Any) -> str | None:
     return None if value is None else json.dumps(value)
-
-
-def _decode_job(row: sqlite3.Row) -> JobRecord:
-    job = dict(row)
-    for key in _JSON_COLUMNS:
-        job[key] = None if job[key] is None else json.loads(job[key])
-    locks = job.pop("locks")
-    job["data_set"] = next((name for name in locks if not name.startswith("device ")), None)
-    return cast(JobRecord, job)

@@ -6,32 +6,29 @@ A request is translated to a command line, so jobs run the same commands as user
 import json
 import re
 import time
-from contextlib import suppress
+from collections.abc import Sequence
 from dataclasses import dataclass
 from enum import Enum
 from functools import cache, reduce
 from operator import or_
 from pathlib import Path
 from types import UnionType
-from typing import Any, Literal, TypeVar, get_args, get_origin
+from typing import Any, Literal, get_args, get_origin
 
 from pydantic import BaseModel, ConfigDict, Field, ValidationError, create_model
 
-from vsodpipe import flows, models, record_files
+from vsodpipe import flows, models
 from vsodpipe.cli.choices import hide_old_words
 from vsodpipe.cli.help_page import list_choices
 from vsodpipe.cli.parameters import REQUIRED, Parameter, format_command_line, list_parameters
 from vsodpipe.errors import UsageError, shell, unknown, use_slashes
-from vsodpipe.service.data.inventory import read_dataset_names
 from vsodpipe.service.data.removal import UploadRemoval
 from vsodpipe.service.data.runs import RUN_RECORDS
+from vsodpipe.service.jobs.conflicts import Locks, list_locks
 from vsodpipe.service.jobs.job_record import JobRecord
 from vsodpipe.service.jobs.kinds import KINDS, Rule, confine_value, list_available_options
 from vsodpipe.service.server.settings import Settings
 
-Model = TypeVar("Model", bound=BaseModel)
-_NEW_RUN_OPTIONS = ("stage", "set", "backbone_weights", "init", "strict_data", "task", "run")
-"""Options for starting a training that do not apply when resuming it."""
 _MAX_VALUES = 1000
 """Maximum number of values per option."""
 
@@ -46,8 +43,8 @@ class Request:
     """The arguments with absolute paths, as the command receives them."""
     command: str
     """The command as a user would type it in the server's folder."""
-    locks: dict[str, bool]
-    """The datasets and devices it uses -> whether exclusively."""
+    locks: Locks
+    """The datasets and devices it uses."""
     after: int | None = None
     """The job that has to succeed first."""
     removal: UploadRemoval | None = None
@@ -73,23 +70,28 @@ def validate_request(kind: str, arguments: dict[str, Any], settings: Settings) -
     for name in arguments.keys() - available.keys():
         if name in list_parameters(kind):
             flag = list_parameters(kind)[name].flag
-            raise UsageError(f"{kind}: {flag} is not available over HTTP.")
+            reason = KINDS[kind].refused[name]
+            raise UsageError(f"{kind}: {flag} is not available over HTTP: {reason}.")
         raise unknown(f"argument of {kind}", name, available)
     if isinstance(arguments.get("manifest"), str) and available["manifest"].is_list:
         arguments = {**arguments, "manifest": [arguments["manifest"]]}
     try:
         checked = build_arguments_model(kind).model_validate(arguments)
     except ValidationError as error:
-        raise UsageError(f"{kind}: {describe_validation_error(error)}") from None
+        first = error.errors()[0]
+        reason = describe_validation_error(first["loc"], first["msg"])
+        raise UsageError(f"{kind}: {reason}") from None
     requested = checked.model_dump(by_alias=True, exclude_unset=True, exclude_none=True)
     allowed = {}
     for name, value in requested.items():
+        is_word = (kind, name, value) == ("pack", "masks", "none")
+        rule = Rule.FREE if is_word else rules.get(name, Rule.FREE)
         try:
-            allowed[name] = confine_value(value, rules.get(name, Rule.FREE), settings)
+            allowed[name] = confine_value(value, rule, settings)
         except UsageError as error:
             raise UsageError(f"{kind}: {name}: {error}") from None
     command = _format_command(kind, allowed, settings)
-    return Request(kind, requested, allowed, command, _list_locks(kind, allowed, settings.data))
+    return Request(kind, requested, allowed, command, list_locks(kind, allowed, settings.data))
 
 
 def _format_command(kind: str, values: dict[str, Any], settings: Settings) -> str:
@@ -116,18 +118,9 @@ def _format_command(kind: str, values: dict[str, Any], settings: Settings) -> st
     return " ".join(["vsodpipe", *map(format_word, words)])
 
 
-def describe_validation_error(error: ValidationError) -> str:
-    """Return the first error in a request, with its position."""
-    first = error.errors()[0]
-    return f"{'.'.join(map(str, first['loc'])) or 'body'}: {first['msg'].lower()}."
-
-
-def parse_body(shape: type[Model], body: bytes) -> Model:
-    """Parse the JSON body of a request. Raises UsageError."""
-    try:
-        return shape.model_validate_json(body)
-    except ValidationError as error:
-        raise UsageError(describe_validation_error(error)) from None
+def describe_validation_error(location: Sequence[int | str], message: str) -> str:
+    """Return an error of pydantic in one line, with its position in the request."""
+    return f"{'.'.join(map(str, location)) or 'body'}: {message.lower()}."
 
 
 def _build_field(kind: str, name: str, parameter: Parameter) -> tuple[Any, Any]:
@@ -170,7 +163,7 @@ def build_arguments_model(kind: str) -> type[BaseModel]:
         parameter.name: _build_field(kind, name, parameter)
         for name, parameter in list_available_options(kind).items()
     }
-    config = ConfigDict(extra="forbid", strict=True)
+    config = ConfigDict(extra="forbid", strict=True, allow_inf_nan=False)
     arguments: type[BaseModel] = create_model(
         f"{kind.capitalize()}Arguments", __config__=config, **fields
     )
@@ -205,13 +198,7 @@ def build_command_line(job: JobRecord, settings: Settings) -> list[str]:
         is_one_run = is_one_run and any((run / record).is_file() for record in RUN_RECORDS)
         values["out"] = (run if is_one_run else folder) / "report.html"
     if kind == "train" and "resume" not in values:
-        run = Path(values.get("run", folder))
-        if any((run / record).is_file() for record in RUN_RECORDS):
-            values = {k: v for k, v in values.items() if k not in _NEW_RUN_OPTIONS} | {
-                "resume": run
-            }
-        else:
-            values["run"] = run
+        values.setdefault("run", folder)  # so that the same command resumes after a restart
     return format_command_line(kind, values)
 
 
@@ -219,47 +206,3 @@ def get_default_folder(job: JobRecord, settings: Settings) -> Path:
     """Return the folder for the results of a job that names none; the same at every start."""
     when = time.strftime("%Y%m%d-%H%M%S", time.localtime(job["created"]))
     return settings.runs / f"{job['arguments'].get('model', job['kind'])}-{when}-{job['id']}"
-
-
-def _list_locks(kind: str, values: dict[str, Any], data: Path) -> dict[str, bool]:
-    """Return the datasets (grouped as in manifests) and devices that the job uses."""
-    about = KINDS[kind]
-    if kind == "pack" and values.get("dry_run"):  # an estimate need not wait for a training
-        return {}
-    locks: dict[str, bool] = {}
-    for options, is_exclusive in ((about.writes, True), (about.reads, False)):
-        named = [values[option] for option in options if option in values]
-        names = [name for value in named for name in ([value] if isinstance(value, str) else value)]
-        for name in names or (["*"] if options else []):
-            locks |= dict.fromkeys(_find_dataset_groups(name, data), is_exclusive)
-    if kind == "manifest" and "name" in values:  # it only reads them, so it waits for no training
-        locks = dict.fromkeys(locks, False)
-        locks[get_dataset_group(values["name"])] = True
-    uses_engine_only = kind in ("flow", "pack") and "for" not in values
-    is_dis = uses_engine_only and values.get("engine") == "dis"  # which needs no device to itself
-    only_removes = values.keys() == {"name", "remove"} and values["name"].endswith(".zarr")
-    if "device" in list_parameters(kind) and not (is_dis or only_removes):
-        aliases = {"auto": "cuda:0" if Path("/dev/nvidia0").exists() else "cpu", "cuda": "cuda:0"}
-        devices = map(str.strip, values.get("device", "auto").split(","))
-        locks |= {f"device {aliases.get(name, name)}": True for name in devices}
-    return locks
-
-
-def _find_dataset_groups(name: str, data: Path) -> set[str]:
-    """Return the groups of datasets in an argument: a name, a path or glob, or a manifest."""
-    if name.endswith(".json"):
-        with suppress(OSError, ValueError):  # missing or invalid: left to the command
-            return {
-                get_dataset_group(dataset)
-                for dataset in (Path(name).stem, *read_dataset_names(Path(name)))
-            }
-        return {get_dataset_group(Path(name).stem)}
-    parts = Path(name).relative_to(data).parts if Path(name).is_absolute() else (name,)
-    inside = parts[1:2] if parts[:1] == (record_files.SOURCES_FOLDER,) else parts[:1]
-    # the data root itself has no parts
-    return {"*"} if set("*?[{") & set("".join(inside) or "*") else {get_dataset_group(inside[0])}
-
-
-def get_dataset_group(dataset: str) -> str:
-    """Return the group of a dataset: davis for DAVIS_train and DAVIS_train.zarr."""
-    return re.sub(r"(_train|_val|_test)?(\.zarr|\.h5|\.hdf5)?$", "", dataset).lower()

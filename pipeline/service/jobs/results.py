@@ -1,4 +1,4 @@
-"""The files of a prediction: their URLs and labels, and deleting them."""
+"""The URLs of what jobs have written, and deleting the files of a prediction."""
 
 import os
 import re
@@ -34,6 +34,17 @@ def list_videos(job: JobRecord, settings: Settings) -> list[dict[str, Any]]:
         files = [_describe_file(path, settings.runs) for path in _find_files(row, settings.runs)]
         videos.append({"video": row["video"], "files": files})
     return videos
+
+
+def locate_packed(output: Path, settings: Settings) -> dict[str, str]:
+    """Return the URLs of `store` and `manifest`, from the file with the output of `pack`."""
+    summary = read_json(output)
+    urls = {}
+    if (store := Path(summary.get("path") or "")).is_relative_to(settings.data) and store.exists():
+        urls["store"] = build_url("data", store.relative_to(settings.data).as_posix())
+    if summary.get("manifest"):
+        urls["manifest"] = build_url("manifests", Path(summary["manifest"]).name)
+    return urls
 
 
 def delete_files(job: JobRecord, settings: Settings) -> None:

@@ -2,23 +2,25 @@
 
 import asyncio
 import re
+from functools import reduce
+from operator import or_
 from pathlib import Path
-from typing import Any, Literal
+from typing import Annotated, Any, Literal
 
-from pydantic import BaseModel, ConfigDict, Field
+from fastapi import APIRouter, Body, Depends, Header, Query
+from pydantic import BaseModel, ConfigDict, Field, PlainValidator, create_model
 from starlette.exceptions import HTTPException
 from starlette.requests import Request
-from starlette.responses import FileResponse, JSONResponse, Response, StreamingResponse
-from starlette.routing import BaseRoute, Route
+from starlette.responses import FileResponse, Response, StreamingResponse
 
-from vsodpipe.errors import UsageError, unknown
+from vsodpipe.errors import UsageError
 from vsodpipe.service.jobs import events, requests
 from vsodpipe.service.jobs import results as job_results
 from vsodpipe.service.jobs.job_record import JobRecord
 from vsodpipe.service.jobs.kinds import KINDS
-from vsodpipe.service.jobs.queue import OPEN, STATES
+from vsodpipe.service.jobs.queue import OPEN
 from vsodpipe.service.jobs.runner import Runner
-from vsodpipe.service.server import guard
+from vsodpipe.service.server import guard, schemas
 from vsodpipe.service.server.settings import Settings
 
 _MAX_PAGE_SIZE = 500
@@ -45,40 +47,23 @@ class Login(BaseModel):
     token: str
 
 
-class JobView(BaseModel):
-    """A job in responses."""
-
-    id: int
-    kind: str
-    arguments: dict[str, Any]
-    command: str
-    data_set: str | None
-    state: Literal["queued", "waiting", "running", "done", "failed", "cancelled"]
-    code: int | None
-    created: float
-    started: float | None
-    ended: float | None
-    progress: dict[str, Any] | None
-    message: str | None
-    summary: Any
+def _build_submission_model(kind: str) -> type[BaseModel]:
+    """Return the model that describes a `Submission` of one kind."""
+    arguments = requests.build_arguments_model(kind)
+    fields: dict[str, Any] = {
+        "kind": (Literal[kind], ...),
+        "arguments": (arguments, None),
+        "after": (int | None, Submission.model_fields["after"]),
+    }
+    return create_model(f"{arguments.__name__}Job", **fields)
 
 
-def create_routes() -> list[BaseRoute]:
-    """Return the routes for jobs, events and the session."""
-    return [
-        Route("/api/jobs", submit_job, methods=["POST"]),
-        Route("/api/jobs", list_jobs, methods=["GET"]),
-        Route("/api/jobs/{job}", get_job, methods=["GET"]),
-        Route("/api/jobs/{job}", delete_prediction, methods=["DELETE"]),
-        Route("/api/jobs/{job}/cancel", cancel_job, methods=["POST"]),
-        Route("/api/jobs/{job}/log", get_job_log, methods=["GET"]),
-        Route("/api/jobs/{job}/output", get_job_output, methods=["GET"]),
-        Route("/api/jobs/{job}/results", list_job_results, methods=["GET"]),
-        Route("/api/events", stream_events, methods=["GET"]),
-        Route("/api/kinds", list_job_kinds, methods=["GET"]),
-        Route("/api/me", get_auth_status, methods=["GET"]),
-        Route("/login", log_in, methods=["POST"]),
-    ]
+# The arguments are left to `validate_request`, whose errors have remedies.
+_AS_ANY_KIND = PlainValidator(
+    lambda body: Submission.model_validate(body),
+    json_schema_input_type=reduce(or_, map(_build_submission_model, KINDS)),
+)
+router = APIRouter()
 
 
 def _get_runner(request: Request) -> Runner:
@@ -86,133 +71,154 @@ def _get_runner(request: Request) -> Runner:
     return runner
 
 
-def _parse_query_integer(request: Request, name: str, most: int, default: int | None) -> int | None:
-    text = request.query_params.get(name)
-    if text is None:
-        return default
-    if not _NUMBER.fullmatch(text) or not 0 < int(text) <= most:
-        raise UsageError(f"{name}={text[:40]}: expected an integer from 1 to {most}.")
-    return int(text)
-
-
-async def submit_job(request: Request) -> Response:
-    """Submit a job (201); a request that equals an open job returns that job (200)."""
-    asked = requests.parse_body(Submission, await request.body())
-    job, new = _get_runner(request).submit_or_reuse(asked.kind, asked.arguments, asked.after)
-    return JSONResponse(job, 201 if new else 200)
-
-
-async def list_jobs(request: Request) -> Response:
-    """List jobs, newest first; `next` is the value of `before` for the next page."""
-    state = request.query_params.get("state")
-    if state is not None and state not in STATES:
-        raise unknown("state", state[:40], STATES)
-    limit = _parse_query_integer(request, "limit", _MAX_PAGE_SIZE, 100) or 100
-    runner = _get_runner(request)
-    jobs = runner.queue.list_jobs(
-        state, limit, _parse_query_integer(request, "before", 2**53, None)
-    )
-    following = jobs[-1]["id"] if len(jobs) == limit else None
-    return JSONResponse({"jobs": [runner.attach_progress(row) for row in jobs], "next": following})
-
-
-def _get_requested_job(request: Request) -> JobRecord:
-    number = str(request.path_params["job"])
+async def _find_job(request: Request, job: int) -> JobRecord:
     try:
-        if _NUMBER.fullmatch(number):
-            return _get_runner(request).get(int(number))
-    except KeyError:
-        pass
-    raise HTTPException(404, f"no such job: {number[:40]}.")
+        return _get_runner(request).get(job)
+    except (KeyError, OverflowError):
+        raise HTTPException(404, f"no such job: {str(job)[:40]}.") from None
 
 
-async def get_job(request: Request) -> Response:
+RequestedJob = Annotated[JobRecord, Depends(_find_job)]
+JobNumber = Annotated[int | None, Query(ge=1, le=2**53)]
+
+
+@router.post(
+    "/api/jobs",
+    status_code=201,
+    response_model=schemas.Job,
+    responses={200: {"model": schemas.Job}},
+)
+async def submit_job(
+    request: Request, response: Response, asked: Annotated[Submission, Body(), _AS_ANY_KIND]
+) -> JobRecord:
+    """Submit a job (201); a request that equals an open job returns that job (200)."""
+    job, is_new = _get_runner(request).submit_or_reuse(asked.kind, asked.arguments, asked.after)
+    response.status_code = 201 if is_new else 200
+    return job
+
+
+@router.post("/api/jobs/check", status_code=204)
+async def check_job(request: Request, asked: Annotated[Submission, Body(), _AS_ANY_KIND]) -> None:
+    """Check a request for a job without submitting it, as before a long upload."""
+    requests.validate_request(asked.kind, asked.arguments, request.app.state.settings)
+
+
+@router.get("/api/jobs", response_model=schemas.JobPage)
+async def list_jobs(
+    request: Request,
+    state: schemas.JobState | None = None,
+    limit: Annotated[int, Query(ge=1, le=_MAX_PAGE_SIZE)] = 100,
+    before: JobNumber = None,
+    naming: Annotated[str, Query(description="Only jobs with this text in their arguments.")] = "",
+) -> dict[str, Any]:
+    """List jobs, newest first; `next` is the value of `before` for the next page."""
+    runner = _get_runner(request)
+    jobs = runner.queue.list_jobs(state, limit, before, naming)
+    following = jobs[-1]["id"] if len(jobs) == limit else None
+    return {"jobs": [runner.attach_progress(row) for row in jobs], "next": following}
+
+
+@router.get("/api/jobs/{job}", response_model=schemas.Job)
+async def get_job(record: RequestedJob) -> JobRecord:
     """Return a job."""
-    return JSONResponse(_get_requested_job(request))
+    return record
 
 
-async def cancel_job(request: Request) -> Response:
+@router.post("/api/jobs/{job}/cancel", response_model=schemas.Job)
+async def cancel_job(request: Request, record: RequestedJob) -> JobRecord:
     """Cancel a job; if it is running, interrupt it."""
     try:
-        return JSONResponse(_get_runner(request).cancel(_get_requested_job(request)["id"]))
+        return _get_runner(request).cancel(record["id"])
     except UsageError as ended:
         raise HTTPException(409, str(ended)) from None
 
 
-async def get_job_log(request: Request) -> Response:
+@router.get("/api/jobs/{job}/log", **schemas.declare_content("text/plain"))
+async def get_job_log(request: Request, record: RequestedJob) -> Response:
     """Return the log of a job as text."""
-    return _send_text_file(_get_runner(request).get_log_file(_get_requested_job(request)["id"]))
+    return _send_text_file(_get_runner(request).get_log_file(record["id"]))
 
 
-async def get_job_output(request: Request) -> Response:
+@router.get("/api/jobs/{job}/output", **schemas.declare_content("text/plain"))
+async def get_job_output(request: Request, record: RequestedJob) -> Response:
     """Return the output of a job: its result with --json, or a table."""
-    return _send_text_file(_get_runner(request).get_output_file(_get_requested_job(request)["id"]))
+    return _send_text_file(_get_runner(request).get_output_file(record["id"]))
 
 
 def _send_text_file(file: Path) -> Response:
-    return FileResponse(file, media_type="text/plain") if file.is_file() else Response(b"")
+    return (
+        FileResponse(file, media_type="text/plain")
+        if file.is_file()
+        else Response(media_type="text/plain")
+    )
 
 
-async def list_job_results(request: Request) -> Response:
-    """List the videos of a finished prediction, with the URLs of overlay, maps and others."""
-    videos = job_results.list_videos(_get_requested_job(request), request.app.state.settings)
-    return JSONResponse({"videos": videos})
+@router.get(
+    "/api/jobs/{job}/results", response_model=schemas.JobResults, response_model_exclude_unset=True
+)
+async def list_job_results(request: Request, record: RequestedJob) -> dict[str, Any]:
+    """Return the URLs of results: the store and manifest of `pack`, the files of `predict`."""
+    settings = request.app.state.settings
+    urls = {}
+    if record["kind"] == "pack" and record["state"] == "done":
+        output = _get_runner(request).get_output_file(record["id"])
+        urls = job_results.locate_packed(output, settings)
+    return {"videos": job_results.list_videos(record, settings), **urls}
 
 
-async def delete_prediction(request: Request) -> Response:
+@router.delete("/api/jobs/{job}", status_code=204)
+async def delete_prediction(request: Request, record: RequestedJob) -> Response:
     """Delete a prediction that has ended: its results, its upload, its log and the job."""
-    job = _get_requested_job(request)
-    if job["kind"] != "predict":
-        raise HTTPException(409, f"job {job['id']}: only predictions can be deleted.")
-    if job["state"] in OPEN:
-        raise HTTPException(409, f"job {job['id']}: is {job['state']}. Cancel it first.")
+    if record["kind"] != "predict":
+        raise HTTPException(409, f"job {record['id']}: only predictions can be deleted.")
+    if record["state"] in OPEN:
+        raise HTTPException(409, f"job {record['id']}: is {record['state']}. Cancel it first.")
     try:
-        await asyncio.to_thread(job_results.delete_files, job, request.app.state.settings)
+        await asyncio.to_thread(job_results.delete_files, record, request.app.state.settings)
     except FileNotFoundError:
-        raise HTTPException(409, f"job {job['id']}: is being deleted already.") from None
+        raise HTTPException(409, f"job {record['id']}: is being deleted already.") from None
     except OSError as error:
-        raise HTTPException(500, f"job {job['id']}: cannot be deleted: {error.strerror}.") from None
-    _get_runner(request).delete(job["id"])
+        raise HTTPException(
+            500, f"job {record['id']}: cannot be deleted: {error.strerror}."
+        ) from None
+    _get_runner(request).delete(record["id"])
     return Response(status_code=204)
 
 
-async def stream_events(request: Request) -> Response:
+@router.get("/api/events", **schemas.declare_content("text/event-stream"))
+async def stream_events(
+    request: Request, job: JobNumber = None, last_event_id: Annotated[str, Header()] = "0"
+) -> Response:
     """Stream server-sent events of one job (`job=ID`) or all jobs: job, progress, line, deleted."""
-    number = _parse_query_integer(request, "job", 2**53, None)
     runner = _get_runner(request)
-    if number is None:
+    if job is None:
         stream = events.stream_all_jobs(runner)
     else:
-        request.path_params["job"] = number
-        _get_requested_job(request)
-        last_event_id = request.headers.get("last-event-id", "0")
-        stream = events.stream_job(
-            runner, number, int(last_event_id) if _NUMBER.fullmatch(last_event_id) else 0
-        )
+        await _find_job(request, job)
+        offset = int(last_event_id) if _NUMBER.fullmatch(last_event_id) else 0
+        stream = events.stream_job(runner, job, offset)
     headers = {"cache-control": "no-store", "x-accel-buffering": "no"}
     return StreamingResponse(stream, media_type="text/event-stream", headers=headers)
 
 
-async def list_job_kinds(request: Request) -> Response:
+@router.get("/api/kinds")
+async def list_job_kinds() -> dict[str, Any]:
     """Return the JSON Schema of the arguments for each kind of job."""
-    return JSONResponse(
-        {kind: requests.build_arguments_model(kind).model_json_schema() for kind in KINDS}
-    )
+    return {kind: requests.build_arguments_model(kind).model_json_schema() for kind in KINDS}
 
 
-async def get_auth_status(request: Request) -> Response:
+@router.get("/api/me", response_model=schemas.AuthStatus)
+async def get_auth_status(request: Request) -> dict[str, Any]:
     """Return whether a token is required, and whether this request has it."""
     settings: Settings = request.app.state.settings
-    return JSONResponse(
-        {"token": settings.token is not None, "ok": guard.is_authenticated(request, settings)}
-    )
+    return {"token": settings.token is not None, "ok": guard.is_authenticated(request, settings)}
 
 
-async def log_in(request: Request) -> Response:
+@router.post("/login", status_code=204)
+async def log_in(request: Request, login: Login) -> Response:
     """Exchange the token for a session cookie."""
     settings: Settings = request.app.state.settings
-    token = requests.parse_body(Login, await request.body()).token
-    if settings.token is None or not guard.is_same_secret(token, settings.token):
+    if settings.token is None or not guard.is_same_secret(login.token, settings.token):
         await asyncio.sleep(0.5)  # slows down guessing
         raise HTTPException(401, "wrong token.")
     response = Response(status_code=204)

@@ -173,8 +173,6 @@ class Runner:
 
     def _start_due(self) -> None:
         free = self.settings.jobs - len(self._active)
-        if free <= 0:
-            return
         start, waiting = self.queue.schedule_jobs(free)
         for job in waiting:
             self.hub.publish("job", job)
@@ -297,13 +295,14 @@ class Runner:
             :-MAX_REMEMBERED_JOBS
         ]:
             del self.finished[old]
-        self._report_state(job, state, code=code)
+        reason = {"reason": message} if state == "failed" else {}
+        self._report_state(job, state, code=code, **reason)
         self._cancel_followers(job, state)
         self._due.set()
 
     def _report_state(self, job: int, state: str, **facts: Any) -> None:
         """Report a change of state to the log and to followers."""
-        level = logging.WARNING if "signal" in facts else logging.INFO  # killed from outside
+        level = logging.WARNING if state == "failed" or "signal" in facts else logging.INFO
         LOG.log(level, "job", extra={"job": job, "state": state, **facts})
         self.hub.publish("job", job)
 

@@ -1,23 +1,31 @@
 // Jobs: their cards with progress and errors, the view of all jobs, logs, and the import of an archive.
 import { openCommandForm } from "./command_form.js";
 import { ask, at, attempt, count, createButton, createFault, duration, h, redraw, table, when } from "./dom.js";
-import { OPEN, cancelJob, complain, emit, isOpen, listJobs, loadJobs, noteJob, on, state } from "./state.js";
+import { cancelJob, complain, emit, isOpen, listJobs, loadJobs, noteJob, on, state } from "./state.js";
 import { sendFile } from "./upload.js";
 
 const MAX_CARDS = 8; // further open jobs are folded away
 const MAX_LOG_LINES = 5000;
 const MAX_WARNINGS = 10; // on a card; the log has all
 const warnings = new Map(); // by the number of the job
+const shownCommands = new Set(); // the numbers of the jobs whose command is unfolded
 let isUnfolded = false;
 
 const createBadge = (job) => h("span", { class: `tag ${job.state}` }, job.state);
 const createCommand = (job) => h("code", { class: "command" }, job.command.split(" ").map((word, i) => [i > 0 && " ", h("span", {}, word)]));
+const createTitle = (job, title = job.title) => {
+  const ontoggle = ({ target }) => (target.open ? shownCommands.add(job.id) : shownCommands.delete(job.id));
+  return h("details", { class: "title", open: shownCommands.has(job.id), ontoggle },
+    h("summary", { title: "Show the command", "data-key": `title-${job.id}` }, h("span", { class: "soft" }, `#${job.id} `), h("b", {}, title)), createCommand(job));
+};
 const createLogButton = (job) => createButton("Log", `log-${job.id}`, () => showLog(job), { "aria-label": `log of job ${job.id}` });
 
 export const describeProgress = (job) => {
   const now = job.progress;
-  if (job.state === "queued") return "waiting for its turn";
-  if (job.state === "waiting") return "waiting for an earlier job";
+  if (job.state !== "running") {
+    const describeJob = (id) => `job ${id}${state.jobs.has(id) ? ` (${state.jobs.get(id).title})` : ""}`;
+    return `waiting for ${job.waits_for.map(describeJob).join(" and ") || "a free slot"}`;
+  }
   if (!now) return job.message ?? "starting";
   const rate = now.rate > 0 ? (now.rate >= 1 ? `${now.rate.toFixed(1)} ${now.unit}/s` : `${(1 / now.rate).toFixed(1)} s/${now.unit}`) : "";
   const left = now.eta != null && now.done < now.total ? `${duration(now.eta)} left` : "";
@@ -37,16 +45,14 @@ const listWarnings = (job) => {
 };
 
 // A job with its command, and its progress or last words. `title` says what it is for.
-export const createJobCard = (job, title = null) => {
+export const createJobCard = (job, title = job.title) => {
   const now = job.progress;
-  const onCancel = () => cancelJob(job).catch(complain);
-  const command = createCommand(job);
+  const onCancel = () => confirm(`Cancel job ${job.id} (${job.title})? It may be someone else's.`) && cancelJob(job).catch(complain);
   return h("article", { class: "card job", "data-job": job.id },
     h("div", { class: "line" },
-      h("span", { class: "what" }, title ? h("b", {}, title) : command, createBadge(job)),
+      h("div", { class: "what" }, createTitle(job, title), createBadge(job)),
       h("span", { class: "buttons" }, createLogButton(job),
         isOpen(job) && createButton("Cancel", `cancel-${job.id}`, onCancel, { "aria-label": `cancel job ${job.id}` }))),
-    title && command,
     // a bar without a value is animated: the job runs but has not reported progress yet
     job.state === "running" && h("progress", { max: now?.total || 1, value: now?.total ? now.done : null, "aria-label": `progress of job ${job.id}` }),
     job.state === "failed" ? createFault(job.message) : h("p", { class: "note status" }, isOpen(job) ? describeProgress(job) : job.message),
@@ -62,15 +68,24 @@ const showProgress = (job) => {
   }
 };
 
+// Running jobs, then those that need only a slot, then each behind the jobs that it waits for.
+const sortByTurn = (jobs) => {
+  const turns = new Map();
+  for (const job of jobs.sort((a, b) => a.id - b.id)) {
+    turns.set(job.id, job.state === "running" ? 0 : Math.max(1, ...job.waits_for.map((id) => (turns.get(id) || 1) + 1)));
+  }
+  return jobs.sort((a, b) => turns.get(a.id) - turns.get(b.id));
+};
+
 export const drawJobs = () => {
   const jobs = listJobs();
-  const cards = jobs.filter(isOpen).sort((a, b) => OPEN.indexOf(b.state) - OPEN.indexOf(a.state)).map((job) => createJobCard(job));
+  const cards = sortByTurn(jobs.filter(isOpen)).map((job) => createJobCard(job));
   const folded = cards.splice(MAX_CARDS);
   redraw(at("open"), ...cards, !cards.length && h("p", { class: "soft" }, "No open jobs."),
     folded.length && h("details", { open: isUnfolded, ontoggle: (event) => (isUnfolded = event.target.open) },
       h("summary", {}, `${folded.length} more open jobs`), folded));
   const columns = [
-    ["command", createCommand],
+    ["job", createTitle],
     ["state", createBadge],
     ["ended", (job) => when(job.ended)],
     ["took", (job) => (job.started ? duration(job.ended - job.started) : "-")],
@@ -116,7 +131,7 @@ const importArchive = async (event) => {
   const button = form.querySelector("button");
   [button.disabled, bar.parentNode.hidden] = [true, false];
   await attempt(form.querySelector(".fault"), async () => {
-    const id = await sendFile(at("import-file").files[0], { dataset: at("import-name").value }, bar, bar.nextSibling);
+    const { job: id } = await sendFile(at("import-file").files[0], { dataset: at("import-name").value }, bar, bar.nextSibling);
     noteJob(await ask(`/api/jobs/${id}`));
     form.reset();
   });

@@ -1,8 +1,8 @@
 // Drop a video, watch its job, play the result, share its link, download or delete it.
 // The address #job-N shows the result of that job and nothing else.
-import { ask, at, attempt, createCopyButton, h } from "./dom.js";
+import { ask, at, attempt, createCopyButton, h, setChoices } from "./dom.js";
 import { describeProgress } from "./jobs.js";
-import { noteJob, on, readAddress } from "./state.js";
+import { noteJob, on, readAddress, state } from "./state.js";
 import { sendFile } from "./upload.js";
 
 const MOST = 6; // latest results on the page
@@ -129,7 +129,8 @@ const predict = async (file) => {
   const card = createCard(file.name);
   at("results").prepend(card.whole);
   try {
-    const id = await sendFile(file, { predict: { write: WRITE } }, card.bar, card.words);
+    const run = at("predict-run").value;
+    const { job: id } = await sendFile(file, { predict: { write: WRITE, ...(run && { checkpoint: [`runs/${run}`] }) } }, card.bar, card.words);
     removeCard(id); // if its first event was faster
     cards.set(id, card);
     noteJob(await ask(`/api/jobs/${id}`));
@@ -171,7 +172,14 @@ const followAddress = () => {
   if (view === "result") showLinked(id);
 };
 
+const offerRuns = () => {
+  const runs = state.runs.filter((run) => run.checkpoints.length).map((run) => [run.name, `${run.name} (${run.model})`]);
+  setChoices(at("predict-run"), [["", "The default network"], ...runs]);
+};
+
 export const startPredictions = () => {
+  offerRuns();
+  on("change", offerRuns);
   on("job", showPrediction);
   on("progress", showPrediction);
   on("deleted", removePrediction);

@@ -1,7 +1,7 @@
 // What the page knows of the server and of the address. Views draw from it whenever it changes.
 import { ask, at } from "./dom.js";
 
-export const OPEN = ["queued", "waiting", "running"];
+const OPEN = ["queued", "waiting", "running"];
 export const STEPS = ["videos", "prepare", "dataset", "train"];
 const RESCAN_MS = 2100; // the server reuses its list of datasets for two seconds
 
@@ -75,7 +75,7 @@ export const noteJob = (job) => {
   const latest = { ...job, progress: job.progress ?? before?.progress };
   state.jobs.set(job.id, latest);
   emit("job", latest);
-  if (before?.state === job.state) return emit("progress", latest);
+  if (before?.state === job.state && String(before.waits_for) === String(job.waits_for)) return emit("progress", latest);
   if (!isOpen(job) && !job.arguments.dry_run) refreshSoon();
   emit("change");
 };
@@ -95,6 +95,10 @@ export const cancelJob = (job) => ask(`/api/jobs/${job.id}/cancel`, { method: "P
 export const loadJobs = async (before = null) => {
   const page = await ask(`/api/jobs?limit=100${before ? `&before=${before}` : ""}`);
   state.olderJobs = page.next;
+  if (page.next && !before) { // a training may be older than the latest hundred jobs
+    const open = await Promise.all(OPEN.map((each) => ask(`/api/jobs?state=${each}&limit=500&before=${page.next}`)));
+    page.jobs.push(...open.flatMap(({ jobs }) => jobs));
+  }
   for (const job of page.jobs.reverse()) {
     const known = state.jobs.get(job.id);
     if (known) noteJob(job);

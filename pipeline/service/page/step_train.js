@@ -1,6 +1,6 @@
 // Step 4: train a network, watch its curves, evaluate it, and open the report.
 import { createChart } from "./chart.js";
-import { ask, at, attempt, createButton, createFault, getFileName, h, name, redraw, setChoices, table, when } from "./dom.js";
+import { ask, at, attempt, bytes, createButton, createFault, getFileName, h, name, redraw, setChoices, table, when } from "./dom.js";
 import { findUnsavedExpression } from "./filter.js";
 import { createJobCard } from "./jobs.js";
 import { chooseManifest, describeManifest, findExpression, findManifests } from "./manifests.js";
@@ -102,6 +102,8 @@ const drawRun = (runName) => {
         run && isStopped && createAction("Continue training", () => submitJobs(["train", jobs[0].arguments]), true),
         run?.checkpoints.length > 0 && run.manifest && !isBusy && createAction("Evaluate", () => evaluateRun(run), !report && !isStopped),
         report && !isBusy && h("a", { class: "button main", href: report, target: "_blank" }, "Open the report"))),
+    run?.weights.length > 0 && !isBusy && h("p", { class: "note weights" }, `${bytes(run.bytes)} on the server. Weights:`,
+      run.weights.map((url) => [" ", h("a", { href: url, download: true }, getFileName(url))])),
     fault, ...(run ? formatScores(run) : []),
     ...jobs.filter((job) => job.state !== "done").slice(0, 1).map((job) => createJobCard(job, TITLES[job.kind])),
     h("div", { class: "charts", id: "curves" }, createCharts()));
@@ -117,6 +119,7 @@ const drawRuns = () => {
     ["network", (run) => run.model],
     ["stages", (run) => run.stages.join(", ") || "-"],
     ["started", (run) => when(run.started)],
+    ["size", (run) => bytes(run.bytes)],
     ["metrics", (run) => (run.scores.length ? formatScores(run) : "-")],
     ["report", (run) => run.reports.map((url) => h("div", {}, h("a", { href: url, target: "_blank" }, getFileName(url))))],
   ];

@@ -6,17 +6,22 @@ import { complain, emit, findProject, isOpen, linkStep, readAddress, refresh, st
 import { createArchive, listChosenFiles, sendFile } from "./upload.js";
 
 const IMAGE = /\.(png|jpe?g|jfif|bmp|webp|p[pg]m|tiff?)$/i;
+const LABELS = /\.(json|xml|txt|ya?ml|names|np[yz])$/i;
+const ARCHIVE = /\.(zip|tar|t?gz|t?bz2|t?xz)$/i;
 const HIDDEN = /(^|\/)(\.|__MACOSX\/)/;
 let uploads = Promise.resolve(); // files are sent one after the other
 const unsent = []; // the dataset of each file that waits or is being sent
 const faults = new Map(); // by dataset: why files of the latest drop were not taken
+const newNames = new Set(); // datasets that this page has named, and of which no file has arrived
 let refusal = {}; // the `dataset` and `message` of the latest Remove, if it failed
 
 export const countUnsent = (dataset) => unsent.filter((each) => each === dataset).length;
 export const listUploadFaults = (dataset) => faults.get(dataset) ?? [];
 
+const listSome = (names, most) => `${names.slice(0, most).join(", ")}${names.length > most ? ` and ${names.length - most} more` : ""}`;
+
 const proposeName = () => {
-  const names = [...state.datasets, ...state.sources].map((each) => each.name);
+  const names = [...state.datasets, ...state.sources].map((each) => each.name).concat(state.uploads.map((upload) => upload.sources));
   for (let number = 1; ; number++) {
     const candidate = number === 1 ? "clips" : `clips${number}`;
     if (!names.includes(candidate)) return candidate;
@@ -30,12 +35,20 @@ const sendSource = async (file, dataset) => {
   const bar = at("sending").querySelector("progress");
   at("sending").hidden = false;
   try {
-    await sendFile(file, { sources: dataset }, bar, bar.nextSibling);
+    const { left_out: leftOut } = await sendFile(file, { sources: dataset, is_new: newNames.has(dataset) }, bar, bar.nextSibling);
+    newNames.delete(dataset);
+    if (leftOut.length) faults.get(dataset).push(`Left out, as neither videos nor masks: ${listSome(leftOut, 10)}`);
   } catch (fault) {
-    faults.get(dataset).push(fault.message);
+    if (fault.status === 409 && newNames.has(dataset)) { // back to the choice of a name
+      faults.set("", [fault.message]);
+      await refresh().catch(complain);
+      at("new-name").value = "";
+      location.hash = linkStep("videos");
+    } else faults.get(dataset).push(fault.message);
   }
   await refresh().catch(complain); // first, so that Prepare knows of this file
   unsent.shift();
+  if (!countUnsent(dataset)) newNames.delete(dataset);
   at("sending").hidden = !unsent.length;
   emit("change");
 };
@@ -48,13 +61,18 @@ export const addSources = (files) => {
     at("new-name").value ||= proposeName();
     if (!at("new-name").reportValidity()) return;
     dataset = at("new-name").value;
+    newNames.add(dataset);
+    faults.delete("");
     at("new-name").value = "";
   }
   location.hash = linkStep("videos", dataset);
   const visible = files.filter(({ path }) => !HIDDEN.test(path));
-  const masks = visible.filter(({ path }) => IMAGE.test(path));
-  const queue = visible.filter(({ path }) => !IMAGE.test(path)).map(({ file }) => file);
-  if (masks.length) queue.push(createArchive("masks.tar", masks));
+  // Videos go one by one, which can be resumed, unless they need their folders or come with labels.
+  const others = visible.filter(({ path }) => !IMAGE.test(path) && !ARCHIVE.test(path));
+  const isTree = others.some(({ path }) => LABELS.test(path)) || new Set(others.map(({ path }) => path.replace(/[^/]*$/, ""))).size > 1;
+  const isJoined = ({ path }) => IMAGE.test(path) || (isTree && !ARCHIVE.test(path));
+  const queue = visible.filter((each) => !isJoined(each)).map(({ file }) => file);
+  if (visible.some(isJoined)) queue.push(createArchive(`${dataset}.tar`, visible.filter(isJoined)));
   if (!countUnsent(dataset)) faults.set(dataset, []);
   unsent.push(...queue.map(() => dataset));
   emit("change");
@@ -75,20 +93,24 @@ const createRemoveButton = (dataset, label, remove, disabled) => {
   return createButton("Remove", `remove-${dataset}-${label}`, onclick, { class: "link", "aria-label": `remove ${label}`, disabled });
 };
 
-const listSources = ({ name: dataset, videos, masks }, isRemoving) => {
-  const strays = Object.keys(masks).filter((entry) => !videos.some((video) => video.stem === entry));
+const listSources = ({ name: dataset, videos, masks, labels }, isRemoving) => {
+  const shared = Object.keys(masks).filter((entry) => !videos.some((video) => video.stem === entry));
+  const exports = shared.filter((entry) => labels.includes(entry));
+  const strays = shared.filter((entry) => !labels.includes(entry));
   // the masks of an only video need no folder
   const isLoose = videos.length === 1 && strays.length === Object.keys(masks).length && strays.every((entry) => IMAGE.test(entry));
   const countMasks = (video) => (isLoose ? strays.length : Object.hasOwn(masks, video.stem) ? masks[video.stem] : 0);
   const columns = [
     ["video", (video) => name(video.name)],
     ["size", (video) => bytes(video.bytes)],
-    ["masks", (video) => (countMasks(video) ? count(countMasks(video)) : "none")],
+    ["masks", (video) => (countMasks(video) ? count(countMasks(video)) : exports.length ? "see labels" : "none")],
     ["", (video) => createRemoveButton(dataset, video.name, () => removeVideo(dataset, video.name), isRemoving)],
   ];
-  const listed = `${strays.slice(0, 3).join(", ")}${strays.length > 3 ? ` and ${strays.length - 3} more` : ""}`;
+  const listed = listSome(strays, 3);
   return [
     videos.length && table("Uploaded videos", columns, videos),
+    exports.length && h("p", { class: "note" }, "Labels, which Prepare matches to the videos: ", name(listSome(exports, 3)), ". ",
+      createRemoveButton(dataset, "these labels", () => removeMasks(dataset, exports, listSome(exports, 3)), isRemoving)),
     strays.length && !isLoose && h("p", { class: "warning" }, "These masks are in no folder with the name of a video: ", name(listed),
       ". Add their videos, or rename the folders. ", createRemoveButton(dataset, "these masks", () => removeMasks(dataset, strays, listed), isRemoving)),
   ];

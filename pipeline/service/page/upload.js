@@ -1,11 +1,11 @@
-// Uploads: resumable ones of single files, and folders of masks as one archive.
+// Uploads: resumable ones of single files, and folders as one archive.
 import { ask, bytes } from "./dom.js";
 
 const SLICE_BYTES = 8 * 2 ** 20;
 const TAR_BLOCK = 512;
 
 // An interrupted upload of the same file is resumed.
-const getResumeKey = (file, purpose) => `vsodpipe-upload ${JSON.stringify(purpose)} ${file.name} ${file.size} ${file.lastModified}`;
+const getResumeKey = (file, purpose) => `vsodpipe-upload ${JSON.stringify({ ...purpose, is_new: undefined })} ${file.name} ${file.size} ${file.lastModified}`;
 
 const beginUpload = async (file, purpose) => {
   const id = localStorage.getItem(getResumeKey(file, purpose));
@@ -23,7 +23,7 @@ const beginUpload = async (file, purpose) => {
   return upload;
 };
 
-// Send a file for a purpose: {dataset}, {predict} or {sources}. Return the number of its job, if it has one.
+// Send a file for a purpose: {dataset}, {predict} or {sources}. Return the finished upload.
 export const sendFile = async (file, purpose, bar, status) => {
   let upload = await beginUpload(file, purpose);
   do {
@@ -33,7 +33,7 @@ export const sendFile = async (file, purpose, bar, status) => {
     upload = await ask(`/api/uploads/${upload.id}`, { method: "PATCH", body, headers: { "upload-offset": String(upload.offset) } });
   } while (upload.offset < file.size);
   localStorage.removeItem(getResumeKey(file, purpose));
-  return upload.job;
+  return upload;
 };
 
 const readEntry = async (entry) => {
@@ -62,7 +62,8 @@ const createTarMember = (type, content) => {
   const write = (offset, text) => header.set(new TextEncoder().encode(text), offset);
   write(0, "file");
   write(100, "0000644");
-  write(124, content.size.toString(8).padStart(11, "0"));
+  header[124] = 0x80; // the size is binary, as a video may have more than 8 GiB
+  new DataView(header.buffer).setBigUint64(128, BigInt(content.size));
   write(148, " ".repeat(8));
   write(156, type);
   write(257, "ustar  ");

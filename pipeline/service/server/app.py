@@ -1,27 +1,36 @@
-"""The Starlette application with all routes."""
+"""The FastAPI application with all routes."""
 
 import asyncio
 import logging
+import re
 import sqlite3
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Mapping
 from contextlib import asynccontextmanager
+from typing import Any
 
-from starlette.applications import Starlette
+from fastapi import APIRouter, FastAPI
+from fastapi.exceptions import RequestValidationError
+from fastapi.routing import APIRoute
+from starlette.datastructures import MutableHeaders
 from starlette.exceptions import HTTPException
 from starlette.requests import ClientDisconnect, Request
-from starlette.responses import HTMLResponse, JSONResponse, PlainTextResponse, Response
-from starlette.routing import BaseRoute, Route
+from starlette.responses import HTMLResponse, PlainTextResponse, Response
+from starlette.types import ASGIApp, Receive, Scope, Send
 
+from vsodpipe import __version__
 from vsodpipe.errors import VsodpipeError
-from vsodpipe.service.data import files, sources, state, upload
+from vsodpipe.service.data import files, inputs, sources, state, upload
 from vsodpipe.service.data.watch import watch_folder
 from vsodpipe.service.jobs import routes as jobs_routes
 from vsodpipe.service.jobs.hub import Hub
+from vsodpipe.service.jobs.requests import describe_validation_error
 from vsodpipe.service.jobs.runner import Runner
-from vsodpipe.service.server import guard, openapi, telemetry
+from vsodpipe.service.server import docs_page, guard, schemas, telemetry
 from vsodpipe.service.server.settings import Settings
 
 LOG = logging.getLogger("vsodpipe.service")
+_OWN_ROUTES = re.compile(r"/(api/.*|static/.*|metrics|healthz|docs|openapi\.json|)")
+"""The paths that are no files of the served folders."""
 
 
 def create_app(settings: Settings, hub: Hub) -> guard.Guard:
@@ -30,55 +39,104 @@ def create_app(settings: Settings, hub: Hub) -> guard.Guard:
     Raises VsodpipeError if the queue cannot be opened.
     """
     meters = telemetry.Meters()
+    router = APIRouter()
 
+    @router.get("/metrics", **schemas.declare_content("text/plain"))
     async def get_metrics(request: Request) -> Response:
         """Return the metrics in the text format of Prometheus."""
         text = await telemetry.format_metrics(request.app.state.jobs, meters)
         return PlainTextResponse(text, media_type="text/plain; version=0.0.4")
 
-    async def check_health(request: Request) -> Response:
+    @router.get("/healthz", response_model=schemas.Health)
+    async def check_health(request: Request) -> dict[str, Any]:
         """Check that the server responds, can read its queue, and starts jobs."""
         request.app.state.jobs.queue.counts()
         if any(task.done() for task in request.app.state.work):
             raise HTTPException(503, "jobs are no longer started; see the server's log.")
-        return JSONResponse({"ok": True})
+        return {"ok": True}
 
-    async def get_openapi(request: Request) -> Response:
+    @router.get("/openapi.json")
+    async def get_openapi() -> dict[str, Any]:
         """Return the OpenAPI document."""
-        return JSONResponse(openapi.describe_api(routes, settings.token is not None))
+        return _describe_api(app)
 
-    async def get_docs(request: Request) -> Response:
+    @router.get("/docs", **schemas.declare_content("text/html"))
+    async def get_docs() -> Response:
         """Return the API description as a web page."""
-        return HTMLResponse(
-            openapi.render_docs_page(openapi.describe_api(routes, settings.token is not None))
-        )
+        return HTMLResponse(docs_page.render_docs_page(_describe_api(app)))
 
-    routes: list[BaseRoute] = [
-        *jobs_routes.create_routes(),
-        Route("/metrics", get_metrics),
-        Route("/healthz", check_health),
-        Route("/openapi.json", get_openapi),
-        Route("/docs", get_docs),
-        *state.create_routes(settings),
-        *sources.create_routes(settings),
-        *upload.create_routes(settings),
-        *files.create_routes(settings),  # last, as it matches all remaining paths
-    ]
-    app = Starlette(
-        routes=routes,
-        exception_handlers=dict.fromkeys(
-            (VsodpipeError, HTTPException, sqlite3.Error, ClientDisconnect, Exception),
-            _handle_error,
-        ),
-        lifespan=_run_background_tasks,
+    app = assemble_app(
+        settings,
+        files.create_router(settings),  # first, as a training makes most of the requests
+        jobs_routes.router,
+        state.create_router(settings),
+        sources.create_router(settings),
+        upload.create_router(settings),
+        inputs.create_router(settings),
+        router,
     )
-    app.state.settings = settings
+    app.router.lifespan_context = _run_background_tasks
     app.state.jobs = Runner(settings, hub)
     return guard.Guard(app, settings, meters)
 
 
+def assemble_app(settings: Settings, *routers: APIRouter) -> FastAPI:
+    """Return an application with these routes and our errors, without queue and guard."""
+    errors = (VsodpipeError, HTTPException, RequestValidationError, sqlite3.Error, ClientDisconnect)
+    app = FastAPI(
+        title="vsodpipe",
+        version=__version__,
+        openapi_url=None,  # FastAPI's own pages load their scripts from other hosts
+        telemetry={"tracing": False, "metrics": False, "logs": False, "auto_configure": False},
+        responses={"4XX": {"model": schemas.Error}, "5XX": {"model": schemas.Error}},
+        exception_handlers=dict.fromkeys((*errors, Exception), _handle_error),
+        generate_unique_id_function=_name_operation,
+        separate_input_output_schemas=False,
+    )
+    app.add_middleware(_accept_plain_requests)
+    for router in routers:
+        app.include_router(router)
+    app.router.routes.append(files.mount_data_root(settings))
+    app.state.settings = settings
+    return app
+
+
+def _accept_plain_requests(app: ASGIApp) -> ASGIApp:
+    """Accept JSON of any Content-Type, as `curl -d` sends it, and HEAD wherever there is GET.
+
+    It is the guard that keeps out the forms of other sites.
+    """
+
+    async def adapt_request(scope: Scope, receive: Receive, send: Send) -> None:
+        if scope.get("method") == "POST":
+            MutableHeaders(scope=scope)["content-type"] = "application/json"
+        elif scope.get("method") == "HEAD" and _OWN_ROUTES.fullmatch(scope["path"]):
+            scope = {**scope, "method": "GET"}  # uvicorn leaves out the body
+        await app(scope, receive, send)
+
+    return adapt_request
+
+
+def _name_operation(route: APIRoute) -> str:
+    """Return a name such as `post_api_jobs`, which generated clients give to their functions."""
+    method = "_".join(route.methods or ())
+    return f"{method.lower()}_" + re.sub(r"\W+", "_", route.path_format).strip("_")
+
+
+def _describe_api(app: FastAPI) -> dict[str, Any]:
+    """Return FastAPI's document, with summaries from the docstrings, and the guard's token."""
+    document = app.openapi()
+    for methods in document["paths"].values():
+        for operation in methods.values():
+            operation["summary"] = operation["description"].partition("\n")[0]
+    if app.state.settings.token is not None:
+        document["components"]["securitySchemes"] = {"token": {"type": "http", "scheme": "bearer"}}
+        document["security"] = [{"token": []}]
+    return document
+
+
 @asynccontextmanager
-async def _run_background_tasks(app: Starlette) -> AsyncIterator[None]:
+async def _run_background_tasks(app: FastAPI) -> AsyncIterator[None]:
     settings: Settings = app.state.settings
     runner: Runner = app.state.jobs
     app.state.closing = runner.hub.closing
@@ -109,6 +167,8 @@ async def _handle_error(request: Request, error: Exception) -> Response:
             response = guard.build_error_response(error.status_code, reason)
             response.headers.update(error.headers or {})
             return response
+        case RequestValidationError():
+            return guard.build_error_response(*_explain_invalid_request(error.errors()[0]))
         case VsodpipeError():
             return guard.build_error_response(
                 400, request.app.state.settings.hide_paths(str(error))
@@ -121,3 +181,15 @@ async def _handle_error(request: Request, error: Exception) -> Response:
             LOG.error("queue", extra={"problem": str(error)})
             return guard.build_error_response(503, f"the job queue is not available: {error}.")
     return guard.build_error_response(500, "internal error; see the server's log.")
+
+
+def _explain_invalid_request(error: Mapping[str, Any]) -> tuple[int, str]:
+    """Return the status and the message for an error of FastAPI's validation."""
+    place, *location = error["loc"]
+    if place == "path" or location == ["frame"]:
+        return 404, f"no such {location[0]}: {str(error['input'])[:40]}."
+    if error["type"] == "json_invalid":
+        return 400, f"body: invalid json: {error['ctx']['error'].lower()}."
+    if not location:
+        return 400, "body: input should be an object."
+    return 400, describe_validation_error(location, error["msg"].removeprefix("Value error, "))

@@ -151,6 +151,8 @@ class _Exchange:
         await self._send(message)
 
     def log(self) -> None:
+        if self.status == 206:  # a training asks for thousands of ranges; /metrics counts them
+            return
         client = self._scope.get("client")
         facts = {
             "method": self._scope["method"],
@@ -166,4 +168,5 @@ class _Exchange:
 def build_error_response(status: int, reason: str) -> JSONResponse:
     """Return an error response."""
     headers = {401: {"www-authenticate": "Bearer"}, 429: {"retry-after": "1"}}
+    reason = reason.encode(errors="backslashreplace").decode()  # it may quote a request
     return JSONResponse({"error": reason}, status, headers=headers.get(status))

@@ -9,6 +9,8 @@ from vsodpipe import errors, record_files
 VIDEOS = "videos"
 MASKS = "masks"
 """The two folders of each dataset in `record_files.SOURCES_FOLDER`."""
+INPUTS = "+inputs"
+"""The folder there with the files that `--server` has sent; no dataset can have this name."""
 
 
 @dataclass(frozen=True)
@@ -48,6 +50,11 @@ class Settings:
         """Folder with the uploaded videos and masks of each dataset."""
         return self.data / record_files.SOURCES_FOLDER
 
+    @property
+    def inputs(self) -> Path:
+        """Folder with the copies of the clients' local files."""
+        return self.sources / INPUTS
+
     def hide_paths(self, text: str) -> str:
         """Return a message with the server's paths as requests name them, such as `runs/a`."""
         text = re.sub(_build_pattern(f"{self.state}/uploads/") + r"[0-9a-f]{32}[/\\]", "", text)
@@ -60,11 +67,14 @@ class Settings:
         names.setdefault(Path.home().as_posix(), "~")  # where weights are cached
         names.pop("/", None)
         paths = "|".join(map(_build_pattern, sorted(names, key=len, reverse=True)))
-        return re.sub(
+        text = re.sub(
             rf"(?<![\w./-])(?:{paths})(?![\w-]|\.\w)",
             lambda path: names[errors.use_slashes(path[0])],
             text,
         )
+        # The rest of such a path is that of the file on the client.
+        copies = f"{self.data.name}/{record_files.SOURCES_FOLDER}/{INPUTS}/"
+        return re.sub(_build_pattern(copies) + r"[\w.-]+", "", text)
 
 
 def _build_pattern(path: str) -> str:

@@ -132,13 +132,20 @@ def read_class_names(folder: Path) -> dict[int, str]:
 
     Raises DataError if that file is damaged, or says that the labels are keypoints.
     """
-    for directory in (folder, *folder.absolute().parents[:SEARCHED_LEVELS]):
-        if (file := directory / "classes.txt").is_file():
-            return dict(enumerate(map(str.strip, text.read_text(file).splitlines())))
-        for file in (directory / "data.yaml", directory / "dataset.yaml"):
-            if file.is_file():
-                return _read_yaml_names(file)
-    return {}
+    file = find_class_file(folder)
+    if file is None:
+        return {}
+    if file.suffix == SUFFIX:
+        return dict(enumerate(map(str.strip, text.read_text(file).splitlines())))
+    return _read_yaml_names(file)
+
+
+def find_class_file(folder: Path) -> Path | None:
+    """Return the file that names the classes of the labels in `folder`, if there is one."""
+    directories = (folder, *folder.absolute().parents[:SEARCHED_LEVELS])
+    names = ("classes.txt", "data.yaml", "dataset.yaml")
+    files = (directory / name for directory in directories for name in names)
+    return next(filter(Path.is_file, files), None)
 
 
 def _read_yaml_names(file: Path) -> dict[int, str]:

@@ -1,0 +1,185 @@
+"""Copies of the local files of clients, which jobs read in their place.
+
+    DATA/.sources/+inputs/DATASET-CLIENT/home/ann/clips/cat.mp4
+
+Files keep their whole path, so a command finds what it would find on the client. Each dataset has
+a folder of its own, so that sending files for one changes no other. Equal files are hard links.
+"""
+
+import glob
+import os
+import shutil
+import time
+from contextlib import suppress
+from pathlib import Path
+from typing import Annotated, Literal
+
+from fastapi import APIRouter
+from pydantic import BaseModel, ConfigDict, Field
+from starlette.exceptions import HTTPException
+from starlette.responses import FileResponse, Response
+
+from vsodpipe.datasets import catalogue
+from vsodpipe.datasets.discovery import patterns
+from vsodpipe.errors import UsageError, VsodpipeError
+from vsodpipe.io.files import remove
+from vsodpipe.resolve.names import locate_datasets
+from vsodpipe.service.input_files import TEMPORARY, InputFile, is_data_file, is_inner_path
+from vsodpipe.service.jobs.kinds import Rule, confine_value
+from vsodpipe.service.server import schemas
+from vsodpipe.service.server.settings import Settings
+
+KEPT_SECONDS = 30 * 24 * 3600
+"""Time after which the inputs and results of `flow` are deleted; a job may wait for days."""
+_COPY_BYTES = 2**20
+"""Bytes per write."""
+
+FolderName = Annotated[str, Field(pattern=r"^[A-Za-z0-9_][A-Za-z0-9_.-]{0,127}-[0-9a-f]{16}$")]
+"""The dataset, and a number that identifies the client."""
+
+
+class InputList(BaseModel):
+    """Files in a folder of inputs."""
+
+    model_config = ConfigDict(extra="forbid")
+    files: list[InputFile]
+
+
+class InputBatch(InputList):
+    """The files of an upload, and their folder of inputs."""
+
+    folder: FolderName
+
+
+class NameList(BaseModel):
+    """Arguments of a command: only `paths`, or also the names of `datasets`."""
+
+    model_config = ConfigDict(extra="forbid")
+    names: list[str]
+    meaning: Literal["paths", "datasets"]
+
+
+def create_router(settings: Settings) -> APIRouter:
+    """Return the routes. FastAPI runs these functions in threads, as they read the disk."""
+    router = APIRouter()
+
+    @router.post("/api/names")
+    def find_names(asked: NameList) -> NameList:
+        """Return those of some names, paths, globs and patterns that exist on the server."""
+        known = set()
+        if asked.meaning == "datasets":
+            known = set(locate_datasets(settings.data))
+            plain_names = filter(catalogue.is_plain_name, asked.names)
+            known.update(name for name in plain_names if catalogue.list_group(name, settings.data))
+        names = [
+            name
+            for name in asked.names
+            if name in known or _has_files(name, asked.meaning, settings)
+        ]
+        return NameList(names=names, meaning=asked.meaning)
+
+    @router.get("/api/inputs/{folder}")
+    def list_inputs(folder: FolderName) -> InputList:
+        """List the files that a client has sent, and those that jobs have written beside them."""
+        root = settings.inputs / folder
+        files = []
+        for parent, _, names in os.walk(root):
+            for file in (Path(parent, name) for name in names):
+                with suppress(OSError, ValueError):  # the lock or draft of a job
+                    files.append(InputFile.describe(file.relative_to(root).as_posix(), file))
+        return InputList(files=files)
+
+    @router.post("/api/inputs/{folder}")
+    def find_missing(folder: FolderName, wanted: InputList) -> InputList:
+        """Fill a folder with files that the client has sent before; return those to upload."""
+        root = settings.inputs / folder
+        root.mkdir(parents=True, exist_ok=True)
+        os.utime(root)
+        for other in settings.inputs.glob(f"{TEMPORARY}*"):
+            with suppress(OSError):  # another request deletes it
+                if time.time() - other.stat().st_mtime > KEPT_SECONDS:
+                    remove(other)
+        others = list(settings.inputs.glob(f"*-{folder.rpartition('-')[2]}"))
+        try:
+            return InputList(files=[f for f in wanted.files if not _reuse_file(f, root, others)])
+        except OSError as error:
+            raise UsageError(f"{error.filename}: cannot be written: {error.strerror}.") from None
+
+    def locate_file(folder: str, path: str) -> Path:
+        file = settings.inputs / folder / path
+        if not (is_inner_path(path) and is_data_file(path) and os.path.isfile(file)):
+            raise HTTPException(404, "no such file.")
+        return file
+
+    @router.get(
+        "/api/inputs/{folder}/{path:path}", **schemas.declare_content("application/octet-stream")
+    )
+    def get_input(folder: FolderName, path: str) -> Response:
+        """Return a file of a folder of inputs, such as a flow image."""
+        return FileResponse(locate_file(folder, path), media_type="application/octet-stream")
+
+    @router.delete("/api/inputs/{folder}/{path:path}", status_code=204)
+    def delete_input(folder: FolderName, path: str) -> None:
+        """Delete a file that the client no longer has."""
+        with suppress(HTTPException):  # a repeated request
+            locate_file(folder, path).unlink()
+        with suppress(OSError):  # it is not empty
+            for parent in Path(path).parents[:-1]:
+                (settings.inputs / folder / parent).rmdir()
+
+    return router
+
+
+def add_batch(upload: Path, batch: InputBatch, settings: Settings) -> None:
+    """Cut a complete upload into its files."""
+    offset = 0
+    for entry in batch.files:
+        draft = upload.with_name(".draft")
+        if len(batch.files) == 1:
+            upload.replace(draft)
+        else:
+            with open(upload, "rb") as source, open(draft, "wb") as copy:
+                source.seek(offset)
+                for start in range(0, entry.bytes, _COPY_BYTES):
+                    copy.write(source.read(min(_COPY_BYTES, entry.bytes - start)))
+        offset += entry.bytes
+        os.utime(draft, ns=(entry.modified, entry.modified))
+        target = settings.inputs / batch.folder / entry.path
+        target.parent.mkdir(parents=True, exist_ok=True)
+        draft.replace(target)
+
+
+def _has_files(name: str, meaning: str, settings: Settings) -> bool:
+    try:
+        is_manifest = name.endswith(".json") and meaning == "datasets"
+        path = confine_value(name, Rule.MANIFEST if is_manifest else Rule.SOURCE, settings)
+        if patterns.is_pattern(path):
+            return bool(patterns.PathPattern(path).files)
+        return os.path.exists(path) or any(glob.iglob(path, recursive=True))
+    except (VsodpipeError, OSError):
+        return False
+
+
+def _reuse_file(entry: InputFile, root: Path, others: list[Path]) -> bool:
+    """Put a file into `root` if that needs no upload; return whether it is there."""
+
+    def is_copy(file: Path) -> bool:
+        return os.path.isfile(file) and InputFile.describe(entry.path, file).is_copy_of(entry)
+
+    target = root / entry.path
+    if is_copy(target):
+        return True
+    source = next(filter(is_copy, (other / entry.path for other in others)), None)
+    if source is None and entry.bytes:
+        return False
+    target.parent.mkdir(parents=True, exist_ok=True)
+    target.unlink(missing_ok=True)
+    if source is None:
+        target.touch()
+        os.utime(target, ns=(entry.modified, entry.modified))
+        return True
+    try:
+        os.link(source, target)
+    except OSError:  # a file system without hard links
+        shutil.copy2(source, target)
+    return True

@@ -1,0 +1,186 @@
+"""Sorting the files of an upload into the videos and the masks of its dataset.
+
+An archive is unpacked with its folders, in which discovery finds the clips. Masks and labels keep
+their folders, and `pack` matches them to the videos as it does for `--masks`.
+"""
+
+import filecmp
+import os
+from collections.abc import Container, Sequence
+from contextlib import suppress
+from pathlib import Path
+
+from vsodpipe.datasets.discovery import folder_videos, mask_siblings
+from vsodpipe.datasets.importing.annotations import annotation_masks, array_masks, yolo
+from vsodpipe.datasets.masks import mask_survey
+from vsodpipe.datasets.naming import folders
+from vsodpipe.errors import DataError, UsageError, few
+from vsodpipe.io import archive, images
+from vsodpipe.runtime.progress import Reporter
+from vsodpipe.service.server.settings import MASKS, VIDEOS
+
+EXPORT_SUFFIXES = (*annotation_masks.LABEL_SUFFIXES, *array_masks.ARRAY_SUFFIXES)
+"""Of the files that hold labels by themselves."""
+LABEL_SUFFIXES = (*EXPORT_SUFFIXES, yolo.SUFFIX, ".yaml", ".yml", ".names")
+"""These also have YOLO's labels and its names of classes."""
+
+
+def add_file(file: Path, folder: Path) -> list[str]:
+    """Move a video, labels, or the content of an archive into a dataset's `folder`.
+
+    Returns the files that are left out. A mask replaces an earlier one. Raises DataError, before
+    anything is moved, if nothing is of use, and for another video under a name that is taken.
+    """
+    root = file.with_name("unpacked")
+    if file.suffix.lower() in (*images.VIDEO_SUFFIXES, *EXPORT_SUFFIXES):
+        root.mkdir(exist_ok=True)
+        file.replace(root / file.name)
+    else:
+        archive.extract_archive(file, root, Reporter(quiet=True))
+    files = sorted(list_files(root))
+    known = {get_stem(path): path for path in folders.list_entries(folder / VIDEOS)}
+    videos = _find_videos(root, files, archive.strip_suffixes(file))
+    targets: dict[Path, Path] = {}
+    for name, video_files in videos.items():
+        targets |= _place_video(video_files, folder / VIDEOS / name, known.get(name))
+
+    masks = _select_masks([path for path in files if path not in targets], root)
+    _check_one_kind(masks, folder)
+    for group in ([*filter(_is_image, masks)], [path for path in masks if not _is_image(path)]):
+        outer = _find_outer_folder(group, root, {*known, *videos}) if group else root
+        targets |= {mask: folder / MASKS / mask.relative_to(outer) for mask in group}
+    if new_names := sorted(videos.keys() - known.keys()):
+        # Tools give all their exports one name, and the earlier one has other videos.
+        for mask in masks:
+            is_taken = not _is_image(mask) and targets[mask].exists()
+            if is_taken and not known.keys() <= videos.keys():
+                targets[mask] = folder / MASKS / f"with_{new_names[0]}" / mask.relative_to(root)
+
+    left_out = [path.relative_to(root).as_posix() for path in files if path not in targets]
+    if not targets:
+        raise DataError(f"{file.name}: has neither videos nor masks, but {few(left_out)}.")
+    for source, target in targets.items():
+        target.parent.mkdir(parents=True, exist_ok=True)
+        os.replace(source, target)
+    return left_out
+
+
+def get_stem(video: Path) -> str:
+    """Return the name of the video in a file or a folder of frames."""
+    return video.name if video.is_dir() else video.stem
+
+
+def _find_videos(root: Path, files: Sequence[Path], title: str) -> dict[str, list[Path]]:
+    """Return the file or the frames of each video, by its name."""
+    video_files = [path for path in files if path.suffix.lower() in images.VIDEO_SUFFIXES]
+    others = mask_siblings.select_masks(video_files) | folders.find_proxies(video_files)
+    videos = [
+        (path.stem, path.with_suffix(""), [path])
+        for path in video_files
+        if path not in others and "gt" not in _list_kinds(path, root)
+    ]
+    if any(map(_is_image, files)):
+        with suppress(DataError, UsageError):  # only masks, or files that are named as left out
+            for dataset in folder_videos.find_in_folder(root, title, Reporter(quiet=True)):
+                for video in dataset.videos:
+                    frames = [frame.img for frame in video.frames]
+                    if frames and _are_frames(frames, root):
+                        videos.append((video.name, frames[0].parent, frames))
+    if not videos:
+        return {}
+    # As for `import`, cat/video.mp4 and dog/video.mp4 are cat and dog.
+    paths = [path.parent if folders.is_inner_name(path) else path for _, path, _ in videos]
+    names = folders.make_unique_names([name for name, _, _ in videos], paths)
+    if len(set(names)) < len(names):
+        twice = next(
+            video[0] for video, name in zip(videos, names, strict=True) if names.count(name) > 1
+        )
+        raise DataError(f"two videos are called {twice}. Rename one of them.")
+    return {name: own for name, (_, _, own) in zip(names, videos, strict=True)}
+
+
+def _place_video(files: Sequence[Path], stem: Path, existing: Path | None) -> dict[Path, Path]:
+    """Return where the files of a video go. Raises DataError if they differ from `existing`."""
+    if _is_image(files[0]):
+        targets = {frame: stem / frame.name for frame in files}
+    else:
+        targets = {files[0]: existing or stem.with_name(stem.name + files[0].suffix)}
+    for file, target in targets.items() if existing else ():
+        if not target.is_file() or not filecmp.cmp(file, target, shallow=False):
+            raise DataError(
+                f"{stem.name}: {stem.parents[1].name} has another video of this name. Rename one "
+                "of them, or remove the other."
+            )
+    return targets
+
+
+def _select_masks(files: Sequence[Path], root: Path) -> list[Path]:
+    """Return those of `files` that may be masks or labels."""
+    has_yolo = any(p.suffix == yolo.SUFFIX and any(map(str.isdigit, p.stem)) for p in files)
+    suffixes = {*(LABEL_SUFFIXES if has_yolo else EXPORT_SUFFIXES), *images.VIDEO_SUFFIXES}
+    masks = []
+    images_by_folder: dict[Path, list[Path]] = {}
+    for path in files:
+        if _list_kinds(path, root) - {"img", "gt"} or folders.has_record(path.parent):
+            continue  # such as flow and depth
+        if _is_image(path):
+            images_by_folder.setdefault(path.parent, []).append(path)
+        elif path.suffix.lower() in suffixes:
+            masks.append(path)
+    for group in images_by_folder.values():
+        if not _are_frames(group, root):
+            masks += group
+    return masks
+
+
+def _check_one_kind(masks: Sequence[Path], folder: Path) -> None:
+    """Raise DataError for mask images beside an export, as `pack` would read only the export."""
+    earlier = list_files(folder / MASKS) if masks else []
+    if earlier and any(map(_is_image, earlier)) != any(map(_is_image, masks)):
+        raise DataError(
+            f"{masks[0].name}: {folder.name} has masks of another kind, such as {earlier[0].name}. "
+            "Use either mask images or exported labels, or make a new dataset."
+        )
+
+
+def _is_image(file: Path) -> bool:
+    return file.suffix.lower() in images.IMAGE_SUFFIXES
+
+
+def _list_kinds(file: Path, root: Path) -> set[str]:
+    """Return what the folders around a file are named for, such as `gt` for Annotations."""
+    inner_folders = (parent for parent in file.parents if root in parent.parents)
+    return set(filter(None, map(folders.guess_kind, inner_folders)))
+
+
+def _are_frames(files: Sequence[Path], root: Path) -> bool:
+    """Return whether images are no masks. Masks may arrive alone, so their content decides."""
+    if "gt" in _list_kinds(files[0], root):
+        return False
+    try:
+        images.image_size(files[0])
+    except DataError:  # which `pack` reports
+        return False
+    try:
+        mask_survey.survey_masks(list(map(str, files)), official=True, sample_size=3)
+    except DataError:
+        return True
+    return "img" in _list_kinds(files[0], root)
+
+
+def _find_outer_folder(masks: Sequence[Path], root: Path, video_names: Container[str]) -> Path:
+    """Return the folder below `root` that has a folder of `masks` for each video."""
+    common = Path(os.path.commonpath([mask.parent for mask in masks]))
+    for folder in (common, *common.parents):
+        if folder == root:
+            break
+        if folder.name in video_names:
+            return folder.parent
+    is_one_video = common != root and any(mask.parent == common for mask in masks)
+    return common.parent if is_one_video else common
+
+
+def list_files(folder: Path) -> list[Path]:
+    """Return the files below `folder` that are not hidden."""
+    entries = folders.list_entries(folder)
+    return [file for path in entries for file in (list_files(path) if path.is_dir() else [path])]

@@ -1,0 +1,85 @@
+"""What client and server agree on about the local files that `--server` sends."""
+
+from collections import deque
+from pathlib import Path, PurePosixPath
+from typing import Self
+
+import google_crc32c
+from pydantic import BaseModel, ConfigDict, Field, field_validator
+
+from vsodpipe import errors, record_files
+from vsodpipe.datasets.naming import folders
+from vsodpipe.io import images
+from vsodpipe.io.text import LIST_SUFFIXES
+
+ARCHIVE_SUFFIXES = (".zip", ".tar", ".tgz", ".tar.gz", ".tbz2", ".tar.bz2", ".txz", ".tar.xz")
+TEMPORARY = "_flow_"
+"""The start of the folders of inputs that no dataset needs later."""
+_DATA_SUFFIXES = (
+    *images.VIDEO_SUFFIXES,
+    *images.IMAGE_SUFFIXES,
+    *ARCHIVE_SUFFIXES,
+    *LIST_SUFFIXES,
+    *(".json", ".xml", ".yaml", ".yml", ".names", ".dat", ".npy", ".npz", ".flo", ".pfm"),
+)
+_CLOCK_TICKS_NS = (1, 100, 10**3, 10**9)
+"""The resolutions to which file systems cut the time of a file."""
+
+
+def is_data_file(path: str) -> bool:
+    """Return whether a server takes a file: no code, and no store, which may name other files."""
+    file = PurePosixPath(path.lower())
+    if folders.is_hidden(file.name):
+        return file.name == record_files.UNPACKED_ARCHIVE
+    is_in_store = any(map(is_store_name, file.parts))
+    is_shard = file.name.isdecimal()  # of flow vectors
+    return (file.name.endswith(_DATA_SUFFIXES) or is_shard) and not is_in_store
+
+
+def is_store_name(name: str) -> bool:
+    """Return whether a file or folder is named like a store. Flow vectors are zarr, but none."""
+    return name.endswith(folders.STORE_SUFFIXES) and name != "flow.zarr"
+
+
+def compute_checksum(*files: Path) -> str:
+    """Return the CRC32C of the bytes of all `files`, in hexadecimal."""
+    checksum = google_crc32c.Checksum()
+    for file in files:
+        with open(file, "rb") as opened:
+            deque(checksum.consume(opened, 2**20), maxlen=0)
+    return str(checksum.digest().hex())
+
+
+def is_inner_path(path: str) -> bool:
+    """Return whether a path with slashes stays inside the folder to which it is appended."""
+    if not path.isprintable() or (errors.IS_WINDOWS and set(path) & set(":\\")):
+        return False
+    parts = path.split("/")
+    return all(part not in ("", ".", "..") and len(part.encode()) <= 255 for part in parts)
+
+
+class InputFile(BaseModel):
+    """A file in a folder of inputs, with its size, and its time of modification in nanoseconds."""
+
+    model_config = ConfigDict(extra="forbid", strict=True, frozen=True)
+    path: str = Field(max_length=2048)
+    bytes: int = Field(ge=0)
+    modified: int = Field(gt=-(2**63), lt=2**63)
+
+    @field_validator("path")
+    @classmethod
+    def _check_path(cls, path: str) -> str:
+        if not is_inner_path(path) or not is_data_file(path):
+            raise ValueError("expected the relative path of a video, an image, labels or flow")
+        return path
+
+    @classmethod
+    def describe(cls, path: str, file: Path) -> Self:
+        """Return the entry `path` with the size and time of `file`. Raises OSError."""
+        status = file.stat()
+        return cls(path=path, bytes=status.st_size, modified=status.st_mtime_ns)
+
+    def is_copy_of(self, original: "InputFile") -> bool:
+        """Return whether size and time are those of `original`."""
+        times = (original.modified // tick * tick for tick in _CLOCK_TICKS_NS)
+        return self.bytes == original.bytes and self.modified in times
