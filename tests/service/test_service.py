@@ -225,11 +225,9 @@ def test_descriptions(server: Server) -> None:
             assert status == "204" or all(c["schema"] for c in response["content"].values()), path
     flow = document["components"]["schemas"]["FlowArguments"]
     assert flow["properties"]["gap"] == {
-        "default": 1,
-        "description": "Distance between the two frames of a pair.",
-        "minimum": 1,
+        "anyOf": [{"minimum": 1, "type": "integer"}, {"type": "null"}],
+        "description": "Distance between the two frames of a pair (default: 1).",
         "title": "Gap",
-        "type": "integer",
     }
     assert set(server.get("/api/kinds").json) == {
         *("import", "flow", "manifest", "pack", "train", "test", "predict", "eval", "run"),

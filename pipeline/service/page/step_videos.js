@@ -37,7 +37,7 @@ const sendSource = async (file, dataset) => {
   try {
     const { left_out: leftOut } = await sendFile(file, { sources: dataset, is_new: newNames.has(dataset) }, bar, bar.nextSibling);
     newNames.delete(dataset);
-    if (leftOut.length) faults.get(dataset).push(`Left out, as neither videos nor masks: ${listSome(leftOut, 10)}`);
+    if (leftOut.length) faults.get(dataset).push(`${listSome(leftOut, 10)}: neither videos nor masks, so left out.`);
   } catch (fault) {
     if (fault.status === 409 && newNames.has(dataset)) { // back to the choice of a name
       faults.set("", [fault.message]);

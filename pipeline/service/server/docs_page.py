@@ -12,12 +12,11 @@ from vsodpipe import __version__
 def render_docs_page(document: dict[str, Any]) -> str:
     """Return a page with the requests, and the fields of each schema."""
     rows = [
-        f"<tr><td><code>{method.upper()} {escape(path)}</code>{_format_operation(operation)}"
+        f"<dt><code>{method.upper()} {escape(path)}</code>{_format_operation(operation)}"
         for path, methods in document["paths"].items()
         for method, operation in methods.items()
     ]
-    head = "<tr><th>request<th>purpose<th>takes<th>returns"
-    parts = [f'<h2>Requests</h2><table cellpadding="4">{head}{"".join(rows)}</table>']
+    parts = [f"<h2>Requests</h2><dl>{''.join(rows)}</dl>"]
     for title, schema in document["components"]["schemas"].items():
         required_names = schema.get("required", ())
         fields = [
@@ -48,7 +47,9 @@ def _format_operation(operation: dict[str, Any]) -> str:
     taken = [each["name"] for each in operation.get("parameters", ()) if each["in"] != "path"]
     taken += list_types(operation.get("requestBody", {}))
     returned = list_types(operation["responses"][min(operation["responses"])])
-    return f"<td>{escape(operation['summary'])}<td>{', '.join(taken)}<td>{', '.join(returned)}"
+    facts = (("Takes", taken), ("Returns", returned))
+    details = " ".join(f"{verb} {', '.join(names)}." for verb, names in facts if names)
+    return f"<dd>{escape(operation['summary'])} <small>{details}</small><p>"
 
 
 def _format_type(field: dict[str, Any]) -> str:
