@@ -21,7 +21,8 @@ from urllib.parse import quote, unquote
 from vsodpipe import errors, record_files
 from vsodpipe.datasets.discovery import patterns, video_lists
 from vsodpipe.datasets.discovery.nearby_masks import NearbyMasks
-from vsodpipe.datasets.importing.annotations import annotation_masks, yolo
+from vsodpipe.datasets.importing.annotations import annotation_masks, label_files, yolo
+from vsodpipe.datasets.importing.annotations.label_review import LabelReview
 from vsodpipe.datasets.naming import folders
 from vsodpipe.errors import DataError, UsageError, VsodpipeError, counted, few, shell
 from vsodpipe.io import images, remote
@@ -360,6 +361,7 @@ def _locate_base(name: str) -> Path:
 def _list_nearby(names: Sequence[str], kind: str, arguments: dict[str, Any]) -> list[Path]:
     """Return what a command reads around the named videos: their flow and masks."""
     list_entries = cache(folders.list_entries)
+    list_exports = cache(lambda folder: list(filter(_is_export, list_entries(folder))))
     masks = NearbyMasks()
     found: set[Path] = set()
     for name in names:
@@ -382,11 +384,21 @@ def _list_nearby(names: Sequence[str], kind: str, arguments: dict[str, Any]) -> 
             video = path / "video" if path.is_dir() and not has_frames else path
             for source in masks.list_sources(video, is_file=not has_frames):
                 is_shared = source in (video, video.parent)
-                found.update(
-                    filter(_may_be_labels, list_entries(source)) if is_shared else [source]
-                )
+                found.update(list_exports(source) if is_shared else [source])
             found.update(filter(None, [masks.find_sibling(path)]))
     return sorted(found)
+
+
+def _is_export(file: Path) -> bool:
+    """Return whether a file has labels. Other JSON files beside a video may be private."""
+    if file.suffix == yolo.SUFFIX:
+        return bool(yolo.read_rows(file))
+    if file.suffix.lower() not in annotation_masks.LABEL_SUFFIXES or not file.is_file():
+        return False
+    try:
+        return any(label_files.read_export(file, LabelReview(())))
+    except DataError as error:
+        raise DataError(f"{error} If it has no labels, name the masks with --masks.") from error
 
 
 def _may_be_labels(path: Path) -> bool:

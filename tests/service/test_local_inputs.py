@@ -125,6 +125,14 @@ def test_the_printed_urls_stream_with_a_token(vsodpipe, tmp_path, monkeypatch):
     assert '"status": 206' not in server.log.read_text()
 
 
+def test_of_the_files_beside_a_video_only_labels_are_sent(tmp_path):
+    files = {"cat.mp4": "", "coco.json": format_coco("cat"), "private.json": '{"a": 1}'}
+    for name, text in (files | {"odd.json": "// no JSON", "notes.txt": "private"}).items():
+        write_bytes(tmp_path / "home" / name, text.encode())
+    nearby = local_inputs._list_nearby([f"{tmp_path}/home/cat.mp4"], "pack", {})
+    assert [file.name for file in nearby] == ["coco.json"]
+
+
 def test_inputs_stay_in_their_folder_and_are_no_code(tmp_path):
     settings = settings_of(tmp_path)
     app = assemble_app(settings, inputs.create_router(settings), upload.create_router(settings))

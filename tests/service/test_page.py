@@ -149,7 +149,8 @@ def test_datasets_and_runs_are_listed(page: Any) -> None:
     networks = page.locator("#network option").all_inner_texts()
     assert networks[0].startswith("dbsnet: ") and all(": " in text for text in networks)
     expect(page.locator("#epochs")).to_have_attribute("placeholder", "choose a recipe first")
-    run, model, stages, _, scores, report = cells(page, "runs", 0)
+    run, model, stages, _, size, scores, report = cells(page, "runs", 0)
+    assert re.fullmatch(r"[1-9][\d.]* k?B", size)
     assert (run, model, stages, report) == ("mine", HOSTILE, "debug", "report.html")
     assert scores.split()[:3] == ["TINY_test", "J&F", "0.812"]
     assert "cannot be checked: maps or manifest are gone" in scores

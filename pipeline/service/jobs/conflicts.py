@@ -17,6 +17,7 @@ from vsodpipe.cli.parameters import list_parameters
 from vsodpipe.errors import VsodpipeError
 from vsodpipe.service.data import stores
 from vsodpipe.service.data.inventory import read_dataset_names
+from vsodpipe.service.input_files import TEMPORARY
 from vsodpipe.service.jobs.kinds import KINDS
 from vsodpipe.service.server.settings import INPUTS
 
@@ -93,8 +94,8 @@ def _find_holders(job: OpenJob, holders: dict[str, dict[Mode, int]]) -> Iterator
 
 
 def is_dataset(lock: str) -> bool:
-    """Return whether the name of a lock stands for datasets."""
-    return not lock.startswith("device ") and lock != _NEW_MANIFESTS
+    """Return whether the name of a lock stands for datasets, and not for a device or uploads."""
+    return not lock.startswith(("device ", _NEW_MANIFESTS, TEMPORARY, record_files.SERVICE_FOLDER))
 
 
 def list_locks(kind: str, values: dict[str, Any], data: Path) -> Locks:

@@ -67,7 +67,7 @@ def create_app(settings: Settings, hub: Hub) -> guard.Guard:
 
     app = assemble_app(
         settings,
-        files.create_router(settings),  # first, as a training makes most of the requests
+        files.create_router(settings),
         jobs_routes.router,
         state.create_router(settings),
         sources.create_router(settings),
@@ -96,7 +96,7 @@ def assemble_app(settings: Settings, *routers: APIRouter) -> FastAPI:
     app.add_middleware(_accept_plain_requests)
     for router in routers:
         app.include_router(router)
-    app.router.routes.append(files.mount_data_root(settings))
+    files.mount_data_root(app.router.routes, settings)
     app.state.settings = settings
     return app
 
