@@ -6,7 +6,7 @@ interrupted run resumes within a video. `review.py` only summarises, warns and a
 """
 
 import time
-from collections.abc import Callable, Collection, Sequence
+from collections.abc import Callable, Sequence
 from contextlib import nullcontext
 from dataclasses import asdict, dataclass, replace
 from functools import partial
@@ -16,7 +16,6 @@ from vsodpipe.datasets import catalogue
 from vsodpipe.datasets.catalogue import DatasetFolder, VideoFiles
 from vsodpipe.datasets.discovery import local_videos
 from vsodpipe.datasets.discovery.search import discover_videos
-from vsodpipe.datasets.engine_options import EngineOptions
 from vsodpipe.flows import Engine, review
 from vsodpipe.flows.compute.compute_video import WrittenFlow, compute_video_flow
 from vsodpipe.flows.compute.engine_creation import create_engine
@@ -32,7 +31,7 @@ from vsodpipe.runtime.progress import Reporter
 
 
 @dataclass(frozen=True, kw_only=True)
-class JobOptions(EngineOptions, FlowOptions):
+class JobOptions(continuation.UpdateOptions):
     """The options of `vsodpipe flow`, which explains them with --help."""
 
     names: Sequence[str]
@@ -43,9 +42,6 @@ class JobOptions(EngineOptions, FlowOptions):
     cluster: str | None = None
     device: str = "auto"
     data: Path | None = None
-    force: bool = False
-    left_out: Collection[str] = ()
-    """The fields of `FlowOptions` that only have their default, and so follow existing flow."""
 
 
 def run(options: JobOptions, reporter: Reporter) -> Outcome:

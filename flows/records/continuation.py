@@ -4,15 +4,16 @@ All videos of a dataset need flow with the same settings. So when videos are add
 `inherit_settings` reads these from an existing `flow.json`, the *record* of a flow folder.
 """
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from contextlib import suppress
-from dataclasses import replace
-from typing import TYPE_CHECKING, Any
+from dataclasses import dataclass, replace
+from typing import Any
 
 from vsodpipe import flows
 from vsodpipe.datasets.catalogue import VideoFiles
 from vsodpipe.datasets.engine_options import (
     RECORDED_OPTIONS,
+    EngineOptions,
     list_missing_files,
     read_engine,
 )
@@ -25,15 +26,21 @@ from vsodpipe.io import derived
 from vsodpipe.runtime.option_fields import format_flags, inherit_options
 from vsodpipe.runtime.progress import Reporter
 
-if TYPE_CHECKING:
-    from vsodpipe.flows.job import JobOptions
-
 _EVERY_FOLDER = FlowOptions(formats=("jpg", "flo", "kitti", "vectors"), direction="both")
 """Options whose outputs cover every folder in which flow can be."""
 
 
+@dataclass(frozen=True, kw_only=True)
+class UpdateOptions(EngineOptions, FlowOptions):
+    """The options of `vsodpipe flow` that decide which settings of existing flow are kept."""
+
+    force: bool = False
+    left_out: Collection[str] = ()
+    """The fields of `FlowOptions` that only have their default, and so follow existing flow."""
+
+
 def inherit_settings(
-    videos: Sequence[VideoFiles], options: "JobOptions", reporter: Reporter
+    videos: Sequence[VideoFiles], options: UpdateOptions, reporter: Reporter
 ) -> dict[str, Any]:
     """Return the fields of `options` that follow from the flow that vsodpipe has computed.
 
@@ -50,7 +57,7 @@ def inherit_settings(
 
 
 def _inherit_output_settings(
-    record: derived.Record, options: "JobOptions", reporter: Reporter
+    record: derived.Record, options: UpdateOptions, reporter: Reporter
 ) -> dict[str, Any]:
     recorded = {
         key: record.settings[key] for key in ("gap", "tail", "colour") if key in record.settings
@@ -65,7 +72,7 @@ def _inherit_output_settings(
 
 
 def _inherit_engine(
-    record: derived.Record, options: "JobOptions", reporter: Reporter
+    record: derived.Record, options: UpdateOptions, reporter: Reporter
 ) -> dict[str, Any]:
     """Raises UsageError if the engine needs a file of the user: no record selects code to run."""
     fingerprint = record.settings["engine"]

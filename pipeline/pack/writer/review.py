@@ -6,7 +6,6 @@ is its path for messages.
 """
 
 import math
-import os
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from itertools import compress
@@ -19,10 +18,9 @@ from vsodpipe.datasets.left_out import ArrayCount
 from vsodpipe.datasets.removal import Removal
 from vsodpipe.errors import DataError, UsageError, counted, few, shell
 from vsodpipe.pack.source import Listing, PackVideo
-from vsodpipe.pack.sources.mapped_video import MappedVideo
+from vsodpipe.pack.sources.stored_segments import list_recoverable_segments
 from vsodpipe.pack.writer.layout import ShardLayout, StoredState
 from vsodpipe.pack.writer.request import PackRequest
-from vsodpipe.provenance.records.scanned import ScannedVideo
 from vsodpipe.provenance.records.store_record import (
     check_settings,
     has_computed_flow,
@@ -62,7 +60,7 @@ def check_losses(
     dropped = _find_dropped(sorted(set(stored_names) - set(removed)), stored_videos, layout)
     if request.is_disposable:
         return removed + dropped
-    segments = _list_recoverable_segments(stored_videos) if dropped else ()
+    segments = list_recoverable_segments(stored_videos) if dropped else ()
     if whole_videos := [name for name in dropped if name not in segments]:
         dataset = str(attributes.get("dataset"))
         # The videos of another dataset count as recoverable only with `--force`.
@@ -126,13 +124,6 @@ def _find_dropped(
         video.name for video in stored_videos if hash_frames(video) in planned_hashes
     }
     return [name for name in missing_names if name not in surviving_names]
-
-
-def _list_recoverable_segments(stored_videos: Sequence[PackVideo]) -> set[str]:
-    """Return the segments that a row of a table would bring back, as their recording exists."""
-    videos = (video.video if isinstance(video, MappedVideo) else video for video in stored_videos)
-    segments = (video for video in videos if isinstance(video, ScannedVideo) and video.segment)
-    return {video.name for video in segments if "://" in video.url or os.path.exists(video.url)}
 
 
 def _check_recoverable(store: str, dropped: Sequence[str], dataset: str, root: Path | None) -> None:
