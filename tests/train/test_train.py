@@ -482,7 +482,10 @@ def test_a_run_recognises_the_frames_of_its_store(packed):
     first, *others = split.videos
     fewer = (first.model_copy(update={"frames": first.frames[1:]}), *others)
     changed = replace(listed, manifest=listed.manifest.updated(lambda _: {"videos": fewer}))
-    text = split.model_dump_json(exclude={"root", "store", "files"}, exclude_none=True)
+    # the entry as earlier releases had it
+    left_out = dict.fromkeys(("root", "store", "files", "arrays"), True)
+    left_out["videos"] = {"__all__": {"fingerprint", "row"}}
+    text = split.model_dump_json(exclude=left_out, exclude_none=True)
     by_text = {"training_data_sha256": hashlib.sha256(text.encode()).hexdigest()}
     by_manifest = {"manifest_sha256": listed.sha256()}
     for started in (data_hashes.build_hash_entries(source, stages()), by_text, by_manifest):
