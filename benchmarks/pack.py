@@ -103,7 +103,9 @@ def compare_segments(frames: Path, rounds: int) -> None:
     def encode(file: Path, numbers: range) -> None:
         with av.open(str(file), "w") as container:
             stream = container.add_stream("libx264", rate, {"g": str(group), "preset": "veryfast"})
-            stream.height, stream.width = cv2.imread(str(files[0])).shape[:2]
+            stream.codec_context.height, stream.codec_context.width = cv2.imread(
+                str(files[0])
+            ).shape[:2]
             for number in numbers:
                 image = cv2.imread(str(files[number % len(files)]))
                 container.mux(stream.encode(av.VideoFrame.from_ndarray(image, "bgr24")))

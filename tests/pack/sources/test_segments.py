@@ -45,7 +45,7 @@ def record(file, ticks=range(40), codec="libx264", params=X264, seed=0):
     with av.open(file, "w") as container:
         options = {"x264-params": params} if codec == "libx264" else {"g": "7", "bf": "2"}
         stream = container.add_stream(codec, 10, options)
-        stream.height, stream.width = SIZE
+        stream.codec_context.height, stream.codec_context.width = SIZE
         for number, tick in enumerate(ticks):
             frame = av.VideoFrame.from_ndarray(draw_frame(number, seed), "rgb24")
             frame.pts, frame.time_base = tick, Fraction(1, 10)
