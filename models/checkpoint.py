@@ -19,6 +19,7 @@ from vsodpipe.io.files import replace_atomically
 from vsodpipe.io.torch_file import plain_state, strip_wrapper_prefixes
 from vsodpipe.models import recipe
 from vsodpipe.models.provenance import TrainingProvenance, read_run_json
+from vsodpipe.runtime.devices import use_meta_device
 from vsodpipe.runtime.progress import escape_unprintable
 
 __all__ = ["load_published", "save_published"]
@@ -367,7 +368,7 @@ def build(checkpoint: Checkpoint, *, say_defaults: bool = True) -> nn.Module:
     """
     make = models.load(checkpoint.model).build
     if not models.is_own(checkpoint.model):  # whose __init__ may need real tensors
-        with torch.device("meta"):  # a corrupt recipe may describe a network of terabytes
+        with use_meta_device():  # a corrupt recipe may describe a network of terabytes
             empty = make(checkpoint.stage.network)
             torch_file.check_state_dict(
                 empty, checkpoint.state_dict, *_describe_mismatch(checkpoint)
@@ -429,7 +430,7 @@ def load_published(
     if state is None:
         raise WeightsError(f"{where}: {what(content)}, expected published weights of {model}.")
     translated, report = _translate_keys(model, state, where, **options)
-    with torch.device("meta"):  # skips the initialisation of weights
+    with use_meta_device():  # skips the initialisation of weights
         network = models.create(model, **options)
     network.load_state_dict(translated, assign=True)
     network.float()  # some files are float16
@@ -487,7 +488,7 @@ def published_names(model: str, **options: Any) -> dict[str, tuple[str, tuple[in
     """
     if models.published_keys(model, ()) is None:
         return None
-    with torch.device("meta"):
+    with use_meta_device():
         state = models.create(model, **options).state_dict()
     keys = models.published_keys(model, state) or {}
     return {

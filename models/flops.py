@@ -22,6 +22,7 @@ from vsodpipe import arrays, models
 from vsodpipe.errors import counted
 from vsodpipe.models.layout import make_contiguous
 from vsodpipe.models.recipe import FLOW_KEYS, Data, Stage, without_backbone_weights
+from vsodpipe.runtime.devices import use_meta_device
 
 CONVENTION = "a multiply-add counts as two; with attention, without computing the flow"
 MAX_PIXELS = 2**27
@@ -107,7 +108,7 @@ def _count_forward_pass(
 @cache
 def _count_from_shapes(model: str, options: Any, shapes: tuple[torch.Size, ...]) -> FlopCount:
     """Return the FLOPs of a built-in network on meta tensors, which take no time and no memory."""
-    with torch.device("meta"):
+    with use_meta_device():
         network = models.load(model).build(options)
     return count_flops(network, [torch.empty(shape, device="meta") for shape in shapes])
 

@@ -1,5 +1,6 @@
 """Torch devices (`auto`, `cpu`, `cuda:1`, `mps`), their precision, and torch's threads."""
 
+import importlib
 import logging
 import platform
 import threading
@@ -354,3 +355,10 @@ def torch_thread_pool(count: int, name: str, each: int = 1) -> Iterator[ThreadPo
             number = _previous_thread_counts.pop()  # only the last one is used
             if not _previous_thread_counts:
                 torch.set_num_threads(number)
+
+
+def use_meta_device() -> torch.device:
+    """Return a context in which a network is built without memory for its weights."""
+    # A backbone may import dynamo through torchvision. On the meta device, older torch fails at it.
+    importlib.import_module("torch._dynamo")
+    return torch.device("meta")
