@@ -378,7 +378,6 @@ def test_another_file_than_moco_gives_one_line(change: str, tmp_path: Path) -> N
 # ---- published files
 
 
-@pytest.mark.slow
 def test_a_cleaned_file_loads(tmp_path: Path) -> None:
     """Unused weights may be missing, and keys may start with `model.` or `module.model.`"""
     net = models.load("a2s").build(models.stages("a2s")["debug"].network)

@@ -155,7 +155,6 @@ def test_init_takes_the_result_of_a_run_of_smcf(
     assert {int(tensor.max()) for tensor in begun.values()} == expected
 
 
-@pytest.mark.slow
 @pytest.mark.usefixtures("built")
 def test_init_warns_if_a_later_stage_drops_its_weights(source, tmp_path, capsys):
     first = job("smcf", source, tmp_path / "first", "network.group=2", "epochs=1", "scales=[1.0]")

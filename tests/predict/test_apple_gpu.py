@@ -117,7 +117,6 @@ class Hungry(nn.Module):
         return img[:, :1]
 
 
-@pytest.mark.slow
 def test_a_plain_runtime_error_for_memory_halves_the_batch(capsys):
     frames = np.zeros((8, 16, 16, 3), np.uint8)
     network = Hungry()

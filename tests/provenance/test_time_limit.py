@@ -137,7 +137,6 @@ def test_many_maps_are_left_to_trace(monkeypatch):
     assert "edges" in list_faults()[0]
 
 
-@pytest.mark.slow
 def test_many_videos_are_named_by_their_folder_unless_one_was_removed(monkeypatch):
     monkeypatch.setattr(update_commands, "MAX_NAMED_VIDEOS", 1)
     pack_videos("ab")

@@ -243,7 +243,6 @@ def test_ambiguous_masks_need_their_option_only_once(lab, road):
     lab.check_samples(name, {0}, set())
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     "command", ["import --own lab_train", "pack --size native --out datasets/lab_train.zarr"]
 )

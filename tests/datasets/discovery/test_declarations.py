@@ -35,7 +35,6 @@ def check_masks(frames, video, numbers):
     assert all(np.array_equal(frames[n].ids > 0, render_mask(video, n)) for n in numbers)
 
 
-@pytest.mark.slow
 @BOTH
 @pytest.mark.parametrize(("number", "frames"), [("{m}", [1, 2]), ("{n}", [0, 2])])
 def test_files_of_one_number_stay_together_unless_no_frame_has_it(run, command, number, frames):

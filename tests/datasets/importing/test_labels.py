@@ -405,7 +405,6 @@ def label_studio_project(file, location):
     return file
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     "pattern",
     [
@@ -449,7 +448,6 @@ def test_names_of_images():
     assert image_names.assign_frame_names(expected) == expected
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(("control", "user"), [("brush", ""), ("my-brush", "ada@example.org")])
 def test_label_studio_images_with_any_control(frames, control, user):
     """The cat is only in one task, and the first task was annotated twice."""

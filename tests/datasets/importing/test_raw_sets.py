@@ -217,7 +217,6 @@ def test_images_of_two_sizes_are_left_out_and_counted(tmp_path: Path, quiet: Rep
     assert any("1 images are left out" in n and "003.png" in n for n in done.notes)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("raw", "key", "fits"),
     [
@@ -345,7 +344,6 @@ def test_invalid_cards(text: str) -> None:
         card.parse_card("mine", text, "mine.toml")
 
 
-@pytest.mark.slow
 def test_real_samples(tmp_path: Path, quiet: Reporter) -> None:
     (done,) = import_dataset("duts", require_sample("duts_sample"), tmp_path, quiet)
     assert (done.dataset, done.videos, done.frames) == ("DUTS_train", 0, 24)

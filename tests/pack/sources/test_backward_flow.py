@@ -121,7 +121,6 @@ def test_samples_have_backward_flow_in_each_form(pack):
         vp.VideoDataset(url, direction="backward")
 
 
-@pytest.mark.slow
 def test_a_recipe_finds_backward_flow_in_the_store_beside_the_files(pack):
     pack("datasets/d.zarr", direction="both")
     data = {"inputs": ["img", "flow_backward"], "flow": "vectors", "labels": False, "size": SIZE}

@@ -112,7 +112,6 @@ def test_segments_have_the_frames_of_decoding_from_the_start(run, monkeypatch, s
     check_store({k: range(*np.searchsorted(ticks - ticks[0], v)) for k, v in bounds.items()}, file)
 
 
-@pytest.mark.slow
 def test_packets_that_are_no_frames_are_noticed(run, monkeypatch):
     record("clips/walk.mp4")
     packets = recording._read_packets("clips/walk.mp4")
@@ -170,7 +169,6 @@ def test_segments_stay_through_corrections_other_tables_and_new_settings(run):
     assert "keeps --segments" in run(PACK)
 
 
-@pytest.mark.slow
 def test_a_hold_out_keeps_a_recording_on_one_side(run):
     for seed, name in enumerate(("walk", "run")):
         record(f"clips/{name}.mp4", range(60), seed=seed)
@@ -187,7 +185,6 @@ def test_a_hold_out_keeps_a_recording_on_one_side(run):
     ]
 
 
-@pytest.mark.slow
 def test_a_folder_counts_by_its_names_and_given_flow_stays_within_a_segment(run):
     for number in (*range(11, 17), *range(70, 76)):
         save(f"clips/road/{number:05d}.png", draw_frame(number))
@@ -264,7 +261,6 @@ def test_a_list_may_start_above_its_folder_and_names_the_option(run):
     assert "--segments sample/list.csv" in run("pack sample/list.csv --size 16 --out s.zarr")
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("files", [1, 2])
 def test_a_deep_tree_gets_a_pattern_that_works(run, files):
     for seed, camera in enumerate(("top", "wrist")):

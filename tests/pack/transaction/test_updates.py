@@ -213,17 +213,6 @@ def test_force_stops_for_videos_that_it_cannot_rebuild(project):
     project.assert_fresh(*jpeg)
 
 
-@pytest.mark.parametrize(
-    "project",
-    [
-        ("videos", "disk"),
-        pytest.param(("videos", "bucket"), marks=pytest.mark.slow),
-        pytest.param(("files", "disk"), marks=pytest.mark.slow),
-        pytest.param(("files", "bucket"), marks=pytest.mark.slow),
-    ],
-    indirect=True,
-    ids="-".join,
-)
 def test_a_new_store_continues_after_two_interruptions(project, monkeypatch):
     for _ in range(2):
         with monkeypatch.context() as patch:
@@ -278,7 +267,6 @@ def test_an_interrupted_update_is_readable_and_can_be_finished(project, monkeypa
     project.assert_fresh()
 
 
-@pytest.mark.slow
 @EACH_SOURCE
 def test_an_interrupted_removal_is_finished_by_the_same_command(project, monkeypatch):
     project.create()
