@@ -63,8 +63,19 @@ def find(
     if is_plain_name(name):
         for suffix in ("", *folders.STORE_SUFFIXES):
             check_not_store(root / f"{path.name}{suffix}")
+        check_not_in_current_folder(path.name, root)
     stores = (path.name for path in list_entries(root) if folders.is_store(path))
     raise make_not_found_error(name, root, [*list_datasets(root), *sorted(stores)])
+
+
+def check_not_in_current_folder(group: str, root: Path) -> None:
+    """Raise UsageError if the current folder has the datasets of a group that `root` lacks."""
+    if (datasets := list_group(group, Path())) and not list_group(group, root):
+        raise UsageError(
+            f"dataset {group} is not in {root}, but the current folder has {', '.join(datasets)}. "
+            f"Set {environment.DATA.name} to this folder, or add `--data .` to a command that has "
+            "this option."
+        )
 
 
 def data_root(data: Path | None) -> Path:
@@ -119,8 +130,9 @@ def get_group_and_split(cards: Mapping[str, Card], dataset: str) -> tuple[str, s
 def list_group(group: str, root: Path) -> list[str]:
     """Return the folders of `root` that are splits of a group: DAVIS_train and more for davis."""
     cards = load_cards(root)
-    groups = {name: get_group_and_split(cards, name) for name in list_datasets(root)}
-    return [name for name, (key, split) in groups.items() if split and key == group]
+    groups = {path.name: get_group_and_split(cards, path.name) for path in list_entries(root)}
+    names = (name for name, (key, split) in groups.items() if split and key == group)
+    return sorted((name for name in names if is_dataset(root / name)), key=io_images.natural_key)
 
 
 def has_videos(folder: Path) -> bool:

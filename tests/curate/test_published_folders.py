@@ -84,7 +84,7 @@ def test_a_second_export_replaces_links_that_tmo_reads_as_void(vsodpipe):
     exported = list_masks("tmo")[0]
     exported.unlink()
     exported.hardlink_to(original)
-    assert "1 masks are converted" in vsodpipe(*export)[2]
+    assert "1 mask is converted" in vsodpipe(*export)[2]
     assert read_like_loader(exported, "tmo").any() and original.read_bytes() == content
 
 
@@ -96,6 +96,18 @@ def test_manifest_takes_the_current_folder_unless_a_root_is_named(vsodpipe, monk
         assert "current folder" in vsodpipe("manifest", *names)[2]
         assert open_source("manifests/davis.json").names() == ["DAVIS_train"]
     assert "Did you mean davis?" in vsodpipe("eval", "m", "--manifest", "manifests/davsi.json")[2]
+
+
+def test_datasets_of_the_current_folder_need_no_download(vsodpipe, monkeypatch):
+    write_dataset("DAVIS_train")
+    monkeypatch.chdir("datasets")
+    export = ("export", "davis", "--layout", "dpa", "--out", "../out")
+    for command in (("flow", "davis"), ("stats", "davis"), ("pack", "davis"), export):
+        code, _, err = vsodpipe(*command)
+        assert code == 2 and "current folder has DAVIS_train" in err and "--data ." in err
+    assert vsodpipe(*export, "--data", ".")[0] == 0
+    _, _, err = vsodpipe("train", "dpa", "--manifest", "manifests/davis.json")
+    assert err.endswith("Run: vsodpipe manifest davis --data .\n")
 
 
 def test_a_manifest_that_is_older_than_the_flow_needs_no_new_flow(vsodpipe, data_root, flow_once):
