@@ -36,8 +36,8 @@ def _check_trainable(
     noun: str, name: str, stages: Sequence[str], assignments: Sequence[str]
 ) -> None:
     known = (*models.names(), _A2S_V2)
-    if name == _A2S_V2:  # its first network has the recipe keys of the second ones too
-        outline.check_names("a2s", (), assignments)
+    if name == _A2S_V2:  # its first network has the stages and recipe keys of the second ones too
+        outline.check_names("a2s", stages, assignments)
     elif name in known:
         _check_network(name, stages, assignments)
     elif own_code.parse_file_spec(name) is None:

@@ -51,6 +51,8 @@ class TrainOptions:
     backbone_weights: str | None = None
     recipe: tuple[Stage, ...] = ()
     """Complete stages; replaces `stage`, `file`, `assignments` and `backbone_weights`."""
+    implied_stages: tuple[str, ...] = ()
+    """The stages for a CPU, if the calling job has put them into `recipe` without a --stage."""
     task: str | None = None
     """Only for A2S-v2: its task letters, such as "o" for video."""
     init: Sequence[Path] = ()
@@ -206,7 +208,7 @@ def _find_implied_stages(
     """Return the names of `stages` if they are those for a CPU, and no option has chosen them."""
     names = tuple(stage.name for stage in stages)
     is_implied = not options.has_explicit_stages and names == choose.name_cpu_stages(model)
-    return names if is_implied else ()
+    return names if is_implied else options.implied_stages
 
 
 def _find_run(options: TrainOptions, model: str) -> tuple[Path, bool]:

@@ -13,6 +13,7 @@ TYPOS = {
     "train dbsnt --manifest m": "dbsnet",
     "train dbsnet --manifest m --stage fintune": "finetune",
     "train a2s-v2 --manifest m --set epohcs=1": "epochs",
+    "train a2s-v2 --manifest m --stage debgu": "debug",
     "recipe dbsnet --set dim=8": "network.dim",
     "test ianat --checkpoint run --manifest m": "ianet",
     "run davis --set optim.lrr=1": "optim.lr",

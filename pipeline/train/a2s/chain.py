@@ -112,6 +112,7 @@ def run(options: TrainOptions, reporter: Reporter, train_network: TrainNetwork) 
         train_network,
         tuple(options.log),
         options.cluster,
+        implied_stages=(CPU_STAGE,) if settings.stage == CPU_STAGE and not options.stage else (),
     )
     if not (options.resume or options.run) and (interrupted := find_interrupted_chain(chain)):
         options.warn_of_interrupted_run(interrupted, reporter)
@@ -256,6 +257,7 @@ def _train_stage(
         model=model,
         manifest=source,
         recipe=(stage,),
+        implied_stages=chain.implied_stages,
         run=run,
         from_python=True,
         log=chain.logs,

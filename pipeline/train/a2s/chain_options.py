@@ -49,6 +49,8 @@ class Chain:
     logs: tuple[str, ...] = ()
     cluster: str | None = None
     """Where the stages pack their stores and compute features."""
+    implied_stages: tuple[str, ...] = ()
+    """The stage for a CPU, if the command runs it without naming it with --stage."""
 
 
 def parse_options(options: TrainOptions) -> ChainOptions:
@@ -96,9 +98,15 @@ def create_or_check_run(chain: Chain) -> bool:
     record_file = chain.run / record_files.A2S_CHAIN
     record = _make_run_record(chain)
     if record_file.is_file():
+        saved = derived.read_record(record_file)
+        if saved and saved.inputs != record.inputs:
+            raise UsageError(
+                f"{chain.run} has a run with another manifest. Name the manifest that it began "
+                "with, or choose another folder with --run."
+            )
         if read_bytes(record_file) != record.dump():
             raise UsageError(
-                f"{chain.run} has a run with other options or another manifest. "
+                f"{chain.run} has a run with other options. "
                 "Choose another folder with --run, or continue it with: --resume "
                 f"{shell(chain.run)}"
             )
