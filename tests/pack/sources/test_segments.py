@@ -272,14 +272,18 @@ def test_a_deep_tree_gets_a_pattern_that_works(run, files):
 
 
 def test_a_last_placeholder_is_no_damage(tmp_path):
+    """DivX packs two frames into a packet, and decodes the second at the next placeholder."""
     with av.open(str(tmp_path / "xvid.avi"), "w") as container:
         stream = container.add_stream("mpeg4", 10, {"bf": "2"}, height=SIZE[0], width=SIZE[1])
-        for number in range(7):
-            container.mux(stream.encode(av.VideoFrame.from_ndarray(draw_frame(number), "rgb24")))
-        container.mux(stream.encode())
-        packet = av.Packet(bytes.fromhex("000001b6579f"))  # a P-frame at tick 7 that is not coded
-        packet.stream, packet.pts, packet.dts, packet.time_base = stream, 7, 6, Fraction(1, 10)
-        container.mux(packet)
+        frames = [av.VideoFrame.from_ndarray(draw_frame(number), "rgb24") for number in range(7)]
+        contents = [bytes(packet) for frame in (*frames, None) for packet in stream.encode(frame)]
+        contents[0] = contents[0].replace(b"Lavc", b"DivX503b1393p")  # p stands for packed
+        contents[-1] += contents[2]  # an outdated B-frame, which the decoder skips
+        contents.append(bytes.fromhex("000001b6579f"))  # a P-frame that is not coded
+        for tick, packet in enumerate(map(av.Packet, contents)):
+            packet.stream, packet.time_base = stream, Fraction(1, 10)
+            packet.pts = packet.dts = tick
+            container.mux(packet)
     assert len(list(video_files.frames(tmp_path / "xvid.avi"))) == 7
 
 
