@@ -8,6 +8,7 @@ import os
 import stat
 from collections.abc import Iterable
 from concurrent.futures import ThreadPoolExecutor
+from itertools import takewhile
 from pathlib import Path
 
 SYNC_THREADS = 8
@@ -64,6 +65,6 @@ def sync_tree(path: Path) -> None:
 def make_folders(folder: Path) -> None:
     """Create `folder` and its missing parents, so that they last. Raises OSError."""
     if not folder.is_dir():
-        missing = [folder, *(parent for parent in folder.parents if not parent.exists())]
+        missing = [folder, *takewhile(lambda parent: not parent.exists(), folder.parents)]
         folder.mkdir(parents=True, exist_ok=True)
         sync_paths(path.parent for path in missing)

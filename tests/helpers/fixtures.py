@@ -6,6 +6,7 @@ import signal
 import sys
 from collections.abc import Callable, Iterator
 from functools import cache
+from importlib.metadata import entry_points
 from pathlib import Path
 
 import pytest
@@ -28,7 +29,7 @@ from vsodpipe.manifest.schema import Manifest, Source, read_manifest
 from vsodpipe.models import checkpoint, recipe
 from vsodpipe.pack import job as pack_job
 from vsodpipe.resolve.dataset import Dataset
-from vsodpipe.runtime import devices, hints
+from vsodpipe.runtime import devices, hints, plugins
 from vsodpipe.runtime.devices import ACCELERATORS, count_devices
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.store import schema as store_schema
@@ -118,6 +119,15 @@ def commands() -> Iterator[None]:
     """Build the commands of `vsodpipe` once, instead of for every call."""
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(typer.main, "get_command", cache(typer.main.get_command))
+        yield
+
+
+@pytest.fixture(scope="session", autouse=True)
+def installed_plugins() -> Iterator[None]:
+    """Read the entry points of all packages once for each `sys.path`, instead of for every call."""
+    read_once = cache(lambda group, *folders: entry_points(group=group))
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(plugins, "entry_points", lambda group: read_once(group, *sys.path))
         yield
 
 
