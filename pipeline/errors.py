@@ -210,9 +210,20 @@ def few(names: Sequence[str], most: int = 5) -> str:
     return ", ".join(names[:most]) + more
 
 
-def counted(number: int, noun: str) -> str:
-    """Return `number` and `noun` in singular or plural: `1 frame`, `2 frames`."""
-    return f"{number} {noun}" if number == 1 else f"{number} {noun}s"
+def counted(number: int, noun: str, verb: str = "") -> str:
+    """Return `number` and `noun` in singular or plural: `1 frame`, `2 frames`.
+
+    A `verb`, given in the plural, follows in the same number: `1 frame has`, `2 frames have`.
+    """
+    subject = f"{number} {noun}" if number == 1 else f"{number} {noun}s"
+    if verb and number == 1:
+        verb = {"are": "is", "have": "has", "match": "matches"}.get(verb, f"{verb}s")
+    return f"{subject} {verb}" if verb else subject
+
+
+def format_share(number: int, total: int, noun: str) -> str:
+    """Return `2 of these 3 videos`, or `this video` if there is only one."""
+    return f"this {noun}" if number == total == 1 else f"{number} of these {total} {noun}s"
 
 
 def use_slashes(path: str) -> str:

@@ -259,7 +259,8 @@ def store(
     result, remedy = check_store(opened, catalogue.data_root(data), reporter)
     about["check"] = asdict(result)
     verdict = counted(len(result.faults), "fault") if result.faults else "all intact"
-    reporter.say(f"checked {result.chunks} chunks and {result.sources} files: {verdict}")
+    checked = f"{counted(result.chunks, 'chunk')} and {counted(result.sources, 'file')}"
+    reporter.say(f"checked {checked}: {verdict}")
     for problem in result.faults[:MAX_LISTED_FAULTS]:
         reporter.warn(problem)
     fault = f"{url}: {verdict}. {remedy}" if result.faults else ""

@@ -24,7 +24,7 @@ from vsodpipe.curate.export_plan import (
 )
 from vsodpipe.datasets.masks import mask_decoding
 from vsodpipe.datasets.naming import file_tree
-from vsodpipe.errors import DataError, UsageError
+from vsodpipe.errors import DataError, UsageError, counted
 from vsodpipe.io import images
 from vsodpipe.io.files import link_or_copy, read_bytes, replace_atomically, write_bytes
 from vsodpipe.runtime.progress import Reporter
@@ -75,11 +75,11 @@ def run(
             (out / path).unlink(missing_ok=True)
     counts = _write_files(out, plan, existing, reporter)
     if counts["converted"]:
-        plan.notes.append(f"{counts['converted']} masks are converted to 0/255 PNG")
+        plan.notes.append(f"{counted(counts['converted'], 'mask', 'are')} converted to 0/255 PNG")
     if counts["indexed"]:
         plan.notes.append(
-            f"{counts['indexed']} masks are converted to the palette indices 0 and 1, because the "
-            "loader takes 255 for void"
+            f"{counted(counts['indexed'], 'mask', 'are')} converted to the palette indices 0 and "
+            "1, because the loader takes 255 for void"
         )
     return ExportSummary(
         sets=plan.datasets,
@@ -139,13 +139,14 @@ def _write_files(
 def format_summary(summary: ExportSummary, out: Path) -> Iterator[str]:
     """Yield the result as lines of text."""
     for dataset, files in summary.sets.items():
-        yield f"{dataset}: {files.videos} videos, {files.frames} frames in {out / files.folder}"
+        size = f"{counted(files.videos, 'video')}, {counted(files.frames, 'frame')}"
+        yield f"{dataset}: {size} in {out / files.folder}"
     for note in summary.notes:
         yield f"  note: {note}"
     existing = f", {summary.kept} already existed" if summary.kept else ""
     yield (
-        f"{out}: {summary.linked} links, {summary.converted} masks and {summary.lists} lists "
-        f"written{existing}"
+        f"{out}: {counted(summary.linked, 'link')}, {counted(summary.converted, 'mask')} and "
+        f"{counted(summary.lists, 'list')} written{existing}"
     )
 
 

@@ -25,7 +25,7 @@ from vsodpipe.datasets.card import Card
 from vsodpipe.datasets.masks import mask_decoding, mask_survey
 from vsodpipe.datasets.masks.mask_decoding import MaskEncoding
 from vsodpipe.datasets.naming import frame_names, frame_pairing
-from vsodpipe.errors import DataError
+from vsodpipe.errors import DataError, counted
 from vsodpipe.flows.records import record as flow_record
 from vsodpipe.io import images
 from vsodpipe.io.files import read_bytes
@@ -173,7 +173,7 @@ class DatasetCheck:
         usual_step, gaps = frame_names.find_step_and_gaps(names, expected_step)
         if gaps:
             first, second = gaps[0]
-            text = f"frame {second} comes after {first}, {len(gaps)} gaps in all"
+            text = f"frame {second} comes after {first}, {counted(len(gaps), 'gap')} in all"
             # In a selection, gaps may be intended: "step" is a warning, "gap" an error.
             is_selection = self.dataset.source.manifest.made_by is not None
             yield Fault("step" if is_selection else "gap", self.format_location(video), text)

@@ -19,7 +19,7 @@ from vsodpipe.curate.faults import NO_DIGEST, PROBLEMS, DatasetCheck, Fault
 from vsodpipe.datasets.card import find_card
 from vsodpipe.datasets.masks.encoding_detection import UnclearMasksError
 from vsodpipe.datasets.masks.mask_decoding import WHITE_ON_BLACK
-from vsodpipe.errors import DataError
+from vsodpipe.errors import DataError, counted
 from vsodpipe.manifest import freshness
 from vsodpipe.manifest.schema import Frame, Source, Video
 from vsodpipe.resolve.dataset import list_datasets
@@ -75,7 +75,7 @@ class Verdict:
 
     def summarise(self) -> str:
         """Return a summary in one line."""
-        checked = f"{sum(self.frames.values())} frames of {', '.join(self.frames)}"
+        checked = f"{counted(sum(self.frames.values()), 'frame')} of {', '.join(self.frames)}"
         how = "headers only, duplicates found by path" if self.quick else "every file read"
         counts = [f"{count} {kind}" for kind, count in self.problems.items()]
         return f"{checked} ({how}): {', '.join(counts) or 'no problem'}"

@@ -161,7 +161,9 @@ def describe_card(card: Card, root: Path, states: Iterable[DatasetState]) -> str
     for state in states:
         expected = describe_size(card.kind, state.expected_videos, state.expected_frames)
         content = describe_size(card.kind, state.videos, state.frames)
-        text = "" if state.state == "missing" else f", found {content}, {state.masks} masks"
+        text = (
+            "" if state.state == "missing" else f", found {content}, {counted(state.masks, 'mask')}"
+        )
         problem = f" ({state.problem})" if state.problem else ""
         lines.append(f"    {state.dataset}: {state.state}: expected {expected}{text}{problem}")
     return "\n".join(lines)

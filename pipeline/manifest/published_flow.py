@@ -44,8 +44,8 @@ def attach_published_flow(
         missing = [path for frame, path in files["img"].items() if frame not in filled_flow]
         if missing and not dataset.listed:
             raise DataError(
-                f"{root}: {dataset.name}/{video}: {len(missing)} frames have no flow (first: "
-                f"{missing[0]}). Add it, or remove all flow."
+                f"{root}: {dataset.name}/{video}: {counted(len(missing), 'frame', 'have')} no "
+                f"flow (first: {missing[0]}). Add it, or remove all flow."
             )
         filled_count += len(filled_flow) > len(flow)
         videos[video] = {**files, "flow": flow} if flow else files

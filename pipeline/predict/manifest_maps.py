@@ -23,7 +23,7 @@ from vsodpipe import models, record_files
 from vsodpipe.datasets.catalogue import FrameFiles, VideoFiles, data_option, data_root
 from vsodpipe.datasets.hints import manifest_commands
 from vsodpipe.datasets.naming import folders
-from vsodpipe.errors import DataError, UsageError, counted, few, shell
+from vsodpipe.errors import DataError, UsageError, counted, few, format_share, shell
 from vsodpipe.io import derived, images
 from vsodpipe.io.derived import Record
 from vsodpipe.io.files import make_relative, remove
@@ -291,15 +291,17 @@ def _find_leaked_videos(
     split = dataset.split
     seen = seen_videos.find_seen_videos(saved, dataset)
     if seen:
+        share = format_share(len(seen), len(split.videos), "video")
         reporter.warn(
-            f"{split.dataset}: the network was trained on {len(seen)} of these {len(split.videos)} "
-            f"videos ({few(seen)}), so their scores mean little."
+            f"{split.dataset}: the network was trained on {share} ({few(seen)}), so those scores "
+            "mean little."
         )
     selecting = seen_videos.find_selection_videos(saved, dataset)
     if selecting:
+        share = format_share(len(selecting), len(split.videos), "video")
         reporter.warn(
-            f"{split.dataset}: this checkpoint was chosen on {len(selecting)} of these "
-            f"{len(split.videos)} videos, so their scores are optimistic."
+            f"{split.dataset}: this checkpoint was chosen on {share}, so those scores are "
+            "optimistic."
         )
     return seen, selecting
 

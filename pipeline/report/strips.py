@@ -18,6 +18,7 @@ from numpy.typing import NDArray
 from PIL import Image as PILImage
 
 from vsodpipe.datasets.masks import mask_survey
+from vsodpipe.errors import counted
 from vsodpipe.io import images
 from vsodpipe.io.image_arrays import Image
 from vsodpipe.report.scores import collect_video_scores, rank_videos
@@ -82,7 +83,8 @@ def build_strips(
     choices, omitted_videos = choose_videos(result)
     notes = []
     if omitted_videos:
-        notes.append(f"{omitted_videos} more videos are not shown (limit: {MAX_STRIPS} per page).")
+        limit = f"{MAX_STRIPS} per page"
+        notes.append(f"{counted(omitted_videos, 'more video', 'are')} not shown (limit: {limit}).")
     folders_by_dataset: dict[str, list[match_maps.Folder]] = {}
     for folder in folders:
         folders_by_dataset.setdefault(folder.dataset.name, []).append(folder)
@@ -116,7 +118,9 @@ def build_strips(
             if total_bytes + strip_bytes > MAX_THUMBNAIL_BYTES:
                 remaining = len(choices) - number
                 limit = f"{MAX_THUMBNAIL_BYTES // 10**6} MB per page"
-                notes.append(f"{remaining} more videos are not shown (limit: {limit}).")
+                notes.append(
+                    f"{counted(remaining, 'more video', 'are')} not shown (limit: {limit})."
+                )
                 break
             total_bytes += strip_bytes
             strips.append(strip)

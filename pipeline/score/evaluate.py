@@ -18,7 +18,7 @@ from vsodpipe.datasets.hints import manifest_commands
 from vsodpipe.datasets.masks import mask_survey
 from vsodpipe.datasets.masks.mask_decoding import WHITE_ON_BLACK
 from vsodpipe.datasets.masks.mask_values import compute_stats
-from vsodpipe.errors import DataError, few, use_slashes
+from vsodpipe.errors import DataError, counted, few, use_slashes
 from vsodpipe.io.images import sample_evenly
 from vsodpipe.manifest.schema import Frame, Video
 from vsodpipe.provenance import changes
@@ -315,7 +315,9 @@ def _report_matching(folder: Folder, reporter: Reporter) -> None:
         )
     if matched.extra and not folder.dataset.split.selections:
         names = few(matched.extra)
-        reporter.warn(f"{folder.path}: {len(matched.extra)} maps have no frame: {names}.")
+        reporter.warn(
+            f"{folder.path}: {counted(len(matched.extra), 'map', 'have')} no frame: {names}."
+        )
 
 
 def _list_counted_masks(
@@ -348,14 +350,14 @@ def _warn_of_maps(folder: Folder, parts: Mapping[str, FrameTotals], reporter: Re
     perfect = [video for video, part in parts.items() if 0 < part.full == part.perfect]
     if perfect:
         reporter.warn(
-            f"{folder.path}: all maps of {len(perfect)} videos equal their masks "
+            f"{folder.path}: all maps of {counted(len(perfect), 'video')} equal their masks "
             f"({few(perfect)}). Are they copies of the ground truth?"
         )
     ones = [video for video, part in parts.items() if 0 < part.scored == part.ones]
     if ones and not saved.read_records(folder):
         reporter.warn(
-            f"{folder.path}: the maps of {len(ones)} videos only have the levels 0 and 1 "
-            f"({few(ones)}), which count as black in J and F. Write foreground as 255."
+            f"{folder.path}: the maps of {counted(len(ones), 'video')} only have the levels 0 and "
+            f"1 ({few(ones)}), which count as black in J and F. Write foreground as 255."
         )
 
 

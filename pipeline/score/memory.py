@@ -115,8 +115,9 @@ class Scores:
         names = list(names)
         if not len(maps) == len(masks) == len(names):
             raise DataError(
-                f"preds, target, video: got {len(maps)} maps, {len(masks)} masks and {len(names)} "
-                "names. Pass the same number of each, or one name for all frames."
+                f"preds, target, video: got {counted(len(maps), 'map')}, "
+                f"{counted(len(masks), 'mask')} and {counted(len(names), 'name')}. Pass the same "
+                "number of each, or one name for all frames."
             )
         if not self.resize:
             remedy = "Resize the maps, or use Scores(..., resize=True)."

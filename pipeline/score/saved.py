@@ -14,7 +14,7 @@ from vsodpipe import __version__, record_files
 from vsodpipe.arrays import get_file_array
 from vsodpipe.datasets import card
 from vsodpipe.datasets.naming.folders import find_run_folder
-from vsodpipe.errors import DataError, VsodpipeError, few
+from vsodpipe.errors import DataError, VsodpipeError, few, format_share
 from vsodpipe.io import derived, fingerprints
 from vsodpipe.io.derived import Record
 from vsodpipe.io.files import read_json, write_bytes
@@ -220,10 +220,10 @@ def collect_notes(folder: Folder, reporter: Reporter) -> list[str]:
     remarks = [escape_unprintable(str(part)) for part in unfinished if part]
     seen = [name for name, entry in details.items() if entry.get("trained_on")]
     if seen:
-        remarks.append(f"trained on {len(seen)} of these {len(folder.dataset.videos)} videos")
+        remarks.append(f"trained on {format_share(len(seen), len(folder.dataset.videos), 'video')}")
         reporter.warn(f"{folder.path}: the network was trained on {few(seen)}.")
     if selecting := [name for name, entry in details.items() if entry.get("chosen_on")]:
-        count = f"{len(selecting)} of these {len(folder.dataset.videos)} videos"
+        count = format_share(len(selecting), len(folder.dataset.videos), "video")
         remarks.append(f"checkpoint chosen on {count}, so optimistic")
         reporter.warn(
             f"{folder.path}: the checkpoint was chosen on {count}: scores are optimistic."

@@ -16,6 +16,7 @@ from typing import Any
 from rich.markup import escape
 from rich.table import Table
 
+from vsodpipe.errors import counted
 from vsodpipe.io.text import escape_csv
 from vsodpipe.runtime import progress
 from vsodpipe.runtime.tables import make_table
@@ -135,7 +136,7 @@ def describe_coverage(scored: DatasetResult) -> str:
     counts = scored.get("coverage")
     if not counts:
         return ""
-    videos = f"{counts['videos']} of {counts['of_videos']} videos"
+    videos = f"{counts['videos']} of {counted(counts['of_videos'], 'video')}"
     return f"{videos}, {counts['frames']} of {counts['of_frames']} frames"
 
 

@@ -226,7 +226,7 @@ def test_missing_datasets_are_explained(tmp_path: Path) -> None:
     [
         (["S/v/RGB/a.jpg"], "expected a frame number"),
         (["S/v/RGB/1.jpg", "S/v/RGB/01.jpg"], "appears twice"),
-        (["S/v/RGB/1.jpg", "S/v/GT/2.png"], "1 masks match no frame"),
+        (["S/v/RGB/1.jpg", "S/v/GT/2.png"], "1 mask matches no frame"),
         (["S/v/RGB/note.txt"], "no frames found"),
         (["S/note.txt"], "no frames found"),
     ],

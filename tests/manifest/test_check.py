@@ -171,7 +171,7 @@ def test_flow_of_another_video(source: Source) -> None:
 def test_a_gap_in_the_numbers(source: Source) -> None:
     wrong = changed(source, 1, lambda frame: None)
     line = the_one(checked(wrong), "gap")
-    assert "TINY_train/ball: frame 00002 comes after 00000, 1 gaps" in line
+    assert "TINY_train/ball: frame 00002 comes after 00000, 1 gap " in line
     part = wrong.manifest.model_copy(update={"made_by": "vsodpipe manifest --sample 1"})
     assert checked(replace(wrong, manifest=part)).ok
 

@@ -283,7 +283,7 @@ def test_tmo_by_hand(tmp_path: Path, quiet: Reporter, capsys: pytest.CaptureFixt
         "Long-Videos_test": ["rat"],
         "DUTS_train": ["sun_a"],
     }
-    assert "1 videos are on no list (first: extra)" in capsys.readouterr().err
+    assert "1 video is on no list (first: extra)" in capsys.readouterr().err
     assert made.datasets[0].videos[0].frames[0].flow == "DAVIS/JPEGFlows/480p/bear/00000.jpg"
 
 
@@ -385,7 +385,7 @@ def test_smcf_reports_what_it_leaves_out(
     assert said in (err := capsys.readouterr().err) and "Imgs/bear-7.jpg" in err
     published(folder, "TrainSet_Video/Imgs/x.jpg TrainSet_Video/ground-truth/x.png")
     layouts_read.read_layout(folder, "smcf", Reporter())
-    assert "1 images are skipped: their names" in capsys.readouterr().err, (
+    assert "1 image is skipped: the name of a frame" in capsys.readouterr().err, (
         "wrong number of skipped images"
     )
     # stage 1 alone: DUTS and frames in one folder
@@ -397,7 +397,7 @@ def test_smcf_reports_what_it_leaves_out(
         *("pond_00001", "sun_a", "ILSVRC2012_test_00000004")
     }, "wrong names of still images"
     err = capsys.readouterr().err
-    assert "1 images are skipped: by their names they are video frames" in err
+    assert "1 image is named like video frames" in err
     assert "bear_00000 of DAVIS_train" in err and "_NUMBER" not in err
     bare = published(tmp_path / "bare", "TrainSet_RGB/Imgs/bear_1.jpg TrainSet_RGB/GTs/bear_1.png")
     with pytest.raises(DataError, match="TrainSet_RGB only has video frames"):
@@ -462,7 +462,7 @@ def test_images_of_other_sizes(
     mask(folder / "E/segmentations/b.png", 1, (8, 16))
     made = layouts_read.read_layout(folder, "a2s", Reporter())
     assert places(made) == {"E": {"a": ["E/images/a.jpg"]}}
-    assert "E: 1 images are skipped: their masks have another size" in capsys.readouterr().err
+    assert "E: 1 image is skipped: image and mask differ in size" in capsys.readouterr().err
     published(folder, "vsod/V/JPEGImages/v/1.jpg")
     mask(folder / "vsod/V/Annotations/v/1.png", 1, (8, 16))
     with pytest.raises(DataError, match="expected 16x16 like the first frame of v, got 16x8"):
@@ -571,7 +571,7 @@ def test_folders_without_a_layout_or_with_two(tmp_path: Path, quiet: Reporter) -
     with pytest.raises(DataError, match="smcf or davsod. Choose with --layout"):
         layouts_read.read_layout(both, None, quiet)
     stray = published(tmp_path / "stray", "S/v/Imgs/1.jpg S/v/ground-truth/2.png")
-    with pytest.raises(DataError, match="1 gt images of v match no frame by number"):
+    with pytest.raises(DataError, match="1 gt image matches no frame of v by number"):
         layouts_read.read_layout(stray, None, quiet)
     inside = tmp_path / "data" / "dpa"
     with pytest.raises(UsageError, match="is inside the data root"):

@@ -134,7 +134,7 @@ def test_training_videos_are_reported_and_recorded(
     weightless.training["progress"] = trained.describe_progress(2, 400, [], ended=False)
     manifest_maps.predict(weightless, source, ["TINY_test"], tmp_path / "maps", "cpu", quiet)
     assert len(warned) == 2 and "unfinished training: epoch 2 of 400" in warned[0]
-    assert "trained on 1 of these 1 videos (dice)" in warned[1]
+    assert "trained on this video (dice)" in warned[1]
     made = read_json(tmp_path / "maps/TINY_test/dice/maps.json")["made"]
     assert made["unfinished"] == "epoch 2 of 400" and made["trained_on"] is True
 

@@ -165,7 +165,7 @@ def test_copies_of_the_ground_truth(vsodpipe: Run, made: Source, tmp_path: Path)
     write_maps(tmp_path / "m" / "DAVIS", exact)
     call = ("eval", "m", "--manifest", made.file, "-q")
     code, _, err = vsodpipe(*call)
-    assert code == 0 and "all maps of 1 videos equal their masks (camel)" in err
+    assert code == 0 and "all maps of 1 video equal their masks (camel)" in err
     write_maps(tmp_path / "m" / "DAVIS", {"goat": [5, 5, 5, 5, 5]})
     code, out, err = vsodpipe(*call)
     assert code == 2 and out == "" and "these are the ground truth of DAVIS_test" in err
@@ -200,7 +200,7 @@ def test_maps_of_zeros_and_ones_are_reported(vsodpipe: Run, made: Source, tmp_pa
     code, out, err = vsodpipe(*call)
     videos = json.loads(out)["methods"]["bad"]["datasets"]["DAVIS_test"]["videos"]
     assert code == 0 and videos["camel"]["j_mean"] == 0 < videos["camel"]["s_measure"]
-    assert "the maps of 1 videos only have the levels 0 and 1 (camel)" in err
+    assert "the maps of 1 video only have the levels 0 and 1 (camel)" in err
 
 
 @pytest.mark.slow

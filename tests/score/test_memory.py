@@ -98,7 +98,7 @@ def test_other_sizes(scored: Any) -> None:
             np.ones((8, 8, 3)),
             r"preds: .*channels.*preds\[\.\.\., 0\]",
         ),
-        (np.ones((2, 8, 8)), np.ones((8, 8)), "got 2 maps, 1 masks and 2 names"),
+        (np.ones((2, 8, 8)), np.ones((8, 8)), "got 2 maps, 1 mask and 2 names"),
     ],
 )
 def test_bad_input_is_named(preds: np.ndarray, target: np.ndarray, words: str) -> None:

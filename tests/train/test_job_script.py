@@ -271,4 +271,4 @@ def test_frames_shared_with_the_training_are_noticed(
     assert "1 of 1 video of TINY_test have frames that are also training data" in err
     assert err.count(f"TINY_test/dice, {words}") == 1
     _, _, err = vsodpipe("test", "small.py", "--checkpoint", "run", "--manifest", source.file)
-    assert "was trained on 1 of these 1 videos" in " ".join(err.split())
+    assert "was trained on this video" in " ".join(err.split())

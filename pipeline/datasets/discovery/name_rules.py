@@ -12,7 +12,7 @@ from pathlib import Path
 from vsodpipe.datasets.discovery.mask_folders import VOC_CLASS_FOLDER
 from vsodpipe.datasets.importing.annotations import annotation_masks, label_studio
 from vsodpipe.datasets.naming import folders, frame_pairing
-from vsodpipe.errors import DataError
+from vsodpipe.errors import DataError, counted
 
 _POSITION = re.compile(r"position-(\d+)")
 """Names that `annotation_masks` gives to masks of which only the position is known."""
@@ -41,8 +41,9 @@ def match_to_frames(
     position_match, notes = match_by_position(location, names, masks)
     matches = position_match or frame_pairing.match_files(names, masks)
     if matches.extra:
+        surplus = counted(len(matches.extra), "mask", "match")
         raise SurplusFilesError(
-            f"{location}: {len(matches.extra)} masks match no frame by number (first: "
+            f"{location}: {surplus} no frame by number (first: "
             f"{min(matches.extra)}). The {len(names)} frames are {names[0]} to {names[-1]}. Rename "
             "or remove these masks."
         )

@@ -13,7 +13,7 @@ from typing import NamedTuple
 from vsodpipe.datasets.card import Card, CardSplit, DownloadLayout
 from vsodpipe.datasets.naming import file_tree
 from vsodpipe.datasets.naming.file_tree import Tree
-from vsodpipe.errors import DataError, few, shell
+from vsodpipe.errors import DataError, counted, few, shell
 from vsodpipe.io import images
 
 Files = dict[str, tuple[str, ...]]
@@ -322,7 +322,9 @@ def _diagnose_images(
         and candidate.auxiliary == card.auxiliary
     ]
     if matching_cards and count != split.count and not split.unsure:
-        return _Mismatch(f"it has {count} images instead of {split.count}", matching_cards)
+        return _Mismatch(
+            f"it has {counted(count, 'image')} instead of {split.count}", matching_cards
+        )
     cards_with_name = []
     for candidate in image_cards:
         roots = (root.rpartition("/")[2] for root in _list_roots(candidate) if root)

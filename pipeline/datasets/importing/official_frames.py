@@ -16,7 +16,7 @@ from vsodpipe.datasets.importing import copies, fbms
 from vsodpipe.datasets.importing.import_types import ImportFrame
 from vsodpipe.datasets.importing.locate import Files, SplitFiles
 from vsodpipe.datasets.naming import frame_names, frame_pairing
-from vsodpipe.errors import DataError, few
+from vsodpipe.errors import DataError, counted, few
 
 MAX_NAMED_VIDEOS = 5
 """Videos named for each kind of difference from the card."""
@@ -128,7 +128,9 @@ def _collect_frames(
         if masks.shift:
             notes.append(f"{video}: {masks.describe_shift('mask')}: paired in order")
         if masks.extra:
-            notes.append(f"{video}: {len(masks.extra)} masks match no frame by number")
+            notes.append(
+                f"{video}: {counted(len(masks.extra), 'mask', 'match')} no frame by number"
+            )
         masks_of = masks.files
     maps: dict[str, dict[str, Path]] = {}
     for kind in files_by_kind.keys() - {"img", "gt"}:
@@ -172,11 +174,13 @@ def _collect_stills(
         kind: len(files_by_kind["img"].keys() - files.keys())
         for kind, files in files_by_kind.items()
     }
-    notes = [f"{count} images have no {kind}" for kind, count in missing.items() if count]
+    notes = [
+        f"{counted(count, 'image', 'have')} no {kind}" for kind, count in missing.items() if count
+    ]
     if mismatches:
         notes.append(
-            f"{len(mismatches)} images are left out, because their masks have another size "
-            f"(first: {mismatches[0]})"
+            f"{counted(len(mismatches), 'image', 'are')} left out, because image and mask differ "
+            f"in size (first: {mismatches[0]})"
         )
     return stills, notes
 
@@ -188,31 +192,31 @@ def _describe_card_differences(
     if card.kind == "image":
         count = len(videos[STILLS_KEY])
         if split.count not in (None, count):
-            yield f"{count} images instead of {split.count}"
+            yield f"{counted(count, 'image')} instead of {split.count}"
         return
     missing = [video for video in split.videos if video not in videos]
     if missing:
         yield f"{len(missing)} of the {len(split.videos)} official videos are missing"
     elif not split.videos and split.count not in (None, len(videos)):
-        yield f"{len(videos)} videos instead of {split.count}"
+        yield f"{counted(len(videos), 'video')} instead of {split.count}"
     if split.videos and (extra_videos := [video for video in videos if video not in split.videos]):
         yield f"not in the official split: {few(extra_videos)}"
     if split.frames:
         yield from _truncate_notes(
-            f"{video} has {len(frames)} frames instead of {split.videos[video]}"
+            f"{video} has {counted(len(frames), 'frame')} instead of {split.videos[video]}"
             for video, frames in videos.items()
             if split.videos.get(video) not in (None, len(frames))
         )
     mask_counts = {video: sum(bool(f.masks) for f in frames) for video, frames in videos.items()}
     if card.annotation == "dense":
         yield from _truncate_notes(
-            f"{video}: {len(frames) - mask_counts[video]} frames have no mask"
+            f"{video}: {counted(len(frames) - mask_counts[video], 'frame', 'have')} no mask"
             for video, frames in videos.items()
             if mask_counts[video] < len(frames)
         )
         return
     if not missing and split.masks not in (None, sum(mask_counts.values())):
-        yield f"{sum(mask_counts.values())} masks instead of {split.masks}"
+        yield f"{counted(sum(mask_counts.values()), 'mask')} instead of {split.masks}"
     if without_masks := [video for video, count in mask_counts.items() if not count]:
         yield f"without any mask: {few(without_masks)}"
 
@@ -221,4 +225,4 @@ def _truncate_notes(notes: Iterator[str]) -> Iterator[str]:
     lines = list(notes)
     yield from lines[:MAX_NAMED_VIDEOS]
     if len(lines) > MAX_NAMED_VIDEOS:
-        yield f"and {len(lines) - MAX_NAMED_VIDEOS} more videos like these"
+        yield f"and {counted(len(lines) - MAX_NAMED_VIDEOS, 'more video')} like these"

@@ -20,7 +20,7 @@ from vsodpipe.datasets.naming.frame_names import (
     find_varying_columns,
     parse_frame_numbers,
 )
-from vsodpipe.errors import DataError
+from vsodpipe.errors import DataError, counted
 from vsodpipe.io.text import make_name_key
 
 _SPLIT_NUMBER = re.compile(r"[0-9]\|[0-9]")
@@ -82,8 +82,8 @@ def pair_files(frames: Mapping[str, P], files: Iterable[P], kind: str) -> dict[s
     if matches.extra:
         example = next(iter(frames), None)
         raise DataError(
-            f"{min(matches.extra)}: {len(matches.extra)} {kind}s match no frame by number. "
-            f"Expected names like that of frame {example}. Rename or remove them."
+            f"{min(matches.extra)}: {counted(len(matches.extra), kind, 'match')} no frame by "
+            f"number. Expected names like that of frame {example}. Rename or remove them."
         )
     return matches.require_one_per_frame()
 

@@ -19,7 +19,7 @@ from vsodpipe.datasets.lists.rows import read_rows
 from vsodpipe.datasets.lists.videos import group_rows
 from vsodpipe.datasets.naming import file_tree, frame_names, frame_pairing
 from vsodpipe.datasets.naming.file_tree import Tree
-from vsodpipe.errors import DataError
+from vsodpipe.errors import DataError, counted
 from vsodpipe.manifest.dataset_entry import DatasetFiles, Files
 from vsodpipe.manifest.layouts.table import ALIASES, LAYOUTS, PathScheme
 from vsodpipe.manifest.txt import index_files
@@ -139,8 +139,8 @@ class LayoutReader:
             unnumbered = {name: paths for name, paths in unnumbered.items() if name in datasets}
         if skipped := [path for paths in unnumbered.values() for path in paths]:
             self.notes.append(
-                f"{len(skipped)} images are skipped: their names do not end in _NUMBER "
-                f"(first: {skipped[0]})"
+                f"{counted(len(skipped), 'image', 'are')} skipped: the name of a frame must end in "
+                f"_NUMBER (first: {skipped[0]})"
             )
         for name, videos in datasets.items():
             for files in videos.values():
@@ -199,8 +199,8 @@ class LayoutReader:
                 "that also has their flow."
             )
         self.notes.append(
-            f"{name}: {len(dataset_by_frame)} images are skipped: by their names they are video "
-            f"frames (first: {first})"
+            f"{name}: {counted(len(dataset_by_frame), 'image', 'are')} named like video frames, "
+            f"and skipped (first: {first})"
         )
         return {stem: files for stem, files in stills.items() if stem not in dataset_by_frame}
 
@@ -222,13 +222,13 @@ class LayoutReader:
             videos = {video: unlisted.pop(video) for video in list(unlisted) if video in names}
             if missing := [name for name in names if name not in videos]:
                 self.notes.append(
-                    f"{file}: {len(missing)} videos are missing (first: {missing[0]})"
+                    f"{file}: {counted(len(missing), 'video', 'are')} missing (first: {missing[0]})"
                 )
             if videos:
                 yield replace(dataset, split=split, videos=videos)
         if unlisted:
             self.notes.append(
-                f"{dataset.name}: {len(unlisted)} videos are on no list (first: "
+                f"{dataset.name}: {counted(len(unlisted), 'video', 'are')} on no list (first: "
                 f"{next(iter(unlisted))})"
             )
 

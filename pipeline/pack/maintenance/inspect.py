@@ -127,7 +127,7 @@ def format_description(description: StoreDescription) -> list[str]:
     ]
     for name, array in description["arrays"].items():
         missing = description["frames"] - array["frames"]
-        remark = f", missing in {missing} frames" if missing else ""
+        remark = f", missing in {counted(missing, 'frame')}" if missing else ""
         if name == SOFT_MASKS:
             remark = f", the grey levels of {counted(array['frames'], 'mask')}"
         lines.append(f"  {name}: {array['codec']}{remark}")

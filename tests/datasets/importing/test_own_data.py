@@ -299,7 +299,7 @@ def test_errors_name_the_file_and_leave_nothing(tmp_path: Path) -> None:
     write_masks(tmp_path / "m/a", clip, [0, 2])
     (tmp_path / "m/a/002.png").rename(tmp_path / "m/a/003.png")
     file = tmp_path / "in/a.avi"
-    with pytest.raises(DataError, match=r"1 masks match no frame .*003\.png.* 00000 to 00002"):
+    with pytest.raises(DataError, match=r"1 mask matches no frame .*003\.png.* 00000 to 00002"):
         own(root, file, masks=tmp_path / "m")
     write_bytes(tmp_path / "m/a/003.png", b"x")
     (tmp_path / "m/a/003.png").rename(tmp_path / "m/a/001.png")
@@ -561,7 +561,7 @@ def test_a_failed_import_is_marked_as_unfinished(tmp_path: Path) -> None:
     write_masks(tmp_path / "m/b", clip, [0])
     (tmp_path / "m/b/000.png").rename(tmp_path / "m/b/009.png")
     sources = (tmp_path / "in/a", tmp_path / "in/b.avi")
-    with pytest.raises(DataError, match="1 masks match no frame by number"):
+    with pytest.raises(DataError, match="1 mask matches no frame by number"):
         own(root, *sources, masks=tmp_path / "m")
     with pytest.raises(DataError, match="the import did not finish"):
         catalogue.find("mine", root)

@@ -214,7 +214,7 @@ def test_images_of_two_sizes_are_left_out_and_counted(tmp_path: Path, quiet: Rep
     write_bytes(tmp_path / "DUTS-TR/DUTS-TR-Mask/003.png", other)
     (done,) = import_dataset("duts", tmp_path, tmp_path / "data", quiet)
     assert done.frames == 2
-    assert any("1 images are left out" in n and "003.png" in n for n in done.notes)
+    assert any("1 image is left out" in n and "003.png" in n for n in done.notes)
 
 
 @pytest.mark.parametrize(
@@ -270,7 +270,7 @@ def test_videos_without_a_split_are_reported(
     done = import_dataset("vos", tmp_path, tmp_path / "data", Reporter())
     assert [d.dataset for d in done] == ["VOS_train", "VOS_test"]
     printed = capsys.readouterr().err
-    assert "1 videos belong to no split: 277" in printed and "VOS_val is left out" in printed
+    assert "1 video belongs to no split: 277" in printed and "VOS_val is left out" in printed
 
 
 def test_a_folder_of_still_images_may_have_any_name(tmp_path: Path, quiet: Reporter) -> None:

@@ -117,7 +117,7 @@ def test_ambiguous_names_have_no_frame() -> None:
 
 def test_files_that_do_not_match_are_named() -> None:
     frames = {name: Path("img", f"{name}.jpg") for name in FRAMES}
-    with pytest.raises(DataError, match=r"00099\.png: 1 masks match no frame.*frame 00000"):
+    with pytest.raises(DataError, match=r"00099\.png: 1 mask matches no frame.*frame 00000"):
         frame_pairing.pair_files(frames, [Path("00001.png"), Path("00099.png")], "mask")
     with pytest.raises(DataError, match="the masks are numbered from 1 and the frames from 0"):
         frame_pairing.pair_files(
