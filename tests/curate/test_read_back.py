@@ -57,7 +57,7 @@ def test_good_datasets_get_their_manifest(vsodpipe: Run, names: tuple[str, ...])
     for dataset in ("bad", "toy_train"):
         Path(f"datasets/{dataset}/cat/RGB/00001.jpg").unlink()
     code, _, said = vsodpipe("manifest", *names)
-    assert code == 2 and said.count("match no frame") == 2
+    assert code == 2 and said.count("matches no frame") == 2
     written = json.loads(Path("manifests/toy.json").read_text())
     assert [split["dataset"] for split in written["datasets"]] == ["toy_test"]
     assert not Path("manifests/bad.json").exists()

@@ -381,7 +381,7 @@ def test_smcf_reports_what_it_leaves_out(
             "bear": [f"TrainSet_Flow/Imgs/bear_0000{n}.jpg" for n in (0, 1)],
         }
     }
-    said = "2 images are skipped: their names do not end in _NUMBER"
+    said = "2 images are skipped: the name of a frame must end in _NUMBER"
     assert said in (err := capsys.readouterr().err) and "Imgs/bear-7.jpg" in err
     published(folder, "TrainSet_Video/Imgs/x.jpg TrainSet_Video/ground-truth/x.png")
     layouts_read.read_layout(folder, "smcf", Reporter())

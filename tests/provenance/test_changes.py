@@ -283,7 +283,7 @@ def test_the_map_of_a_longer_video_does_not_stop_the_removal_of_another():
     frames = len(SHORT.frames) + 2
     files.save_image(Path(f"edges/cat/{frames - 1:05d}.png"), footage.render_depth(SHORT, 0))
     remove = "pack datasets/toy_test.zarr --remove dog"
-    assert "match no frame" in refuse(remove).text
+    assert "matches no frame" in refuse(remove).text
     files.save_video_file(Path("clips/cat.avi"), replace(SHORT, frames=tuple(range(frames))))
     assert "cat has changed since packing" in succeed(remove).text
     assert follow_status() == ["vsodpipe pack clips/cat.avi --out datasets/toy_test.zarr"]

@@ -248,7 +248,7 @@ def test_a_page_stays_small(made: Source, monkeypatch: pytest.MonkeyPatch) -> No
     used = sum(len(text) for strip in whole for frame in strip for text in frame)
     monkeypatch.setattr(report_strips, "MAX_THUMBNAIL_BYTES", used - 1)
     about, thumbnails, notes = report_strips.build_strips(result, folders, quiet)
-    assert len(thumbnails) == len(about) == 2 and "1 more videos are not shown" in notes[0]
+    assert len(thumbnails) == len(about) == 2 and "1 more video is not shown" in notes[0]
     monkeypatch.setattr(report_strips, "MAX_STRIPS", 1)
     monkeypatch.setattr(report_strips, "MAX_METHODS", 1)
     about, thumbnails, notes = report_strips.build_strips(result, folders, quiet)

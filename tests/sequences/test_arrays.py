@@ -148,7 +148,7 @@ def test_depth_keeps_its_colours(engine):
         ("edge=nowhere", "is not a local folder"),
         ("edge=empty", "no files found"),
         ("edge=small", "expected 50x30"),
-        ("edge=stray", "match no frame"),
+        ("edge=stray", "matches no frame"),
     ],
 )
 def test_bad_maps_are_refused(option, error):

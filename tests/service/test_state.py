@@ -195,7 +195,7 @@ def test_videos_and_their_frames(client: TestClient, settings: Settings) -> None
     assert client.get("/api/data/TINY_train/frames?video=../x").status_code == 404
     (settings.data / "TINY_train" / name / "RGB" / "00002.jpg").unlink()
     broken = client.get("/api/data/TINY_train/frames", params={"video": name})
-    assert broken.status_code == 400 and "match no frame by number" in broken.json()["error"]
+    assert broken.status_code == 400 and "matches no frame by number" in broken.json()["error"]
 
 
 def test_runs(client: TestClient, settings: Settings) -> None:

@@ -134,7 +134,7 @@ def test_flow_that_does_not_match_the_frames(tmp_path: Path) -> None:
     assert not (folder.parent / "FLOW_COLOUR").exists()
     write_flo(folder / "00002.flo", motion(2))
     write_flo(folder / "00009.flo", motion(2))
-    with pytest.raises(DataError, match=r"00009\.flo: 1 flows match no frame"):
+    with pytest.raises(DataError, match=r"00009\.flo: 1 flow matches no frame"):
         split_at(tmp_path)
     (folder / "00009.flo").unlink()
     make_frames(tmp_path, video="w")
