@@ -21,7 +21,7 @@ from vsodpipe.datasets.catalogue import DatasetFolder, VideoFiles
 from vsodpipe.datasets.given_flow import detect_format
 from vsodpipe.datasets.importing import import_record
 from vsodpipe.datasets.naming import flat, folders, frame_pairing
-from vsodpipe.errors import DataError, few
+from vsodpipe.errors import DataError, counted, few
 from vsodpipe.flows.foreign import alignment, conversion, vector_check
 from vsodpipe.flows.foreign.vector_files import read_vectors
 from vsodpipe.flows.output import shared_folder
@@ -269,8 +269,8 @@ def _match_by_number(names: Sequence[str], files: Sequence[Path]) -> dict[str, P
     by_frame = matches.require_one_per_frame()
     if matches.extra:
         raise DataError(
-            f"{matches.extra[0]}: {len(matches.extra)} flows match no frame by number. Expected "
-            f"names like {names[0]}. Rename or remove them."
+            f"{matches.extra[0]}: {counted(len(matches.extra), 'flow', 'match')} no frame by "
+            f"number. Expected names like {names[0]}. Rename or remove them."
         )
     if missing := [name for name in names if name not in fill_end_frame(names, by_frame)]:
         raise DataError(
