@@ -33,6 +33,8 @@ MIN_HASH_THREADS = 4
 """Files that are hashed in parallel, even on fewer cores: the threads also wait for the disk."""
 MIN_THREADED_BYTES = 2**19
 """Total size of files from which threads gain more time than it takes to start and feed them."""
+BLOCK_BYTES = 2**18
+"""Bytes of a file that are read and hashed at once."""
 WAITING_FILES = 64
 """Files that wait for these threads; each takes more memory than a row of a manifest."""
 FILES_PER_BATCH = 10_000
@@ -91,8 +93,12 @@ def _iter_digests(files: Iterable[Path | str]) -> Iterator[str]:
 def _digest_batch(files: Sequence[Path | str]) -> tuple[list[str], int]:
     """Return the digests of `files`, and about how many the cache has of their folders."""
     folders_and_names = [os.path.split(os.path.abspath(file)) for file in files]
-    cached = _load_cache({folder for folder, _ in folders_and_names})
     stamps = [_read_stamp(file) for file in files]
+    settled_before = (time.time() - SETTLE_SECONDS) * 1e9
+    is_settled = [max(stamp[2:]) < settled_before for stamp in stamps]
+    if not any(is_settled):  # the cache neither has nor takes such files
+        return _hash_files(files, sum(stamp[0] for stamp in stamps)), 0
+    cached = _load_cache({folder for folder, _ in folders_and_names})
     digests: list[str] = []
     missing = []
     for number, ((folder, name), stamp) in enumerate(zip(folders_and_names, stamps, strict=True)):
@@ -101,13 +107,12 @@ def _digest_batch(files: Sequence[Path | str]) -> tuple[list[str], int]:
         if cached_stamp != stamp:
             missing.append(number)
     if missing:
-        settled_before = (time.time() - SETTLE_SECONDS) * 1e9
         new: DigestCache = {}
         size = sum(stamps[number][0] for number in missing)
         computed = _hash_files([files[number] for number in missing], size)
         for number, digest in zip(missing, computed, strict=True):
             digests[number] = digest
-            if max(stamps[number][2:]) < settled_before:
+            if is_settled[number]:
                 folder, name = folders_and_names[number]
                 new.setdefault(folder, {})[name] = (stamps[number], digest)
         if new:
@@ -135,11 +140,15 @@ def _read_stamp(file: Path | str) -> Stamp:
 
 
 def _hash_file(file: Path | str) -> str:
+    digest = hashlib.blake2b(digest_size=16)
     try:
-        with open(file, "rb") as stream:
-            return hashlib.file_digest(stream, lambda: hashlib.blake2b(digest_size=16)).hexdigest()
+        # `hashlib.file_digest` first fills a buffer with zeros, which is slow for a small mask.
+        with open(file, "rb", buffering=0) as stream:
+            while block := stream.read(BLOCK_BYTES):
+                digest.update(block)
     except OSError as error:
         raise make_read_error(file, error) from error
+    return digest.hexdigest()
 
 
 def locate_cache() -> Path:

@@ -83,7 +83,8 @@ def test_recent_files_are_read_again(files: dict[str, Path]) -> None:
     assert fingerprint(files) == first
 
 
-def test_without_a_cache_everything_works(files: dict[str, Path], cache: Path) -> None:
+def test_without_a_cache_everything_works(files: dict[str, Path], cache: Path, monkeypatch) -> None:
+    monkeypatch.setattr(fingerprints, "SETTLE_SECONDS", -1)
     first = fingerprint(files)
     shutil.rmtree(cache)
     cache.write_text("not a folder")
