@@ -1,5 +1,6 @@
 """Settings of all processes, and the fixtures of those that run tests."""
 
+import atexit
 import gc
 import os
 import sys
@@ -37,8 +38,8 @@ def pytest_collection_finish() -> None:
 
 
 def pytest_unconfigure() -> None:
-    """Let libraries find their objects when the process ends."""
-    gc.unfreeze()
+    """Let libraries find their objects when the process ends, after pytest's last collections."""
+    atexit.register(gc.unfreeze)
 
 
 def pytest_configure(config: pytest.Config) -> None:
