@@ -110,7 +110,7 @@ def _describe_missing_videos(
 ) -> str | None:
     """Describe broken links to videos, or else the card's missing videos; None if neither."""
     if broken := [video.name for video in videos if not video.frames[0].img.exists()]:
-        return f"{len(broken)} videos are broken links (first: {broken[0]})"
+        return f"{counted(len(broken), 'video', 'have')} broken links (first: {broken[0]})"
     if missing := split.videos.keys() - {video.name for video in videos}:
         return f"{len(missing)} of {len(split.videos)} videos are missing"
     return None

@@ -301,7 +301,7 @@ def test_states_of_the_data_root(tmp_path: Path, data_root: Path, quiet: Reporte
     assert states["DAVIS_train"].problem == "29 of 30 videos are missing"
     (tmp_path / "raw").rename(tmp_path / "moved")
     states = {s.dataset: s for s in inventory.inspect_datasets(data_root)}
-    assert "are broken links" in str(states["DAVIS_train"].problem)
+    assert "broken links (first" in str(states["DAVIS_train"].problem)
 
 
 def test_the_command(vsodpipe: Run, data_root: Path, tmp_path: Path) -> None:
