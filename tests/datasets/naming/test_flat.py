@@ -12,6 +12,7 @@ from vsodpipe.datasets.hints import flow_hints
 from vsodpipe.errors import DataError
 from vsodpipe.flows import job as flow_job
 from vsodpipe.flows.output import shared_folder
+from vsodpipe.io.files import write_bytes
 from vsodpipe.resolve.names import open_source
 from vsodpipe.runtime.progress import Reporter
 
@@ -133,4 +134,6 @@ def test_flow_with_another_name_is_used_or_named(root, vsodpipe, dataset, name):
 def test_flow_that_a_published_layout_does_not_read_is_named(root, vsodpipe):
     shutil.copytree(root / "flat_train", root / "dpa" / "DAVIS_train")
     shutil.copytree(root / "flat_train" / "RGB", root / "dpa" / "DAVIS_train" / "flow_raft")
+    for own_file in ("DAVIS_train.zarr/flow_picture/zarr.json", "runs/smcf-flow/run.json"):
+        write_bytes(root / "dpa" / own_file, b"{}")
     assert "the flow in flow_raft is not used" in vsodpipe("manifest", root / "dpa")[2]
