@@ -151,7 +151,7 @@ def summarise_pixels(file: str | Path, pixels: mask_decoding.Pixels) -> MaskStat
     palette = {}
     if pixels.index is not None:
         colours = mask_decoding.extract_values(pixels, "colour")
-        palette = {number: int(colours[number]) for number in np.unique(index_image).tolist()}
+        palette = {number: int(colours[number]) for number in _list_entries(index_image)}
     entries = None
     if pixels.has_colour_palette:
         entries = _build_histogram(index_image, np.arange(256), interior)
@@ -168,12 +168,18 @@ def summarise_pixels(file: str | Path, pixels: mask_decoding.Pixels) -> MaskStat
     )
 
 
+def _list_entries(index_image: NDArray[Any]) -> list[int]:
+    """Return the palette entries that an image uses, in ascending order."""
+    entries: list[int] = np.flatnonzero(np.bincount(index_image.reshape(-1))).tolist()
+    return entries
+
+
 def _is_coloured(pixels: mask_decoding.Pixels) -> bool:
     """Return whether the channels differ by more than compression noise."""
     if not pixels.is_rgb:
         return False
     values = pixels.values
-    colours = values if pixels.index is None else values[None, np.unique(pixels.index)]
+    colours = values if pixels.index is None else values[None, _list_entries(pixels.index)]
     red, green, blue = (np.ascontiguousarray(colours[..., channel]) for channel in range(3))
     return any(int(cv2.absdiff(red, channel).max()) > NOISE_LEVELS for channel in (green, blue))
 
@@ -220,7 +226,8 @@ def _build_histogram(
     counts = [np.bincount(part, minlength=len(codes)).astype(np.float64) for part in parts]
     is_used = counts[0] > 0
     histogram = Histogram(codes[is_used].astype(np.int64), *(column[is_used] for column in counts))
-    return histogram.regroup(histogram.codes)
+    is_ascending = (histogram.codes[:-1] < histogram.codes[1:]).all()  # not in every palette
+    return histogram if is_ascending else histogram.regroup(histogram.codes)
 
 
 def merge_histograms(histograms: Sequence[Histogram]) -> Histogram:
