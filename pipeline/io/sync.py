@@ -56,6 +56,9 @@ def _sync_each(paths: Iterable[Path]) -> None:
 
 def sync_tree(path: Path) -> None:
     """Sync a file, or a folder with all that it holds. Links are not followed."""
+    if stat.S_ISREG(path.lstat().st_mode):
+        sync_path(path)
+        return
     paths = [path]
     for folder, subfolders, files in () if path.is_symlink() else os.walk(path):
         paths += (Path(folder, name) for name in (*subfolders, *files))

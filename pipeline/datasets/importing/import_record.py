@@ -121,6 +121,9 @@ class ImportCall(FrameSelection, MaskOptions):
         return {key: getattr(self, key) for key in _FIXED_KEYS} | collect_given(self, ImportCall)
 
 
+_CALLS = TypeAdapter(list[ImportCall])
+
+
 def _supersedes(new: str | None, old: str | None) -> bool:
     """Return whether a `new` source of masks or maps makes the `old` source obsolete.
 
@@ -141,7 +144,7 @@ def read_calls(folder: Path) -> list[ImportCall]:
         start = os.path.realpath(folder)
         return [
             call.convert_paths(lambda path: os.path.normpath(os.path.join(start, path)))
-            for call in TypeAdapter(list[ImportCall]).validate_python(calls)
+            for call in _CALLS.validate_python(calls)
         ]
     return [ImportCall()]
 
