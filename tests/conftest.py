@@ -38,8 +38,11 @@ def pytest_collection_finish() -> None:
 
 
 def pytest_unconfigure() -> None:
-    """Let libraries find their objects when the process ends, after pytest's last collections."""
-    atexit.register(gc.unfreeze)
+    """Spare the interpreter seconds of collections at its exit, after those of pytest.
+
+    Triton would report frozen objects as leaks.
+    """
+    atexit.register(gc.unfreeze if sys.modules.get("triton") else gc.freeze)
 
 
 def pytest_configure(config: pytest.Config) -> None:
@@ -54,3 +57,4 @@ def pytest_configure(config: pytest.Config) -> None:
         )
     if hasattr(config, "workerinput") or not config.getoption("numprocesses", None):
         config.pluginmanager.import_plugin("helpers.fixtures")
+        config.pluginmanager.import_plugin("helpers.logs")

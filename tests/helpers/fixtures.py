@@ -1,12 +1,14 @@
 """Fixtures of all tests: tiny clips, data roots, manifests. They need no network and no GPU."""
 
 import os
+import re
 import shutil
 import signal
 import sys
 from collections.abc import Callable, Iterator
 from functools import cache
 from importlib.metadata import entry_points
+from itertools import count
 from pathlib import Path
 
 import pytest
@@ -58,6 +60,17 @@ def no_hint_at_workers() -> None:
 
 
 HAS_GPU = any(map(count_devices, ACCELERATORS))
+if not HAS_GPU:  # as in a CPU build of torch; see `pytest_unconfigure` in conftest.py
+    sys.modules.setdefault("triton", None)
+
+_folder_numbers = count()
+
+
+@pytest.fixture
+def tmp_path(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Path:
+    """An empty folder. To number it, pytest's own fixture lists those of all earlier tests."""
+    name = re.sub(r"\W", "_", request.node.name)[:26]
+    return tmp_path_factory.mktemp(f"{name}_{next(_folder_numbers)}", numbered=False)
 
 
 @pytest.fixture(autouse=True)
