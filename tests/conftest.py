@@ -57,4 +57,3 @@ def pytest_configure(config: pytest.Config) -> None:
         )
     if hasattr(config, "workerinput") or not config.getoption("numprocesses", None):
         config.pluginmanager.import_plugin("helpers.fixtures")
-        config.pluginmanager.import_plugin("helpers.logs")

@@ -187,7 +187,7 @@ def test_a_forked_process_keeps_the_connections_of_its_parent() -> None:
 @pytest.mark.slow
 @pytest.mark.parametrize("name", ["t.zarr", "t.h5"])
 def test_a_server_that_only_sends_whole_files(
-    packed: Path, source: Source, name: str, caplog
+    packed: Path, source: Source, name: str, caplog: pytest.LogCaptureFixture
 ) -> None:
     if name == "t.h5":
         pack_train(source, packed.with_name(name), container="hdf5", size=(32, 40))

@@ -131,7 +131,7 @@ def test_a_remote_store_gives_the_samples_of_the_local_one(
     tmp_path: Path,
     quiet: Reporter,
     cached: bool,
-    caplog,
+    caplog: pytest.LogCaptureFixture,
 ) -> None:
     target = Path(source.root) / "TINY_train.zarr"
     pack_job.pack(Dataset.from_name(source, "TINY_train"), target, PackSettings((48, 64)), quiet)

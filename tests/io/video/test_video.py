@@ -258,7 +258,7 @@ def test_playlists_are_refused(tmp_path: Path) -> None:
             count(tmp_path / "list.mp4")
 
 
-def test_ffmpeg_is_silent(tmp_path: Path, caplog) -> None:
+def test_ffmpeg_is_silent(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
     file = write(tmp_path / "a.mp4", moving(3))
     file.write_bytes(file.read_bytes().partition(b"moov")[0])
     av.logging.set_level(av.logging.ERROR)  # as older versions of torchvision do
