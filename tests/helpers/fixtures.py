@@ -144,6 +144,16 @@ def installed_plugins() -> Iterator[None]:
         yield
 
 
+@pytest.fixture(scope="session", autouse=True)
+def built_in_networks() -> Iterator[None]:
+    """List the files of networks once for each search path, instead of for every call."""
+    list_files = models.list_built_in
+    list_once = cache(lambda *folders: list_files())
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(models, "list_built_in", lambda: list_once(*models.networks.__path__))
+        yield
+
+
 @pytest.fixture(scope="session")
 def forks(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Zygote]:
     """Starts commands and programs in child processes that have everything imported."""

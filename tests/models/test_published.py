@@ -16,7 +16,7 @@ from vsodpipe.manifest.schema import Source
 from vsodpipe.models import checkpoint, identify
 
 Run = Callable[..., tuple[int, str, str]]
-PUBLISHED = [name for name in models.names() if checkpoint.published_names(name) is not None]
+PUBLISHED = [name for name in models.names() if models.published_keys(name, ()) is not None]
 
 
 def hollow(name: str) -> dict[str, Tensor]:
