@@ -314,7 +314,8 @@ def load_cards(root: Path | None = None) -> dict[str, Card]:
         for key in OVERRIDABLE_CARDS:
             if key != file.stem and key in by_key and by_key[key].name == private_card.name:
                 del by_key[key]
-    _check_unique_datasets(by_key.values())
+    if any(card.file for card in by_key.values()):  # only private cards can conflict
+        _check_unique_datasets(by_key.values())
     return dict(sorted(by_key.items()))
 
 

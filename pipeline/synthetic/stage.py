@@ -6,7 +6,7 @@ of length is the height of the frame, and (0, 0) is the middle of its upper edge
 
 import math
 import tomllib
-from functools import lru_cache
+from functools import cache, lru_cache
 from pathlib import Path
 
 import cv2
@@ -48,12 +48,17 @@ def make_affine(
     return np.moveaxis(np.array(rows, np.float64), (0, 1), (-2, -1))
 
 
+@cache
+def _decode_art(name: str) -> NDArray[np.uint8]:
+    """Return an image in `art` as BGR or BGRA."""
+    data = np.frombuffer((_ART / f"{name}.webp").read_bytes(), np.uint8)
+    return np.asarray(cv2.imdecode(data, cv2.IMREAD_UNCHANGED), np.uint8)
+
+
 @lru_cache(maxsize=128)
 def _load_art(name: str, scale: float) -> tuple[NDArray[np.uint8], NDArray[np.uint8] | None]:
     """Return RGB and alpha (None if opaque) of an image in `art`, resized by `scale`."""
-    data = np.frombuffer((_ART / f"{name}.webp").read_bytes(), np.uint8)
-    image = np.asarray(cv2.imdecode(data, cv2.IMREAD_UNCHANGED), np.uint8)
-    smaller = cv2.resize(image, None, fx=scale, fy=scale, interpolation=cv2.INTER_AREA)
+    smaller = cv2.resize(_decode_art(name), None, fx=scale, fy=scale, interpolation=cv2.INTER_AREA)
     image = np.asarray(smaller, np.uint8)
     alpha = np.ascontiguousarray(image[..., 3]) if image.shape[2] == 4 else None
     return np.ascontiguousarray(image[..., 2::-1]), alpha

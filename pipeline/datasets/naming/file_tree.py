@@ -86,11 +86,12 @@ def match_pattern(
     """
     folder_pattern = pattern[: pattern.rfind("/") + 1]
     folder_regex = re.compile(re.escape(start) + pattern_to_regex(folder_pattern, fixed_values))
+    folders = [folder for folder in tree if folder_regex.fullmatch(folder)]
+    if not folders:  # as for most patterns of the cards; compiling takes longer than searching
+        return
     file_regex = re.compile(re.escape(start) + pattern_to_regex(pattern, fixed_values))
-    for folder, names in tree.items():
-        if not folder_regex.fullmatch(folder):
-            continue
-        for name in names:
+    for folder in folders:
+        for name in tree[folder]:
             if values := file_regex.fullmatch(folder + name):
                 yield {**fixed_values, **values.groupdict()}, folder + name
 
