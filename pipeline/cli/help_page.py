@@ -60,13 +60,19 @@ class Command(TyperCommand):
 
     def format_help(self, ctx: Any, formatter: Any) -> None:
         if ctx.meta.get(IS_SHORT):
-            _print_short_page(self, ctx)
+            rows = _describe_main_parameters(self)
+            print_short_page(self, ctx, self.format_arguments(), rows, "All options and an example")
         else:
             print_page(self, ctx, self.format_arguments(), {})
 
     def format_arguments(self) -> str:
         """Return the arguments as the usage line shows them."""
         return " ".join(_format_argument(p) for p in self.params if _is_argument(p))
+
+
+def choose_page(ctx: Any, args: Sequence[str]) -> None:
+    """Note in the context whether the `args` ask for the short page."""
+    ctx.meta[IS_SHORT] = "-h" in args and "--help" not in args
 
 
 def print_page(command: Any, ctx: Any, usage: str, sections: Mapping[str, Sequence[Row]]) -> None:
@@ -87,8 +93,8 @@ def print_page(command: Any, ctx: Any, usage: str, sections: Mapping[str, Sequen
         console.print(Panel(table, title=title, title_align="left", border_style="dim"))
 
 
-def _print_short_page(command: Command, ctx: Any) -> None:
-    """Print the arguments and the main options, without frames, so that they fit on one screen."""
+def _describe_main_parameters(command: Command) -> list[Row]:
+    """Return the rows of the arguments and the main options."""
     annotations = read_types(command)
     options: dict[str, Any] = {p.opts[0]: p for p in command.params if not _is_argument(p)}
     rows = [
@@ -99,13 +105,20 @@ def _print_short_page(command: Command, ctx: Any) -> None:
         option = options[flag]
         annotation = annotations[option.name]
         rows.append((_format_option(option, annotation), _describe_parameter(option, annotation)))
+    return rows
+
+
+def print_short_page(command: Any, ctx: Any, usage: str, rows: Sequence[Row], omitted: str) -> None:
+    """Print `rows` without frames, so that they fit on one screen.
+
+    `usage` is as in `print_page`, and `omitted` says what only --help shows.
+    """
     console = Console(markup=False, highlight=False, emoji=False)
-    usage = f"Usage: {ctx.command_path} [OPTIONS] {command.format_arguments()}".rstrip()
-    console.print(usage, style="bold")
+    console.print(f"Usage: {ctx.command_path} [OPTIONS] {usage}".rstrip(), style="bold")
     console.print(_split_paragraphs(command)[0])
     table = _tabulate_rows(rows, max(len(term) for term, _ in rows))
     console.print(Padding(table, (1, 0, 1, 2), expand=False))
-    console.print(f"All options and an example: {ctx.command_path} --help")
+    console.print(f"{omitted}: {ctx.command_path} --help")
 
 
 def _split_paragraphs(command: Any) -> list[str]:

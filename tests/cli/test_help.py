@@ -44,7 +44,7 @@ def test_every_parameter_is_listed_without_python_types(vsodpipe: Run, name: str
     assert not re.search(r"(?i)data set|photograph|pictures|\bfilm", page), "see the glossary"
 
 
-@pytest.mark.parametrize("arguments", [[], ["--help"], ["-h"]])
+@pytest.mark.parametrize("arguments", [[], ["--help"]])
 def test_the_main_page_lists_all_commands(vsodpipe: Run, arguments: list[str]) -> None:
     _, page, err = vsodpipe(*arguments)
     terms = list(parse_rows(page))
@@ -117,6 +117,13 @@ def test_the_short_pages_fit_on_one_screen(monkeypatch, capsys) -> None:
         page = capsys.readouterr().out
         assert len(page.splitlines()) <= 24 and f"vsodpipe {name} --help" in page
         assert all(f"\n  {flag}" in page for flag in MAIN_OPTIONS.get(name, ()))
+
+
+def test_the_short_main_page_names_all_commands_on_one_screen(vsodpipe: Run, monkeypatch) -> None:
+    monkeypatch.setenv("COLUMNS", "80")
+    code, page, _ = vsodpipe("-h")
+    assert code == 0 and len(page.splitlines()) <= 24 and "vsodpipe --help" in page
+    assert {*COMMANDS} < {*re.findall(r"[\w-]+", page)}
 
 
 def test_mask_options_stand_together_and_train_lists_its_networks(vsodpipe: Run) -> None:
