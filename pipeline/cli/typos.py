@@ -7,7 +7,7 @@ from collections.abc import Mapping, Sequence
 from typing import Any
 
 from vsodpipe import models
-from vsodpipe.errors import unknown
+from vsodpipe.errors import UsageError, unknown
 from vsodpipe.models import outline
 from vsodpipe.runtime import own_code
 
@@ -29,6 +29,11 @@ def refuse_typos(command: str, options: Mapping[str, Any]) -> None:
         if options["network"] not in (None, _A2S_V2):
             _check_network(options["network"], [options["stage"]] if stages else (), ())
     elif options["model"] and not options.get("network"):  # the files of --network add names
+        if options["model"] == _A2S_V2:
+            raise UsageError(
+                f"{_A2S_V2} is a chain of networks, and {command} takes one of them. Name a2s, "
+                "which makes the pseudo labels, or cornet or midnet, which train on these labels."
+            )
         _check_network(options["model"], stages, assignments)
 
 

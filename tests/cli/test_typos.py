@@ -30,6 +30,12 @@ def test_the_outline_agrees_with_the_imported_network(name):
     outline.check_names(name, list(stages), list_assignments({"network": options}))
 
 
+@pytest.mark.parametrize("line", ["recipe a2s-v2", "test a2s-v2 --checkpoint run --manifest m"])
+def test_a_chain_is_no_typo_and_names_its_networks(vsodpipe, line):
+    code, _, err = vsodpipe(*line.split())
+    assert code == 2 and "unknown" not in err and "cornet or midnet" in err
+
+
 @pytest.mark.slow
 def test_typos_load_no_torch_and_networks_no_torchvision():
     code = f"""
