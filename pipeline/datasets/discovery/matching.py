@@ -85,6 +85,10 @@ class Matcher:
         match.doubt = match.doubt or self._find_yolo_doubt(frames, match)
         return match
 
+    @property
+    def _noun(self) -> name_rules.Noun:
+        return "file" if self.option.startswith("--map") else "mask"
+
     @cached_property
     def _urls(self) -> dict[Path, str]:
         """Each file as a `Path`, which the name rules take -> its original path or URL."""
@@ -122,7 +126,7 @@ class Matcher:
             return ""
         column = self._template.guess_frame_column() if column is None else column
         pattern = self._template.format(column, offset)
-        if "{object}" in pattern and self.option.startswith("--map"):
+        if "{object}" in pattern and self._noun == "file":
             pattern = pattern.replace("{object}", "*")
         files = [*{self.file_set.origins.get(url, url) for url in self._urls.values()}]
         aliases = {self.name: [self.name, locations.to_path(self.location).stem]}
@@ -141,7 +145,7 @@ class Matcher:
 
     def _match_uneven_video(self, length: int, assume_zero: bool, dropped: int) -> FrameMatch:
         """Match the files to a video with dropped frames, whose numbers depend on the decoder."""
-        noun = "files" if self.option.startswith("--map") else "masks"
+        noun = f"{self._noun}s"
         advice = (
             f"has an uneven frame rate, with about {counted(dropped, 'dropped frame')}. Images "
             "from ffmpeg -i VIDEO %05d.jpg fill these gaps, and so have other numbers than its "
@@ -180,7 +184,7 @@ class Matcher:
         frames = [f"{int(name) - offset:05d}" for name in names] if offset else names
         format_option = partial(self._format_option, frames, offset=offset)
         try:
-            paths_by_frame, notes = match_to_frames(self.location, names, list(self._urls))
+            paths_by_frame, notes = match_to_frames(self.location, names, [*self._urls], self._noun)
         except DataError as error:
             if self._template is None:
                 raise
@@ -196,8 +200,6 @@ class Matcher:
             name: tuple(self._urls[p] for p in paths) for name, paths in paths_by_frame.items()
         }
         doubt = self._find_column_doubt(names, paths_by_frame, format_option)
-        if self.option.startswith("--map"):  # whose missing files are counted, or are an error
-            notes = [note for note in notes if not note.startswith(name_rules.ONLY_FIRST)]
         return FrameMatch(files, notes=notes, doubt=doubt)
 
     def _match_video_file(self, length: int, assume_zero: bool) -> FrameMatch:
@@ -220,7 +222,7 @@ class Matcher:
         if first_number == 1 and not start and not assume_zero:
             raise self._make_start_error(example, length)
         frame = "the last frame" if start else f"frame {first_number}"
-        match.notes = [f"masks are numbered from {start}; {example.name} is {frame}"]
+        match.notes = [f"{self._noun}s are numbered from {start}; {example.name} is {frame}"]
         if not start and not match.doubt and self._template is not None:
             match.doubt = (
                 f"{self._format_origin(example)} is taken as frame {first_number} of {self.name}, "
@@ -238,8 +240,8 @@ class Matcher:
         if not (remedy := self._suggest_numberings(_name_frames(length))):
             command = shell("ffmpeg", "-i", self.location, "-start_number", 1, "FRAMES/%05d.png")
             remedy = (
-                "Extract the frames with the numbers of their masks, starting at 1 or 0, and "
-                f"import that folder: {command}"
+                f"Extract the frames with the numbers of their {self._noun}s, starting at 1 or 0, "
+                f"and import that folder: {command}"
             )
         return DataError(
             f"{self._format_origin(path)}: may belong to the first or the second frame of "

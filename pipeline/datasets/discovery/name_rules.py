@@ -8,11 +8,15 @@ functions, `names` are the frame names in order, and `location` is the video's p
 import re
 from collections.abc import Mapping, Sequence
 from pathlib import Path
+from typing import Literal
 
 from vsodpipe.datasets.discovery.mask_folders import VOC_CLASS_FOLDER
 from vsodpipe.datasets.importing.annotations import annotation_masks, label_studio
 from vsodpipe.datasets.naming import folders, frame_pairing
 from vsodpipe.errors import DataError, counted
+
+Noun = Literal["mask", "file"]
+"""What messages call a mask, and a file of `--map`."""
 
 _POSITION = re.compile(r"position-(\d+)")
 """Names that `annotation_masks` gives to masks of which only the position is known."""
@@ -22,35 +26,32 @@ _CVAT_FRAME = re.compile(r"frame_(\d{6})")
 """Names that CVAT gives to the frames of a video, by position."""
 
 
-ONLY_FIRST = "only the first"
-"""The start of the note on files that end before their video does."""
-
-
 class SurplusFilesError(DataError):
     """Some masks or maps have a number that no frame has."""
 
 
 def match_to_frames(
-    location: str, names: Sequence[str], masks: Sequence[Path]
+    location: str, names: Sequence[str], masks: Sequence[Path], noun: Noun = "mask"
 ) -> tuple[dict[str, tuple[Path, ...]], list[str]]:
     """Return the masks of each frame of the video at `location`, and notes on what was assumed.
 
     Only the names of the files matter. Raises DataError for masks without a frame, and if it is not
-    certain which frame they show.
+    certain which frame they show. With the `noun` "file", the files are those of a map, such as
+    edges or flow.
     """
-    position_match, notes = match_by_position(location, names, masks)
+    position_match, notes = match_by_position(location, names, masks, noun)
     matches = position_match or frame_pairing.match_files(names, masks)
     if matches.extra:
-        surplus = counted(len(matches.extra), "mask", "match")
+        surplus = counted(len(matches.extra), noun, "match")
         raise SurplusFilesError(
             f"{location}: {surplus} no frame by number (first: "
             f"{min(matches.extra)}). The {len(names)} frames are {names[0]} to {names[-1]}. Rename "
-            "or remove these masks."
+            f"or remove these {noun}s."
         )
     if position_match is None and len(matches.files) < len(names):
-        _check_leading_numbers(matches, set(names))
+        _check_leading_numbers(matches, set(names), noun)
     if matches.shift:
-        notes.append(f"{matches.describe_shift('mask')}: paired in order")
+        notes.append(f"{matches.describe_shift(noun)}: paired in order")
     mask_groups = [
         files for files in matches.files.values() if len({f.with_suffix("") for f in files}) > 1
     ]
@@ -58,19 +59,24 @@ def match_to_frames(
     # Several masks of a frame are objects if they are in separate folders, or if most frames
     # have several.
     threshold = 0 if has_folders else len(matches.files) / 2
-    if len(mask_groups) > threshold:
+    has_objects = len(mask_groups) > threshold
+    if not has_objects and position_match is None:
+        matches.require_one_per_frame()  # raises DataError otherwise
+    if noun == "file":  # a map is never combined, and the caller counts its missing files
+        return matches.files, notes
+    if has_objects:
         max_masks = max(map(len, mask_groups))
         notes.append(f"up to {max_masks} masks per frame are combined, such as {mask_groups[0][1]}")
-    elif position_match is None:
-        matches.require_one_per_frame()  # raises DataError otherwise
     has_mask = [name in matches.files for name in names]
     mask_count = sum(has_mask)
     if 1 < mask_count < len(names) and all(has_mask[:mask_count]):
-        notes.append(f"{ONLY_FIRST} {mask_count} frames have masks, according to their numbers")
+        notes.append(f"only the first {mask_count} frames have masks, according to their numbers")
     return matches.files, notes
 
 
-def _check_leading_numbers(matches: frame_pairing.FileMatch[Path], names: set[str]) -> None:
+def _check_leading_numbers(
+    matches: frame_pairing.FileMatch[Path], names: set[str], noun: Noun
+) -> None:
     """Raise DataError if masks such as `0003_0001.png` were matched to the frame 0001.
 
     If every mask also begins with the name of a frame, the last number may be an object instead.
@@ -87,14 +93,15 @@ def _check_leading_numbers(matches: frame_pairing.FileMatch[Path], names: set[st
     if all_begin_with_frame:
         for file, (prefix, frame) in prefix_and_frame.items():
             if prefix != frame and file.stem.endswith(f"_{frame}"):
+                folder_advice = ", in a folder for each object" if noun == "mask" else ""
                 raise DataError(
                     f"{file}: is ambiguous: it may be of frame {frame}, or an object of frame "
-                    f"{prefix}. Name masks like their frames, in a folder for each object."
+                    f"{prefix}. Name {noun}s like their frames{folder_advice}."
                 )
 
 
 def match_by_position(
-    location: str, names: Sequence[str], masks: Sequence[Path]
+    location: str, names: Sequence[str], masks: Sequence[Path], noun: Noun = "mask"
 ) -> tuple[frame_pairing.FileMatch[Path] | None, list[str]]:
     """Match masks that labelling tools number by position or task, not by frame name.
 
@@ -103,7 +110,7 @@ def match_by_position(
     """
     stems = {mask.stem for mask in masks}
     if len(masks) == 1 and stems.isdisjoint(names) and _is_named_like_video(masks[0], location):
-        note = f"{masks[0].name} is named like the video, and is taken as its first frame's mask"
+        note = f"{masks[0].name} is named like the video, and is taken as its first frame's {noun}"
         return frame_pairing.FileMatch({names[0]: (masks[0],)}, (), 0), [note]
     is_cvat = bool(stems) and stems.isdisjoint(names) and all(map(_is_named_by_cvat, masks))
     notes: list[str] = []

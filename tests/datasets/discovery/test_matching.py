@@ -57,6 +57,28 @@ def test_a_refusal_offers_only_patterns_that_fit(stems, frames, remedy):
 
 
 @pytest.mark.parametrize(
+    ("stems", "frames", "expected"),
+    [
+        ("0 12", FRAMES, "1 file matches no frame .* remove these files"),
+        ("1 2 3", FRAMES[:3], "the files are numbered from 1"),
+        ("1 12", 12, "files are numbered from 1"),
+        ("cat", FRAMES, "its first frame's file"),
+        ("0_1 0_2", list("012345"), r"Name files like their frames\."),
+        ("0_1 0_2 1_1 1_2", FRAMES[:2], "^$"),
+        ("0 1", FRAMES, "^$"),
+    ],
+)
+def test_messages_do_not_call_the_files_of_a_map_masks(stems, frames, expected):
+    files = tuple(f"/edges/{stem}.png" for stem in stems.split())
+    edges = FileSet(files=files, source="/edges", is_named=True)
+    try:
+        message = " ".join(matching.Matcher("cat", "cat", edges, "--map edge=").match(frames).notes)
+    except DataError as error:
+        message = str(error)
+    assert re.search(expected, message) and "mask" not in message
+
+
+@pytest.mark.parametrize(
     ("stems", "is_doubtful"),
     [
         ("f7_o1 f7_o2", True),
