@@ -106,6 +106,9 @@ def test_the_overlay_shows_the_mask_as_it_is_read(get, data_root):
     assert np.median(change[mask]) > 15 > 3 * np.median(change[~mask])
     with pytest.raises(HTTPException, match="no such frame"):
         get("overlay", video="ball", frame="../2")
+    (video / "RGB/00002.jpg").write_bytes(images.encode_jpeg(overlay[:20], 90))
+    with pytest.raises(HTTPException, match="expected 64x48 like the first frame"):
+        get("overlay", video="ball", frame="00002")
 
 
 def test_a_thumbnail_has_the_shape_of_its_video(get, data_root):

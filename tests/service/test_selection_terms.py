@@ -27,3 +27,9 @@ def test_each_term_removes_its_own_frames(data_root, tmp_path):
     assert [term["removed"] for term in selection["terms"]] == [4, 1]
     bits = np.unpackbits(np.frombuffer(base64.b64decode(selection["bits"]), np.uint8))
     assert np.flatnonzero(bits).tolist() == [1, 2, 3, 4]
+
+    (data_root / "TINY_train/ball").rename(data_root / "TINY_train/cube")
+    (data_root / "TINY_train/ball-2").rename(data_root / "TINY_train/ball")
+    assert client.get("/api/data/TINY_train/selection", params={"where": "video == 'cube'"}).json()[
+        "kept"
+    ] == [0, 5]

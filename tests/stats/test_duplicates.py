@@ -48,6 +48,17 @@ def test_a_trimmed_copy_is_found_with_its_exact_frames(film):
     assert find(part, film(2), original) == [(2, 5, 14, 0, 0, 9)]
 
 
+def test_a_copy_of_a_late_part_has_the_frames_of_that_part():
+    original = pan(1, 290)
+    (overlap,) = duplicates.find_overlaps([original, add_noise(original[275:285])])
+    assert overlap.earlier_frames.tolist() == [*range(275, 285)]
+
+
+def test_a_copy_begins_with_its_fade_even_after_other_footage():
+    original = np.concatenate([np.zeros((4, 18, 32), np.uint8), pan(1, 8)])
+    assert find(original, np.concatenate([pan(2, 3), original])) == [(1, 3, 14, 0, 0, 11)]
+
+
 def test_other_video_levels_do_not_hide_a_copy():
     assert find(pan(1), add_noise(16 + pan(1) * (219 / 255))) == [(1, 0, 23, 0, 0, 23)]
 
@@ -58,12 +69,21 @@ def test_odd_frames_match_the_even_ones(film):
     assert (video, earlier) == (2, 0) and last - first >= 8
 
 
+def test_similar_frames_in_another_order_are_not_interleaved():
+    assert find(record(1)[::2], record(1)[:0:-2]) == []
+
+
 @pytest.mark.slow
 def test_recordings_of_a_fixed_camera_differ_even_if_the_scene_is_often_empty():
     recordings = [record(seed, idle=20 + seed) for seed in range(1, 9)]
     empty_scene = add_noise(recordings[0][:20], 9, 0.4)
     assert find(*recordings, empty_scene) == []
     assert find(*recordings, add_noise(recordings[3])) == [(8, 0, 47, 3, 0, 47)]
+
+
+def test_the_empty_scene_is_no_copy_of_a_recording():
+    recording = record(1, frames=6, idle=10)
+    assert find(recording, add_noise(recording[:10], 9, 0.4)) == []
 
 
 def test_flat_frames_match_nothing():

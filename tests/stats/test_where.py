@@ -5,8 +5,10 @@ import pytest
 
 from helpers.stores import make_dataset
 from vsodpipe.errors import DataError, UsageError
-from vsodpipe.manifest.schema import Frame, Video
+from vsodpipe.manifest.schema import Frame, Source, Video
+from vsodpipe.runtime.progress import Reporter
 from vsodpipe.stats import where
+from vsodpipe.stats.selection import select_frames
 from vsodpipe.stats.table import FrameTable
 
 NAN = np.nan
@@ -112,3 +114,19 @@ def test_a_column_without_any_value_is_an_error(table):
 def test_a_term_tells_its_range(table, text, expected):
     ((_, condition),) = where.parse_expression(text).terms
     assert where.find_range(condition, evaluate(text, table)[0].thresholds) == expected
+
+
+def test_only_the_dataset_that_loses_frames_is_marked_as_a_selection(manifest_once, with_flow):
+    splits = tuple(
+        split.model_copy(
+            update={"videos": tuple(v.model_copy(update={"cuts": ()}) for v in split.videos)}
+        )
+        for split in manifest_once.datasets
+    )
+    manifest = manifest_once.model_copy(update={"datasets": splits})
+    source = Source(manifest, "tiny", str(with_flow), is_built=True)
+    expression = where.parse_expression("dataset == 'TINY_test' or frame != 2")
+    train, test = select_frames(source, expression, Reporter(quiet=True)).datasets
+    assert [(len(video.frames), video.cuts) for video in train.videos] == [(4, (2,)), (4, ())]
+    assert [(part.where, part.of_frames) for part in train.selections] == [(expression.text, 9)]
+    assert (test.frames, test.selections) == (5, None)
