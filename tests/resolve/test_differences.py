@@ -9,13 +9,14 @@ import pytest
 
 from helpers.stores import make_dataset
 from vsodpipe import commands
+from vsodpipe.errors import DataError
 from vsodpipe.io.files import write_bytes
 from vsodpipe.io.images import encode_png
 from vsodpipe.manifest.schema import Frame, Video
 from vsodpipe.models.recipe import Data
 from vsodpipe.resolve import stores
 from vsodpipe.resolve.choice import choose_store, derive_requirements
-from vsodpipe.resolve.dataset import list_datasets
+from vsodpipe.resolve.dataset import Dataset, list_datasets
 from vsodpipe.resolve.differences import (
     InputHashes,
     Kind,
@@ -125,6 +126,27 @@ def test_the_choice_among_several_stores(root, place):
     place("24.zarr", f"{NAME}.h5")
     assert choose(size=(32, 32), **insisting) == [{Kind.TWIN}]
     assert choose(size=(24, 24)) == "24.zarr"
+
+
+def test_the_store_of_a_stage_explains_its_refusal_if_the_user_names_it(packed_once, tmp_path):
+    url = shutil.copytree(packed_once.parent / "16.zarr", tmp_path / f"{NAME}.16x16.zarr")
+    choice = choose_store(Dataset.from_store(Store(str(url))), StoreRequirements(["flow"]))
+    assert choice.store is None
+    assert (Path(choice.refused[0].url).name, choice.refused[0].kinds) == (url.name, {Kind.LACKS})
+
+
+def test_remote_stores_are_looked_for_only_if_the_files_will_not_do():
+    def refuse(url):
+        urls.append(url)
+        raise DataError("no such store")
+
+    urls = []
+    video = Video(name="a", size=(8, 8), frames=(Frame(name="0", img="-"),))
+    dataset = make_dataset("clips", (video,), root="memory://lab")
+    choose_store(dataset, StoreRequirements(size=(16, 24)), refuse)
+    assert urls == []
+    choose_store(dataset, StoreRequirements(size=(16, 24), features=True), refuse)
+    assert urls == ["memory://lab/clips.16x24.zarr", "memory://lab/clips.zarr"]
 
 
 def test_the_store_of_a_stage_is_no_dataset_even_without_the_files(root, place):

@@ -4,7 +4,7 @@ import cv2
 import numpy as np
 import pytest
 
-from vsodpipe.stats import duplicates
+from vsodpipe.stats import duplicates, table
 
 
 def make_texture(seed, height, width, cell=6):
@@ -114,3 +114,17 @@ def test_groups_and_chains_of_copies():
     links = [(overlap.video, overlap.earlier_video) for overlap in duplicates.find_overlaps(videos)]
     assert duplicates.connect_items(4, links) == [0, 0, 2, 0]
     assert find(*videos, groups=[0, 0, 1, 1]) == [(3, 0, 4, 1, 7, 11)]
+
+
+def test_the_original_of_a_frame_is_the_first_video_that_has_it():
+    def overlap(video, frames, earlier_video, earlier_frames):
+        return duplicates.Overlap(video, np.array(frames), earlier_video, np.array(earlier_frames))
+
+    overlaps = [
+        overlap(1, [1, 2], 0, [0, 1]),
+        overlap(2, [0], 1, [2]),  # a copy of a copy
+        overlap(3, [1], 0, [0]),
+        overlap(3, [0, 1], 1, [0, 1]),
+    ]
+    originals = table._find_originals(overlaps, np.array([0, 2, 5, 6, 9]))
+    assert originals.tolist() == [-1, -1, -1, 0, 0, 0, 1, 0, -1]
