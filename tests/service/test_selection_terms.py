@@ -30,6 +30,5 @@ def test_each_term_removes_its_own_frames(data_root, tmp_path):
 
     (data_root / "TINY_train/ball").rename(data_root / "TINY_train/cube")
     (data_root / "TINY_train/ball-2").rename(data_root / "TINY_train/ball")
-    assert client.get("/api/data/TINY_train/selection", params={"where": "video == 'cube'"}).json()[
-        "kept"
-    ] == [0, 5]
+    query = {"where": "video == 'cube'"}
+    assert client.get("/api/data/TINY_train/selection", params=query).json()["kept"] == [0, 5]

@@ -86,8 +86,12 @@ class Matcher:
         return match
 
     @property
+    def _is_map(self) -> bool:
+        return self.option.startswith("--map")
+
+    @property
     def _noun(self) -> name_rules.Noun:
-        return "file" if self.option.startswith("--map") else "mask"
+        return "file" if self._is_map else "mask"
 
     @cached_property
     def _urls(self) -> dict[Path, str]:
@@ -126,7 +130,7 @@ class Matcher:
             return ""
         column = self._template.guess_frame_column() if column is None else column
         pattern = self._template.format(column, offset)
-        if "{object}" in pattern and self._noun == "file":
+        if "{object}" in pattern and self._is_map:
             pattern = pattern.replace("{object}", "*")
         files = [*{self.file_set.origins.get(url, url) for url in self._urls.values()}]
         aliases = {self.name: [self.name, locations.to_path(self.location).stem]}

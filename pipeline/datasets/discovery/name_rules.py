@@ -16,7 +16,7 @@ from vsodpipe.datasets.naming import folders, frame_pairing
 from vsodpipe.errors import DataError, counted
 
 Noun = Literal["mask", "file"]
-"""What messages call a mask, and a file of `--map`."""
+"""The word for the matched files in messages: "mask" for `--masks`, and "file" for `--map`."""
 
 _POSITION = re.compile(r"position-(\d+)")
 """Names that `annotation_masks` gives to masks of which only the position is known."""

@@ -64,7 +64,7 @@ def test_a_refusal_offers_only_patterns_that_fit(stems, frames, remedy):
         ("1 12", 12, "files are numbered from 1"),
         ("cat", FRAMES, "its first frame's file"),
         ("0_1 0_2", list("012345"), r"Name files like their frames\."),
-        ("0_1 0_2 1_1 1_2", FRAMES[:2], "^$"),
+        ("0_1 0_2 1_1 1_2", FRAMES[:2], "^$"),  # the caller refuses two files of a frame
         ("0 1", FRAMES, "^$"),
     ],
 )
