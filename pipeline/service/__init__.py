@@ -4,7 +4,7 @@
     data/      the data root, manifests and runs as URLs; uploads and the watched folder
     page/      the web page
     server/    the process, its settings, access control and metrics
-    client     the other end: `--server`, for which `local_inputs` sends files
+    client     the other end: `--server`, for which `local_inputs` sends the `used_files`
 
 The server process does not import torch; each job has its own process.
 

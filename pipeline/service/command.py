@@ -165,6 +165,8 @@ def _collect_given_options(ctx: typer.Context, values: dict[str, Any]) -> dict[s
         source = ctx.get_parameter_source(parameter.name or "")
         if parameter.name in values and source is not None and source.name == "COMMANDLINE":
             value = values[parameter.name]
+            if isinstance(value, Path):  # as it was typed, since `./clips` differs from `clips`
+                value = ctx.params[parameter.name]
             is_list = isinstance(value, (list, tuple))
             options[get_json_name(parameter)] = (
                 [_to_json_value(v) for v in value] if is_list else _to_json_value(value)

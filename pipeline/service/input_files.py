@@ -1,5 +1,6 @@
 """What client and server agree on about the local files that `--server` sends."""
 
+import os
 from collections import deque
 from pathlib import Path, PurePosixPath
 from typing import Self
@@ -30,7 +31,7 @@ def is_data_file(path: str) -> bool:
     """Return whether a server takes a file: no code, and no store, which may name other files."""
     file = PurePosixPath(path.lower())
     if folders.is_hidden(file.name):
-        return file.name == record_files.UNPACKED_ARCHIVE
+        return file.name in (record_files.UNPACKED_ARCHIVE, record_files.INHERITED)
     is_in_store = any(map(is_store_name, file.parts))
     is_shard = file.name.isdecimal()  # of flow vectors
     return (file.name.endswith(_DATA_SUFFIXES) or is_shard) and not is_in_store
@@ -83,3 +84,37 @@ class InputFile(BaseModel):
         """Return whether size and time are those of `original`."""
         times = (original.modified // tick * tick for tick in _CLOCK_TICKS_NS)
         return self.bytes == original.bytes and self.modified in times
+
+
+class ServerVideo(BaseModel):
+    """A video that a job takes from the server, and for which the client may have masks."""
+
+    name: str
+    frames: list[str]
+    """The file stems of its frames; empty for a video file."""
+
+
+class JobInputs(BaseModel):
+    """What a client cannot know about the inputs of a job. Paths are those of the copies."""
+
+    model_config = ConfigDict(use_attribute_docstrings=True)
+    masks: str | None = None
+    """The value of `--masks`: given, or kept by the dataset. So are the next three."""
+    classes: list[str] = []
+    maps: list[str] = []
+    segments: list[str] = []
+    stored_masks: list[str] = []
+    """The masks of stored videos, which an update reads again."""
+    is_decoded: bool = False
+    """Whether the existing store was made by decoding videos."""
+    videos: list[ServerVideo] = []
+    """The videos of the arguments that name data of the server."""
+    card: str | None = None
+    """The text of the dataset card, if that is a private one of the server."""
+
+    def list_label_sources(self) -> list[str]:
+        """Return the absolute paths and patterns of the masks, maps and tables."""
+        maps = (text.partition("=")[2] for text in self.maps)
+        return list(
+            filter(os.path.isabs, [self.masks or "", *maps, *self.segments, *self.stored_masks])
+        )

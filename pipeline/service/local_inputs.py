@@ -4,7 +4,6 @@
 machine, inside a folder of inputs, so the job is the same command with a prefix before its paths.
 """
 
-import glob
 import hashlib
 import json
 import os
@@ -12,20 +11,20 @@ import re
 import shutil
 import socket
 import tempfile
-from collections.abc import Callable, Iterator, Sequence
+from collections import Counter
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from contextlib import contextmanager, suppress
 from functools import cache, partial
 from pathlib import Path
 from typing import Any
 from urllib.parse import quote, unquote
 
 from vsodpipe import errors, record_files
-from vsodpipe.datasets.discovery import patterns, video_lists
-from vsodpipe.datasets.discovery.nearby_masks import NearbyMasks
-from vsodpipe.datasets.importing.annotations import annotation_masks, label_files, yolo
-from vsodpipe.datasets.importing.annotations.label_review import LabelReview
+from vsodpipe.datasets.discovery import video_lists
+from vsodpipe.datasets.importing.annotations import annotation_masks, yolo
 from vsodpipe.datasets.naming import folders
 from vsodpipe.errors import DataError, UsageError, VsodpipeError, counted, few, shell
-from vsodpipe.io import images, remote
+from vsodpipe.io import remote
 from vsodpipe.io.files import shorten_path
 from vsodpipe.runtime.outcome import Outcome
 from vsodpipe.runtime.progress import Reporter
@@ -33,16 +32,21 @@ from vsodpipe.service import client
 from vsodpipe.service.input_files import (
     TEMPORARY,
     InputFile,
+    JobInputs,
     is_data_file,
     is_inner_path,
-    is_store_name,
 )
 from vsodpipe.service.server.settings import INPUTS
+from vsodpipe.service.targets import name_target
+from vsodpipe.service.used_files import Kind, find_used_files, match_paths
 
 _VIDEO_OPTIONS = {"pack": ("name", "more"), "import": ("source",), "flow": ("names",)}
 _LABEL_OPTIONS = ("masks", "map", "segments")
 _RESULT_OPTIONS = ("out", "preview")
 """Those of `flow`."""
+_LOCAL_STARTS = ("./", "../", f".{os.sep}", f"..{os.sep}")
+"""A name that begins so means a local path, also if the server has that name."""
+_LABEL_SUFFIXES = (*annotation_masks.LABEL_SUFFIXES, yolo.SUFFIX)
 _BATCH_FILES = 400
 """Files in one request, whose list has to stay below the size limit of the server."""
 _BATCH_BYTES = 32 * 2**20
@@ -55,7 +59,9 @@ Files = dict[str, InputFile]
 def run_with_inputs(
     server: client.Server, kind: str, arguments: dict[str, Any], reporter: Reporter
 ) -> Outcome:
-    """Run a command on the server, with the files of this machine that it names."""
+    """Run a command on the server, with the files of this machine that it uses."""
+    reporter = _SearchReporter(reporter.quiet)
+
     # 1. Decide which names mean local files.
     dataset = _name_dataset(kind, arguments)
     folder = _InputFolder(server, dataset, reporter)
@@ -64,43 +70,83 @@ def run_with_inputs(
     results = _list_paths(arguments, _RESULT_OPTIONS) if kind == "flow" else []
     if videos and kind != "flow":
         _check_dataset_is_meant(dataset, kind == "import" or "out" in arguments, folder)
-        labels += folder.list_kept_labels(arguments)
     if kind == "pack":
         arguments, videos = _expand_lists(arguments, videos, reporter)
 
-    # 2. Send them, with the masks or the earlier flow that a local run would find.
+    def locate_copies(arguments: dict[str, Any]) -> dict[str, Any]:
+        arguments = _replace_paths(arguments, _VIDEO_OPTIONS[kind], videos, folder.locate)
+        arguments = _replace_paths(arguments, _LABEL_OPTIONS, labels, folder.locate)
+        return _replace_paths(arguments, _RESULT_OPTIONS, results, folder.locate)
+
+    # 2. Find the files that a local run would use, and send them.
+    used: dict[Path, Kind] = {}
     files: Files = {}
-    named = [path for name in (*videos, *labels, *results) for path in _match_paths(name)]
     is_local = bool(videos or labels or results)
     if is_local:
         server.check_is_running()
-        nearby = _list_nearby(videos, kind, arguments)
-        files = _describe_files([*named, *nearby], reporter)
+        request = {"kind": kind, "arguments": locate_copies(arguments)}
+        server.ask("POST", "/api/jobs/check", reporter, request)
+        inputs = JobInputs() if kind == "flow" else folder.ask_for_inputs(request)
+        with reporter.remember_lines():
+            used = find_used_files(kind, arguments, videos, inputs, reporter)
+        arguments = _drop_unused_names(arguments, _VIDEO_OPTIONS[kind], videos, used)
+        files = _describe_files(used)
         if kind == "flow":  # a folder for each state of the files, so none has outdated results
             state = _hash([arguments, [file.model_dump() for file in files.values()]])
             folder = _InputFolder(server, TEMPORARY + state, reporter)
-        arguments = _replace_paths(arguments, _VIDEO_OPTIONS[kind], videos, folder.locate)
-        arguments = _replace_paths(arguments, _LABEL_OPTIONS, labels, folder.locate)
-        arguments = _replace_paths(arguments, _RESULT_OPTIONS, results, folder.locate)
-        server.ask("POST", "/api/jobs/check", reporter, {"kind": kind, "arguments": arguments})
-        if kind != "flow":
-            folder.delete_missing([*videos, *labels], nearby)
-        folder.send_files(files)
+        else:
+            folder.delete_missing([*videos, *labels, *inputs.list_label_sources()], files)
+        folder.send_files(files, used)
+        arguments = locate_copies(arguments)
 
     # 3. Run the job, and say where its results are.
     job = client.run_remote_job(
         server, kind, arguments, reporter, shows_next=not is_local and kind != "pack"
     )
     summary = folder.restore_paths(server.ask("GET", f"/api/jobs/{job}/output", reporter))
+    if is_local and isinstance(summary, dict):
+        summary["sent"] = _group_by_kind(used)
     if arguments.get("dry_run"):
         return Outcome(summary)
     if kind == "pack":
         return _describe_store(server, job, summary, reporter)
     if kind == "flow" and is_local:
-        folder.fetch_results(files, [*videos, *results], bool(arguments.get("force")))
+        folder.fetch_results(files, [*videos, *results], bool(arguments.get("force")), results)
     if kind == "import" and is_local:
         return Outcome(summary, (), shell("vsodpipe", "flow", dataset, "--server", server.url))
     return Outcome(summary)
+
+
+class _SearchReporter(Reporter):
+    """Does not repeat the notes of the local search, which the job makes again."""
+
+    def __init__(self, quiet: bool) -> None:
+        super().__init__(quiet)
+        self._lines: set[str] = set()
+        self._is_searching = False
+
+    @contextmanager
+    def remember_lines(self) -> Iterator[None]:
+        self._is_searching = True
+        try:
+            yield
+        finally:
+            self._is_searching = False
+
+    def _is_new(self, text: str) -> bool:
+        line = text.replace(os.path.join(os.getcwd(), ""), "")
+        is_new = line not in self._lines
+        if self._is_searching:
+            self._lines.add(line)
+        return is_new
+
+    def say(self, text: str) -> None:
+        if self._is_new(text):
+            super().say(text)
+
+    def warn(self, text: str) -> None:
+        if self._is_new(text):
+            super().warn(text)
 
 
 class _InputFolder:
@@ -118,17 +164,18 @@ class _InputFolder:
         rows = self.server.ask("GET", self._url, self.reporter)["files"]
         return {row["path"]: InputFile(**row) for row in rows}
 
-    def list_kept_labels(self, arguments: dict[str, Any]) -> list[str]:
-        """Return the local masks, maps and table of earlier jobs, which an update reads again."""
-        url = f"/api/jobs?naming={self._name}&limit=500"
-        jobs = self.server.ask("GET", url, self.reporter)["jobs"]
-        earlier = [job["arguments"] for job in reversed(jobs) if job["state"] == "done"]
-        latest: dict[str, str] = {}
-        for given in (*(each for each in earlier if not each.get("dry_run")), arguments):
-            latest |= {key: given[key] for key in ("masks", "segments") if key in given}
-            latest |= dict(_split_value("map", value) for value in given.get("map", ()))
-        sent = [path for path in latest.values() if path.startswith(self._prefix)]
-        return [name for name in self.restore_paths(sent) if _match_paths(name)]
+    def ask_for_inputs(self, request: dict[str, Any]) -> JobInputs:
+        """Return the labels of a job: the copies by their local paths, others by relative ones."""
+        inputs = JobInputs(**self.server.ask("POST", "/api/jobs/inputs", self.reporter, request))
+
+        def restore(path: str) -> str:
+            return str(self.restore_paths(path)) if self._prefix in path else Path(path).name
+
+        inputs.masks = inputs.masks and restore(inputs.masks)
+        inputs.maps = [key + restore(path) for key, path in map(_split_map, inputs.maps)]
+        inputs.segments = list(map(restore, inputs.segments))
+        inputs.stored_masks = list(map(restore, inputs.stored_masks))
+        return inputs
 
     def locate(self, name: str) -> str:
         """Return a local path, glob or pattern as a job has to name it."""
@@ -144,42 +191,57 @@ class _InputFolder:
             return str(_to_local_path(value.partition(self._prefix)[2]))
         return value
 
-    def delete_missing(self, names: Sequence[str], nearby: Sequence[Path]) -> None:
+    def delete_missing(self, names: Sequence[str], files: Files) -> None:
         """Delete the copies that the job would read although their originals are gone.
 
-        Others stay: an import links to its frames, which the user need not keep.
+        Others stay: an import links to its frames, which the user need not keep. A label file is
+        also gone if it has changed, and no longer has labels of these videos.
         """
         bases = set(map(_locate_base, names))
-        searched = {*bases, *nearby}
+        searched = {*bases, *(_to_local_path(path).parent for path in files)} - {
+            base.parent for base in bases
+        }
         around = {parent for base in bases for parent in base.parents[:2]}
         copies = {_to_local_path(path): path for path in self.list_earlier_files()}
         unpacked = {file.parent for file in copies if file.name == record_files.UNPACKED_ARCHIVE}
+
+        def is_gone(file: Path, path: str) -> bool:
+            if not file.exists():
+                return True
+            is_unused_label = path not in files and file.suffix.lower() in _LABEL_SUFFIXES
+            copy = self.list_earlier_files()[path]
+            return is_unused_label and not copy.is_copy_of(InputFile.describe(path, file))
+
         gone = []
         for file, path in copies.items():
             is_read = any(
                 outer in searched or (outer.parent in around and _may_be_labels(outer))
                 for outer in (file, *file.parents)
             )
-            if is_read and unpacked.isdisjoint(file.parents) and not file.exists():
+            if is_read and unpacked.isdisjoint(file.parents) and is_gone(file, path):
                 self.server.ask("DELETE", f"{self._url}/{quote(path)}", self.reporter)
                 gone.append(str(shorten_path(file)))
         if gone:
             self.reporter.say(
-                f"note: gone from this machine, so deleted on the server: {few(gone)}"
+                f"note: gone or without labels here, so deleted on the server: {few(gone)}"
             )
 
-    def send_files(self, files: Files) -> None:
-        """Upload those of `files` that the server lacks."""
-        missing = self._find_missing(list(files.values()))
-        if present := len(files) - len(missing):
+    def send_files(self, files: Files, kinds: dict[Path, Kind]) -> None:
+        """Upload those of `files` that the server lacks, after counting them by kind."""
+        only_named = {path for path in files if kinds[_to_local_path(path)] is Kind.NAME}
+        kept = only_named & self.list_earlier_files().keys()  # a copy stands for its name too
+        missing = self._find_missing([file for path, file in files.items() if path not in kept])
+        if present := sum(file.bytes > 0 for file in files.values()) - len(missing):
             self.reporter.say(f"the server already has {counted(present, 'file')}")
         if not missing:
             return
         total = sum(file.bytes for file in missing)
-        names = [str(shorten_path(_to_local_path(file.path))) for file in missing]
+        counts = Counter(kinds[_to_local_path(file.path)] for file in missing)
+        counts[Kind.NAME] = len(only_named - kept)
+        contents = ", ".join(counted(counts[kind], kind) for kind in Kind if counts[kind])
         self.reporter.say(
             f"sending {counted(len(missing), 'file')} ({total / 1e6:.1f} MB) to "
-            f"{self.server.url}: {few(names)}"
+            f"{self.server.url}: {contents}"
         )
         with self.reporter.task("send", total, "byte") as counter:
             for batch in _split_into_batches(missing):
@@ -200,8 +262,13 @@ class _InputFolder:
             missing.update(row["path"] for row in answer["files"])
         return [file for file in files if file.path in missing]
 
-    def fetch_results(self, sent: Files, names: Sequence[str], force: bool) -> None:
-        """Repeat on this machine what the job has done to the `sent` files, beside `names`."""
+    def fetch_results(
+        self, sent: Files, names: Sequence[str], force: bool, results: Sequence[str]
+    ) -> None:
+        """Repeat on this machine what the job has done to the `sent` files, beside `names`.
+
+        A file among the named `results`, such as the preview, is replaced without `force`.
+        """
         current = self._list_files()
         new = [f for p, f in current.items() if p not in sent or not f.is_copy_of(sent[p])]
         if not new:
@@ -209,11 +276,13 @@ class _InputFolder:
         # Records go last, as they say that a folder is complete.
         new.sort(key=lambda file: file.path.endswith(record_files.FLOW))
         targets = [_to_local_path(file.path) for file in new]
+        named_results = set(map(_locate_base, results))
         places = {_locate_base(name).parent for name in names}
         for file, target in zip(new, targets, strict=True):
             if places.isdisjoint(target.parents):
                 raise DataError(f"{target}: is not beside the videos. Name a folder with --out.")
-            if target.exists() and file.path not in sent and not force:
+            is_free = file.path in sent or target in named_results or not target.exists()
+            if not (is_free or force):
                 raise UsageError(f"{target}: already exists. Use --out, or --force to replace it.")
 
         staging = next(parent for parent in targets[-1].parents[1:] if parent.is_dir())
@@ -240,10 +309,8 @@ class _InputFolder:
 
 def _name_dataset(kind: str, arguments: dict[str, Any]) -> str:
     """Return the dataset that a command writes, as far as its arguments tell."""
-    if kind != "pack":
-        name = arguments.get("name", kind)
-    else:
-        name = _locate_base(arguments.get("out", arguments["name"])).stem
+    target = name_target(kind, arguments) if kind == "pack" else None
+    name = Path(target).stem if target else arguments.get("name", kind)
     return re.sub(r"^[.-]|[^A-Za-z0-9_.-]|^$", "_", name)[:128]
 
 
@@ -251,6 +318,9 @@ def _split_value(option: str, value: str) -> tuple[str, str]:
     """Return the `NAME=` of a map or nothing, and the path."""
     start = value.find("=") + 1 if option == "map" else 0
     return value[:start], value[start:]
+
+
+_split_map = partial(_split_value, "map")
 
 
 def _list_paths(arguments: dict[str, Any], options: Sequence[str]) -> list[str]:
@@ -280,21 +350,24 @@ def _replace_paths(
 def _choose_local(
     arguments: dict[str, Any], options: Sequence[str], folder: _InputFolder, takes_datasets: bool
 ) -> list[str]:
-    """Return the paths in `options` that exist here, and not on the server."""
-    names = [name for name in _list_paths(arguments, options) if _match_paths(name)]
-    if not names:
-        return []
-    asked = {"names": names, "meaning": "datasets" if takes_datasets else "paths"}
-    folder.server.check_is_running()
-    for name in folder.server.ask("POST", "/api/names", folder.reporter, asked)["names"]:
+    """Return the paths in `options` that exist here, unless they mean data of the server."""
+    names = [name for name in _list_paths(arguments, options) if match_paths(name)]
+    ambiguous = [name for name in names if not name.startswith(_LOCAL_STARTS)]
+    if ambiguous:
+        asked = {"names": ambiguous, "meaning": "datasets" if takes_datasets else "paths"}
+        folder.server.check_is_running()
+        ambiguous = folder.server.ask("POST", "/api/names", folder.reporter, asked)["names"]
+    for name in ambiguous:
         # The same command sends again, also once it has made a dataset of that name.
         start = f"{_to_sent_path(name)}/"
         if not any(f"{path}/".startswith(start) for path in folder.list_earlier_files()):
             names.remove(name)
-            own = (
-                "" if os.path.isabs(name) else f"; for yours, write {shell(os.path.abspath(name))}"
+            with suppress(ValueError):  # on another drive
+                name = os.path.relpath(name)
+            folder.reporter.warn(
+                f"using {name} of the server, not that of this machine. For yours, write "
+                f"{shell(f'./{name}')}"
             )
-            folder.reporter.say(f"note: using {name} of the server, not that of this machine{own}")
     for name in names if takes_datasets else ():
         if Path(name).suffix.lower() in (".json", *folders.STORE_SUFFIXES):
             raise UsageError(f"{name}: manifests and stores are not sent. Name the videos instead.")
@@ -340,16 +413,6 @@ def _check_dataset_is_meant(dataset: str, is_named: bool, folder: _InputFolder) 
     folder.reporter.say(f"note: adding to the dataset {dataset}, which the server already has")
 
 
-def _match_paths(name: str) -> list[Path]:
-    """Return the files and folders of this machine that a path, glob or pattern stands for."""
-    if "://" in name:
-        return []
-    if patterns.is_pattern(name):
-        return list(map(Path, patterns.PathPattern(name).files))
-    matches = [name] if os.path.exists(name) else sorted(glob.glob(name, recursive=True))
-    return [Path(os.path.abspath(match)) for match in matches]
-
-
 def _locate_base(name: str) -> Path:
     """Return an absolute path without the part that has wildcards or placeholders."""
     path = Path(os.path.abspath(os.path.expanduser(name)))
@@ -358,80 +421,49 @@ def _locate_base(name: str) -> Path:
     return path
 
 
-def _list_nearby(names: Sequence[str], kind: str, arguments: dict[str, Any]) -> list[Path]:
-    """Return what a command reads around the named videos: their flow and masks."""
-    list_entries = cache(folders.list_entries)
-    list_exports = cache(lambda folder: list(filter(_is_export, list_entries(folder))))
-    masks = NearbyMasks()
-    found: set[Path] = set()
-    for name in names:
-        is_pattern = patterns.is_pattern(name)
-        paths = {*_match_paths(name)}
-        if is_pattern or any(path.suffix.lower() in images.IMAGE_SUFFIXES for path in paths):
-            paths |= {path.parent for path in paths} | {_locate_base(name)}
-        for parent in {path.parent for path in paths} if kind != "import" else ():
-            for entry in list_entries(parent):
-                owner, is_flow, _ = entry.name.rpartition("FLOW")
-                if is_flow and (not owner or parent / owner.removesuffix("_") in paths):
-                    found.add(entry)
-        if kind == "flow":  # that of an archive lies among its unpacked files
-            found.update(filter(Path.is_dir, (Path(f"{path}_FILES") for path in paths)))
-        if kind == "flow" or "masks" in arguments or is_pattern:
-            continue
-        for path in paths:
-            has_frames = bool(folders.list_images(path))
-            # A folder without frames is a collection, whose videos lie one level down.
-            video = path / "video" if path.is_dir() and not has_frames else path
-            for source in masks.list_sources(video, is_file=not has_frames):
-                is_shared = source in (video, video.parent)
-                found.update(list_exports(source) if is_shared else [source])
-            found.update(filter(None, [masks.find_sibling(path)]))
-    return sorted(found)
-
-
-def _is_export(file: Path) -> bool:
-    """Return whether a file has labels. Other JSON files beside a video may be private."""
-    if file.suffix == yolo.SUFFIX:
-        return bool(yolo.read_rows(file))
-    if file.suffix.lower() not in annotation_masks.LABEL_SUFFIXES or not file.is_file():
-        return False
-    try:
-        return any(label_files.read_export(file, LabelReview(())))
-    except DataError as error:
-        raise DataError(f"{error} If it has no labels, name the masks with --masks.") from error
-
-
 def _may_be_labels(path: Path) -> bool:
     is_export = path.suffix.lower() in annotation_masks.LABEL_SUFFIXES
     return is_export or folders.KIND_OF.get(path.stem.lower()) == "gt"
 
 
-def _describe_files(paths: Sequence[Path], reporter: Reporter) -> Files:
-    """Return the files at and below `paths` that a server takes, and name the others."""
+def _drop_unused_names(
+    arguments: dict[str, Any], options: Sequence[str], local: Sequence[str], used: Iterable[Path]
+) -> dict[str, Any]:
+    """Return `arguments` without the `local` names that discovery has left out, as results."""
+    paths = {outer for file in used for outer in (file, *file.parents)}
+    unused = {name for name in local if paths.isdisjoint(match_paths(name))}
+    names = [name for name in _list_paths(arguments, options) if name not in unused]
+    if not unused or not names:
+        return arguments
+    others = {key: value for key, value in arguments.items() if key not in options}
+    if len(options) == 1:
+        return others | {options[0]: names}
+    first, *more = names
+    store = {} if more else {"out": name_target("pack", arguments)}  # one name gives another store
+    return store | others | {"name": first} | ({"more": more} if more else {})
+
+
+def _describe_files(used: dict[Path, Kind]) -> Files:
+    """Return the entries of the `used` files. Raises DataError if a server cannot take one."""
     files = {}
-    left_out = []
-    found = [file for path in paths for file in _walk_files(path)]
-    label_folders = sorted({file.parent for file in found if file.suffix == yolo.SUFFIX})
-    found += filter(None, map(yolo.find_class_file, label_folders))
-    for file in dict.fromkeys(found):
+    for file, kind in used.items():
         path = _to_sent_path(str(file))
-        if is_inner_path(path) and is_data_file(path) and file.is_file():
-            files[path] = InputFile.describe(path, file)
-        else:
-            left_out.append(str(shorten_path(file)))
-    if left_out:
-        reporter.warn(f"not sent, as they are no videos, images, labels or flow: {few(left_out)}")
+        if not (is_inner_path(path) and is_data_file(path)):
+            raise DataError(
+                f"{shorten_path(file)}: a server takes no {kind} of this name. Rename it, with the "
+                "usual extension."
+            )
+        entry = InputFile.describe(path, file)
+        files[path] = entry.model_copy(update={"bytes": 0}) if kind is Kind.NAME else entry
     return files
 
 
-def _walk_files(path: Path, outer: tuple[Path, ...] = ()) -> Iterator[Path]:
-    """Yield the visible files at `path`, also behind links unless these lead in a circle."""
-    if not path.is_dir() or is_store_name(path.name):
-        yield path
-    elif (real := path.resolve()) not in outer:
-        yield from path.glob(record_files.UNPACKED_ARCHIVE)
-        for entry in sorted(folders.list_entries(path)):
-            yield from _walk_files(entry, (*outer, real))
+def _group_by_kind(used: dict[Path, Kind]) -> dict[str, list[str]]:
+    """Return the entry of `--json`: kind -> the files of which the server now has a copy."""
+    groups: dict[str, list[str]] = {}
+    for file, kind in used.items():
+        groups.setdefault(kind.name.lower(), []).append(str(file))
+    return groups
 
 
 def _split_into_batches(files: Sequence[InputFile]) -> Iterator[list[InputFile]]:

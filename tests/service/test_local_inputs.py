@@ -50,9 +50,8 @@ def remotely(server, vsodpipe):
 @pytest.mark.slow
 def test_a_store_follows_the_local_files(server, remotely, monkeypatch):
     write_clip("cat")
-    Path("clips/run.py").touch()
     said = remotely(*PACK)
-    assert "sending 4 files" in said and "labels or flow: clips/run.py" in said
+    assert "sending 4 files" in said and ": 1 video, 3 masks\n" in said
     assert said.endswith(f"manifest: {server.url}/manifests/clips.json\n")
     write_clip("dog", 1)
     Path("masks/cat/00001.png").unlink()
@@ -80,7 +79,7 @@ def test_flow_comes_back_as_a_local_run_writes_it(remotely, vsodpipe):
     assert "--force" in remotely("flow", "there/a #1.mp4", "--preset", "fast", code=2)
     write_video(Path("TINY_test/other"), 1, 2)
     said = remotely("flow", "TINY_test", "--engine", "dis", "--out", "a/b", "--preview", "p.jpg")
-    assert "note: using TINY_test of the server" in said
+    assert "warning: using TINY_test of the server" in said and "write ./TINY_test" in said
     assert len(list(Path("a/b").glob("*.jpg"))) == 5 and Path("p.jpg").is_file()
 
 
@@ -123,14 +122,6 @@ def test_the_printed_urls_stream_with_a_token(vsodpipe, tmp_path, monkeypatch):
         code, _, err = vsodpipe(*TRAIN, "--manifest", result["manifest_url"], "--run", "run")
         assert code == 0 and Path("run/checkpoints/last.pt").is_file(), err
     assert '"status": 206' not in server.log.read_text()
-
-
-def test_of_the_files_beside_a_video_only_labels_are_sent(tmp_path):
-    files = {"cat.mp4": "", "coco.json": format_coco("cat"), "private.json": '{"a": 1}'}
-    for name, text in (files | {"odd.json": "// no JSON", "notes.txt": "private"}).items():
-        write_bytes(tmp_path / "home" / name, text.encode())
-    nearby = local_inputs._list_nearby([f"{tmp_path}/home/cat.mp4"], "pack", {})
-    assert [file.name for file in nearby] == ["coco.json"]
 
 
 def test_inputs_stay_in_their_folder_and_are_no_code(tmp_path):

@@ -131,7 +131,12 @@ def select_and_report_masks(paths: Sequence[Path], reporter: Reporter) -> set[Pa
 def is_still_image(path: Path) -> bool:
     """Return whether a file is an image with a single frame."""
     is_image = path.suffix.lower() in images.IMAGE_SUFFIXES and path.is_file()
-    return is_image and not stacks.is_stack(path)
+    return is_image and (is_empty_file(path) or not stacks.is_stack(path))
+
+
+def is_empty_file(path: Path) -> bool:
+    """Return whether a file has no bytes. Only a command that reads its video reports that."""
+    return path.is_file() and not path.stat().st_size
 
 
 def _is_sidecar(path: Path) -> bool:

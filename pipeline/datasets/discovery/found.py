@@ -38,6 +38,8 @@ class FileSet:
     """Whether `source` is the video's parent folder, which may hold unrelated files too."""
     origins: Mapping[str, str] = field(default_factory=dict, hash=False)
     """For masks that were converted from labels: each mask -> the file of its labels."""
+    label_files: frozenset[Path] = frozenset()
+    """All files that these masks were converted from; one mask may merge several."""
     omits_empty: bool = False
     """Whether the label format cannot tell a frame without objects from an unlabelled frame."""
     has_class_names: bool = False

@@ -16,6 +16,7 @@ from vsodpipe.datasets.discovery import patterns, video_patterns
 from vsodpipe.datasets.discovery.folder_videos import (
     find_in_folder,
     find_or_advise,
+    is_empty_file,
     is_still_image,
     select_and_report_masks,
 )
@@ -235,7 +236,8 @@ def find_at_paths(
             datasets.append(catalogue.find(str(path), path.parent))
     for dataset in datasets:
         for video in dataset.videos:
-            if video.frames and (level_note := images.levels(video.frames[0].img)):
+            has_pixels = video.frames and not is_empty_file(video.frames[0].img)
+            if has_pixels and (level_note := images.levels(video.frames[0].img)):
                 reporter.say(f"note: {video.name}: the images {level_note}")
     return datasets
 

@@ -65,6 +65,7 @@ def find_masks(
                 source=pattern.text,
                 is_named=True,
                 origins=origins,
+                label_files=frozenset(map(Path, origins.values())),
                 omits_empty=review.omits_empty,
                 has_class_names=bool(review.seen_classes),
             )
@@ -91,7 +92,7 @@ def _convert_labels(
     masks = annotation_masks.read_frame_labels(list(map(Path, files)), size, review)
     origins = annotation_masks.write_masks(request.choose_work_folder(), masks)
     original_spelling = {Path(file): file for file in files}
-    return {str(mask): original_spelling[origin] for mask, origin in origins.items()}
+    return {str(mask): original_spelling[origin] for mask, (origin, *_) in origins.items()}
 
 
 def _read_whole_video(

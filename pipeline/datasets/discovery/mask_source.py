@@ -10,6 +10,7 @@ import uuid
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
 from functools import cached_property
+from itertools import chain
 from pathlib import Path, PurePosixPath
 
 from vsodpipe.datasets.discovery import locations, roboflow
@@ -72,8 +73,10 @@ class MaskSource:
         self._footage = footage
         self._request = request
         self._review = LabelReview(request.classes)
-        self._origins: dict[str, str] = {}
-        """Each converted mask -> its label file."""
+        self._origins: dict[str, list[Path]] = {}
+        """Each converted mask -> its label files."""
+        self._class_files: list[Path] = []
+        """The files that have told the colours of the selected classes."""
         self._root = source
         """The folder with the mask images."""
         if "://" in source:
@@ -127,7 +130,9 @@ class MaskSource:
         if not origins:
             return tree
         self._root = str(target)
-        self._origins = {str(mask): str(origin) for mask, origin in origins.items()}
+        self._origins = {str(mask): label_files for mask, label_files in origins.items()}
+        if self._request.classes:
+            self._class_files = [f for f in files if f.name == annotation_masks.VOC_CLASS_FILE]
         return file_tree.scan_folder(target)
 
     def _list_neighbours(self) -> set[str]:
@@ -229,11 +234,13 @@ class MaskSource:
     def _add_source_details(self, masks: FileSet) -> FileSet:
         """Return `masks` with what is known about their source."""
         converted_masks = masks.list_files() if self._origins else []
+        origins = {file: self._origins[os.path.normpath(file)] for file in converted_masks}
         return replace(
             masks,
             source=self._request.source or self.source,
             is_named=self._request.source is not None,
-            origins={file: self._origins[os.path.normpath(file)] for file in converted_masks},
+            origins={file: str(label_files[-1]) for file, label_files in origins.items()},
+            label_files=frozenset(chain(self._class_files, *origins.values())),
             omits_empty=self._review.omits_empty,
             has_class_names=bool(self._review.seen_classes),
         )

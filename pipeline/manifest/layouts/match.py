@@ -46,6 +46,8 @@ class LayoutReader:
     """Messages about skipped files and videos."""
     used: set[str] = field(default_factory=set)
     """Paths, without extensions, that an earlier scheme of the layout has matched."""
+    list_files: list[Path] = field(default_factory=list)
+    """The txt lists that have been read."""
 
     def find(self) -> list[DatasetFiles]:
         """Return the datasets. Raises DataError for duplicate frames and invalid rows."""
@@ -65,6 +67,7 @@ class LayoutReader:
         """Yield a dataset for each txt list that matches `pattern`."""
         for placeholders, path in file_tree.match_pattern(self.tree, pattern, {}):
             file = self.folder / path
+            self.list_files.append(file)
             rows = read_rows(file, [self.folder], self.reporter)
             for row in rows:
                 img = Path(row.img)
@@ -218,6 +221,7 @@ class LayoutReader:
             return
         unlisted = dict(dataset.videos)
         for split, file in lists.items():
+            self.list_files.append(self.folder / file)
             names = read_video_list(self.folder / file, dataset.videos)
             videos = {video: unlisted.pop(video) for video in list(unlisted) if video in names}
             if missing := [name for name in names if name not in videos]:

@@ -7,6 +7,7 @@ from typing import Any
 
 import numpy as np
 
+from vsodpipe import record_files
 from vsodpipe.datasets.masks.objects import colour_objects
 from vsodpipe.io import images
 from vsodpipe.store.reader import Store
@@ -22,6 +23,11 @@ _ARRAYS = {"img": "img", "gt": "gt", "flow": "flow_picture", "objects": "object_
 def locate_metadata(store: Path) -> Path:
     """Return the file of a store that changes last when it is packed."""
     return store / "zarr.json" if store.is_dir() else store
+
+
+def is_decoded(store: Path) -> bool:
+    """Return whether a store was made by decoding videos, and so lists their files."""
+    return (store / record_files.SOURCE_LIST).is_file()
 
 
 def open_store(path: Path) -> Store:

@@ -7,7 +7,9 @@ values of each option, and files to the folders that the server allows.
 import glob
 import os
 import re
+import zipfile
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field
 from enum import Enum
 from importlib import resources
@@ -170,7 +172,13 @@ def _is_uploaded_store(path: Path, settings: Settings) -> bool:
     from vsodpipe.resolve.names import is_store  # too slow for --help
 
     is_uploaded = path.is_relative_to(settings.sources) or path.is_relative_to(settings.state)
-    return is_uploaded and os.path.exists(path) and is_store(path)
+    if not (is_uploaded and os.path.exists(path) and is_store(path)):
+        return False
+    if not zipfile.is_zipfile(path):
+        return True
+    with suppress(zipfile.BadZipFile), zipfile.ZipFile(path) as archive:  # it may have videos
+        return any(name.endswith("zarr.json") for name in archive.namelist())
+    return True
 
 
 def _names_shipped_weights(text: str, settings: Settings) -> bool:

@@ -14,6 +14,8 @@ from starlette.requests import Request
 from starlette.responses import FileResponse, Response, StreamingResponse
 
 from vsodpipe.errors import UsageError
+from vsodpipe.service.data.job_inputs import describe_inputs
+from vsodpipe.service.input_files import JobInputs
 from vsodpipe.service.jobs import events, requests
 from vsodpipe.service.jobs import results as job_results
 from vsodpipe.service.jobs.job_record import JobRecord
@@ -101,6 +103,17 @@ async def submit_job(
 async def check_job(request: Request, asked: Annotated[Submission, Body(), _AS_ANY_KIND]) -> None:
     """Check a request for a job without submitting it, as before a long upload."""
     requests.validate_request(asked.kind, asked.arguments, request.app.state.settings)
+
+
+@router.post("/api/jobs/inputs")
+def describe_job_inputs(
+    request: Request, asked: Annotated[Submission, Body(), _AS_ANY_KIND]
+) -> JobInputs:
+    """Return the masks, maps and tables that a `pack` or `import` would read, kept ones too."""
+    settings = request.app.state.settings
+    return describe_inputs(
+        requests.validate_request(asked.kind, asked.arguments, settings), settings
+    )
 
 
 @router.get("/api/jobs", response_model=schemas.JobPage)

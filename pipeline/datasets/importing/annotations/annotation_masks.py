@@ -57,6 +57,8 @@ TABLE_SUFFIXES = (".csv", ".tsv", ".mat", ".xls", ".xlsx")
 VIA_COLUMN = b"spatial_coordinates"
 """A column in the tables of the VGG Image Annotator."""
 VIA_HEADER_BYTES = 4096
+VOC_CLASS_FILE = "labelmap.txt"
+"""The file of PASCAL VOC with rows of CLASS:R,G,B."""
 CVAT_POSITION_NAME = "cvat-{:06d}"
 """Name of the mask for the frame with this number in CVAT, which counts a video from 0."""
 
@@ -69,7 +71,7 @@ def convert_annotations(
     review: LabelReview,
     *,
     is_beside: bool,
-) -> dict[Path, Path]:
+) -> dict[Path, list[Path]]:
     """Convert the annotations among `files` to mask images. Raises DataError for a damaged file.
 
     Args:
@@ -82,7 +84,7 @@ def convert_annotations(
             exports of labelling tools count.
 
     Returns:
-        Each new mask -> its annotation file. Empty if the files are mask images, or no labels.
+        Each new mask -> its annotation files. Empty if the files are mask images, or no labels.
     """
     has_mask_images = not is_beside and any(map(is_mask_image, files))
     expects_labels = not is_beside and not has_mask_images
@@ -138,9 +140,12 @@ def read_frame_labels(
         yield from masks
 
 
-def write_masks(folder: Path, named_masks: Iterable[NamedMask]) -> dict[Path, Path]:
-    """Write masks into `folder`; return each written file with the file that it comes from."""
-    return {_write_mask(folder, mask): mask.origin for mask in named_masks}
+def write_masks(folder: Path, named_masks: Iterable[NamedMask]) -> dict[Path, list[Path]]:
+    """Write masks into `folder`; return each written file with the files that it comes from."""
+    origins: dict[Path, list[Path]] = {}
+    for mask in named_masks:
+        origins.setdefault(_write_mask(folder, mask), []).append(mask.origin)
+    return origins
 
 
 def _explain_table(file: Path) -> str:
@@ -244,7 +249,7 @@ def _read_class_images(files: Sequence[Path], source: Path, review: LabelReview)
         return
     colours: dict[str, list[int]] = {}
     for file in files:
-        if file.name != "labelmap.txt":  # rows of CLASS:R,G,B
+        if file.name != VOC_CLASS_FILE:
             continue
         rows = [row.split(":") for row in text.read_text(file).splitlines() if row[:1] != "#"]
         colours |= {row[0]: [int(n) for n in row[1].split(",")] for row in rows if len(row) > 1}

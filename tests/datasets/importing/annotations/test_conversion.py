@@ -313,7 +313,7 @@ def test_which_labels_are_read_among_other_files(footage):
         ([empty, unknown], True, [empty]),
         ([image, other, drawn, empty], False, [drawn, empty]),
     ]:
-        assert list(convert(footage, files, is_beside=is_beside).values()) == expected, files
+        assert sum(convert(footage, files, is_beside=is_beside).values(), []) == expected, files
 
 
 def test_the_selected_colours_of_voc_become_objects(footage):
