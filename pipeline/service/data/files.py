@@ -106,23 +106,36 @@ def _add_folder(router: APIRouter, name: str, folder: "ServedFolder", content: s
     router.head(url, include_in_schema=False)(get_file)
 
 
-def mount_data_root(routes: list[BaseRoute], settings: Settings) -> None:
-    """Serve the data root at /data, and at the URL by which manifests name it.
+def list_data_urls(settings: Settings) -> dict[str, bool]:
+    """Return /data and the URL by which manifests name the data root.
 
-    These mounts go first, since FastAPI's routing would cost a stream of ranges a tenth more time.
+    The value says whether no other route can lie below the URL.
     """
     root = make_root_relative(settings.data, settings.manifests)
     named = urlsplit(resolve_root(root, "http://host/manifests/x.json")).path
+    first_part = named.strip("/").partition("/")[0]
+    return {named: first_part not in ("", "api", "static", "manifests", "runs"), "/data": True}
+
+
+def mount_data_root(routes: list[BaseRoute], settings: Settings) -> None:
+    """Serve the data root at its URLs. These mounts go first, to spare it FastAPI's routing."""
     folder = ServedFolder(settings.data)
-    may_hide_routes = named.strip("/").partition("/")[0] in (
-        "",
-        "api",
-        "static",
-        "manifests",
-        "runs",
-    )
-    routes.insert(len(routes) if may_hide_routes else 0, Mount(named, folder))
-    routes.insert(0, Mount("/data", folder))
+    for url, is_separate in list_data_urls(settings).items():
+        routes.insert(0 if is_separate else len(routes), Mount(url, folder))
+
+
+def describe_file(path: str | os.PathLike[str], status: os.stat_result) -> dict[str, str]:
+    """Return the headers of a served file, except those of its length."""
+    kind = MEDIA_TYPES.get(os.path.splitext(path)[1].lower(), "application/octet-stream")
+    return {
+        "content-type": f"{kind}; charset=utf-8" if kind.startswith("text/") else kind,
+        "accept-ranges": "bytes",
+        "etag": _format_etag(status),
+        "last-modified": formatdate(status.st_mtime, usegmt=True),
+        "cache-control": "private, no-cache",
+        "x-content-type-options": "nosniff",
+        "content-security-policy": _REPORT_POLICY if kind == "text/html" else _FILE_POLICY,
+    }
 
 
 class ServedFolder(StaticFiles):
@@ -140,10 +153,14 @@ class ServedFolder(StaticFiles):
     async def check_config(self) -> None:
         """Do nothing, as the folder may be created later."""
 
+    def locate(self, path: str) -> str:
+        """Return the absolute path of a file, without any check."""
+        return os.path.join(self._root, path)
+
     def lookup_path(self, path: str) -> tuple[str, os.stat_result | None]:
         """Return the real path and status of a file, None for files that are not served."""
         try:
-            real = os.path.realpath(os.path.join(self._root, path), strict=True)
+            real = os.path.realpath(self.locate(path), strict=True)
             if self._is_private(path) or not self._may_serve(real):
                 return "", None
             return real, os.stat(real)
@@ -172,15 +189,8 @@ class ServedFolder(StaticFiles):
         status_code: int = 200,
     ) -> Response:
         """Return the response for a file; Starlette handles ranges."""
-        kind = MEDIA_TYPES.get(os.path.splitext(full_path)[1].lower(), "application/octet-stream")
-        headers = {
-            "etag": _format_etag(stat_result),
-            "last-modified": formatdate(stat_result.st_mtime, usegmt=True),
-            "cache-control": "private, no-cache",
-            "x-content-type-options": "nosniff",
-            "content-security-policy": _REPORT_POLICY if kind == "text/html" else _FILE_POLICY,
-        }
-        answer = _ReplaceableFileResponse(full_path, status_code, headers, kind)
+        headers = describe_file(full_path, stat_result)
+        answer = _ReplaceableFileResponse(full_path, status_code, headers, headers["content-type"])
         if self.is_not_modified(answer.headers, Headers(scope=scope)):
             return NotModifiedResponse(answer.headers)
         return answer

@@ -21,12 +21,13 @@ from vsodpipe.service.server.telemetry import FOLLOWER, GUEST, REQUEST, Meters
 
 LOG = logging.getLogger("vsodpipe.service")
 COOKIE = "vsodpipe"
+PAGE_HEADER = "x-requested-with"
 PUBLIC = ("/", "/login", "/healthz", "/api/me")
 """Paths that need no token, besides the files of the page in /static/."""
 BODY_SECONDS = 60.0
 """Time limit for receiving a request; for uploads, for the next bytes."""
 _LOOPBACK = re.compile(r"(localhost|127\.0\.0\.1|\[::1\])(:\d{1,5})?")
-_HEADERS = {
+SECURITY_HEADERS = {
     "content-security-policy": "default-src 'self'; img-src 'self' data: blob:; "
     "base-uri 'none'; form-action 'self'; frame-ancestors 'none'",
     "x-content-type-options": "nosniff",
@@ -61,7 +62,7 @@ class Guard:
     def __init__(self, app: ASGIApp, settings: Settings, meters: Meters) -> None:
         self._app = app
         self._settings = settings
-        self._meters = meters
+        self.meters = meters
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         if scope["type"] != "http":
@@ -73,18 +74,26 @@ class Guard:
             category = GUEST  # counted separately, as these must not block others
         exchange = _Exchange(scope, receive, send, self._settings)
         refusal = self._find_refusal(request, category, exchange.limit)
-        self._meters.in_flight[category] += 1
+        self.meters.begin_request(category)
         try:
             if refusal is not None:
                 await build_error_response(*refusal)(scope, receive, exchange.send)
             else:
                 await self._app(scope, exchange.receive, exchange.send)
         finally:
-            self._meters.in_flight[category] -= 1
-            self._meters.responses[exchange.status] += 1
-            self._meters.sent += exchange.sent
-            self._meters.received += exchange.received
+            self.meters.end_request(category, exchange.status, exchange.sent, exchange.received)
             exchange.log()
+
+    def admits_reader(self, headers: list[tuple[bytes, bytes]]) -> bool:
+        """Return whether a GET request with these headers may read the data root."""
+        scope = {"type": "http", "method": "GET", "path": "/data/", "headers": headers}
+        request = HTTPConnection(scope)
+        category = REQUEST if is_authenticated(request, self._settings) else GUEST
+        return self._find_refusal(request, category, limit=0) is None
+
+    def has_room(self) -> bool:
+        """Return whether another request with the token may be in flight."""
+        return self.meters.in_flight[REQUEST] < self._settings.in_flight
 
     def _find_refusal(
         self, request: HTTPConnection, category: str, limit: int
@@ -97,22 +106,34 @@ class Guard:
         reads = request.scope["method"] in ("GET", "HEAD", "OPTIONS")
         if not reads and not _is_same_origin(request, host):
             return 403, "requests from pages of other sites are refused."
+        origin_host = request.headers.get("origin", f"//{host}").partition("//")[2]
+        if not reads and settings.token is None and not _LOOPBACK.fullmatch(origin_host):
+            return 403, "behind a proxy, the server needs a token. Start it with VSODPIPE_TOKEN."
         if path not in PUBLIC and not path.startswith("/static/") and category == GUEST:
             return 401, "a token is required: Authorization: Bearer TOKEN (VSODPIPE_TOKEN)."
         length = request.headers.get("content-length", "0")
         if not length.isdecimal() or int(length) > limit:
             return 413, f"expected at most {limit} bytes."
         most = settings.followers if category == FOLLOWER else settings.in_flight
-        if self._meters.in_flight[category] >= most:
+        if self.meters.in_flight[category] >= most:
             return 429, "too many requests. Try again in a moment."
         return None
 
 
 def _is_same_origin(request: HTTPConnection, host: str) -> bool:
+    """Return whether a request comes from our own page, or from no browser at all.
+
+    A proxy may have replaced `host`, so a browser has two more ways to show that.
+    """
+    site = request.headers.get("sec-fetch-site", "none")  # which no page can set
+    if site not in ("same-origin", "none"):
+        return False
     origin = request.headers.get("origin")
-    if origin is None:
-        return request.headers.get("sec-fetch-site", "none") in ("same-origin", "none")
-    return origin.partition("://")[2] == host
+    if origin is None or site == "same-origin" or origin.partition("://")[2] == host:
+        return True
+    # Over plain HTTP, browsers leave out Sec-Fetch-Site. They send a header of a page to another
+    # origin only if its server allows that by CORS, which this one never does.
+    return request.headers.get(PAGE_HEADER) == "vsodpipe"
 
 
 class _Exchange:
@@ -145,7 +166,7 @@ class _Exchange:
         if message["type"] == "http.response.start":
             self.status = message["status"]
             headers = MutableHeaders(scope=message)
-            for name, value in _HEADERS.items():
+            for name, value in SECURITY_HEADERS.items():
                 headers.setdefault(name, value)
         self.sent += len(message.get("body", b""))
         await self._send(message)

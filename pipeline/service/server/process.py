@@ -72,9 +72,10 @@ def run(settings: Settings) -> None:
                 hub.close()
                 super().handle_exit(sig, frame)
 
+        app = server_app.create_app(settings, hub)
         config = uvicorn.Config(
-            server_app.create_app(settings, hub),
-            http=connections.LimitedHttpProtocol,
+            app,
+            http=connections.choose_protocol(app, settings),
             log_config=None,
             access_log=False,
             server_header=False,

@@ -5,6 +5,7 @@ import json
 import logging
 import shutil
 import subprocess
+import threading
 import time
 from collections import Counter
 from dataclasses import dataclass, field
@@ -67,6 +68,23 @@ class Meters:
     """Bytes sent in responses."""
     received: int = 0
     """Bytes received in requests."""
+    _lock: threading.Lock = field(default_factory=threading.Lock)
+    """The threads of `ranges` count too."""
+
+    def begin_request(self, category: str = REQUEST) -> None:
+        with self._lock:
+            self.in_flight[category] += 1
+
+    def end_request(
+        self, category: str = REQUEST, status: int | None = None, sent: int = 0, received: int = 0
+    ) -> None:
+        """Count a response; without a `status`, the request is answered and counted elsewhere."""
+        with self._lock:
+            self.in_flight[category] -= 1
+            if status is not None:
+                self.responses[status] += 1
+            self.sent += sent
+            self.received += received
 
 
 @lru_cache(maxsize=1)
@@ -98,7 +116,7 @@ async def format_metrics(runner: Runner, meters: Meters) -> str:
          meters.in_flight[REQUEST] + meters.in_flight[GUEST]),
         ("followers", "gauge", "Open event streams.", meters.in_flight[FOLLOWER]),
         ("responses_total", "counter", "Responses by status.",
-         {f'status="{k}"': v for k, v in sorted(meters.responses.items())}),
+         {f'status="{k}"': v for k, v in sorted(meters.responses.copy().items())}),
         ("sent_bytes_total", "counter", "Bytes sent in responses.", meters.sent),
         ("received_bytes_total", "counter", "Bytes received in requests.", meters.received),
         ("disk_free_bytes", "gauge", "Free bytes on the disk of the data root.", disk.free),
