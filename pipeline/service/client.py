@@ -13,7 +13,7 @@ import tempfile
 import time
 import zipfile
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import ExitStack, closing, contextmanager
+from contextlib import ExitStack, closing, contextmanager, suppress
 from functools import partial
 from pathlib import Path
 from typing import Any, TypeVar
@@ -22,6 +22,8 @@ from urllib.parse import urlsplit
 from vsodpipe.errors import Interrupted, UsageError, VsodpipeError
 from vsodpipe.runtime.progress import Counter, Reporter
 from vsodpipe.service.input_files import compute_checksum
+from vsodpipe.service.part_size import PartSize
+from vsodpipe.service.senders import Sender
 
 T = TypeVar("T")
 
@@ -29,12 +31,15 @@ RETRY_SECONDS = 300.0
 """Seconds for which a server that does not respond is tried again, as it may be restarting."""
 _TIMEOUT_SECONDS = 60.0
 """Seconds without data after which a connection counts as lost; event streams send more often."""
-_CHUNK_BYTES = 8 * 2**20
-"""Bytes of a file sent at once."""
+_CONNECTION_ERRORS = (ConnectionError, TimeoutError, ssl.SSLError)
 
 
 class _NotFoundError(UsageError):
     """The response 404."""
+
+
+class _TooLargeError(UsageError):
+    """The response 413 of a proxy."""
 
 
 class Server:
@@ -58,11 +63,14 @@ class Server:
         self._connection = lambda: kind(parts.hostname or "", port, timeout=_TIMEOUT_SECONDS)
         self._base = parts.path.rstrip("/")
         self.url = f"{parts.scheme}://{parts.netloc}{self._base}"
-        self._headers = {"Authorization": f"Bearer {token}"} if token else {}
+        self.sender = Sender.describe_this_user()
+        self._headers = self.sender.format_headers()
+        self._headers |= {"Authorization": f"Bearer {token}"} if token else {}
         self.header = '-H "Authorization: Bearer $VSODPIPE_TOKEN" ' if token else ""
         """The curl option for the token, without revealing it."""
-        self._last_response = time.monotonic()
-        """When the server last responded."""
+        self._part_size = PartSize()
+        self._last_progress = 0.0
+        """When a step of `retry` last got further, although it may have failed afterwards."""
         self._has_responded = False
 
     @contextmanager
@@ -74,14 +82,15 @@ class Server:
         try:
             with closing(self._connection()) as connection:
                 try:
-                    connection.request(method, self._base + path, data, self._headers | headers)
+                    connection.connect()
+                    with suppress(ConnectionError, ssl.SSLEOFError):  # a refusal may come early
+                        connection.request(method, self._base + path, data, self._headers | headers)
                     response = connection.getresponse()
                 except OSError as error:  # of any kind, such as no route to the host
                     raise ConnectionError(str(error)) from error
                 with response as answer:
                     if answer.status >= 300:
                         raise self._parse_error(answer, method)
-                    self._last_response = time.monotonic()
                     self._has_responded = True
                     yield answer
                     if answer.length:  # http.client does not report the end of a broken connection
@@ -94,6 +103,11 @@ class Server:
             reason = str(json.loads(answer.read(10_000))["error"])
         except (ValueError, KeyError, TypeError):
             reason = f"answered {answer.status} {answer.reason}"
+            if answer.status == 413:
+                return _TooLargeError(
+                    f"{self.url}: a proxy refuses requests of this size. Raise its limit, which is "
+                    "client_max_body_size in nginx."
+                )
         still_sending = answer.status == 409 and method == "PATCH"  # an earlier, broken request
         if still_sending or answer.status in (429, 502, 503, 504):
             return ConnectionError(reason)
@@ -112,19 +126,18 @@ class Server:
 
     def retry(self, reporter: Reporter, step: Callable[[], T]) -> T:
         """Return `step()`, and repeat it while the connection fails."""
-        warned = 0.0
-        self._last_response = time.monotonic()  # reading large files may have taken long
+        failing_since = None
         while True:
             try:
                 return step()
-            except (ConnectionError, TimeoutError, ssl.SSLError) as error:
-                if warned <= self._last_response:  # once for each interruption
+            except _CONNECTION_ERRORS as error:
+                if failing_since is None or failing_since < self._last_progress:
+                    failing_since = time.monotonic()
                     reporter.warn(f"{self.url}: {error}; trying again")
-                    warned = time.monotonic()
-                if time.monotonic() - self._last_response > RETRY_SECONDS:
+                if time.monotonic() - failing_since > RETRY_SECONDS:
                     raise VsodpipeError(
-                        f"{self.url}: no response for {RETRY_SECONDS:.0f} s. Its jobs continue "
-                        "when it is back. Run the same command to follow them again."
+                        f"{self.url}: no progress for {RETRY_SECONDS:.0f} s ({error}). Check the "
+                        "network and any proxy. Jobs go on, and the same command continues."
                     ) from error
                 time.sleep(1)
 
@@ -161,31 +174,60 @@ class Server:
         upload = self.ask("POST", "/api/uploads", reporter, {**about, "bytes": size})
         path = f"/api/uploads/{upload['id']}"
 
-        def send_chunk() -> dict[str, Any]:
+        confirmed: dict[str, Any] | None = upload  # None after a failure
+        arrived = upload["offset"]
+
+        def ask_for_state() -> dict[str, Any]:
             try:
-                with self.open("GET", path) as answer:  # an interrupted part may have arrived
-                    state = json.load(answer)
+                with self.open("GET", path) as answer:
+                    return dict(json.load(answer))
             except _NotFoundError:
                 if "inputs" not in about:
                     raise
-                return {"offset": size}  # it has ended, and only the last response was lost
+                return {"offset": size, "job": 0}  # it has ended, and only the response was lost
+
+        def send_next_part() -> dict[str, Any]:
+            nonlocal confirmed, arrived
+            state, confirmed = confirmed or ask_for_state(), None
+            if state["offset"] > arrived:  # an interrupted part may have arrived in part
+                arrived = state["offset"]
+                self._last_progress = time.monotonic()
             if state["job"] is None:
-                content.seek(state["offset"])
-                if not (chunk := content.read(_CHUNK_BYTES)) and state["offset"] < size:
+                content.seek(arrived)
+                if not (part := content.read(self._part_size.bytes)) and arrived < size:
                     raise VsodpipeError(f"{files[0]}: has changed. Run the same command again.")
-                headers = {"Upload-Offset": str(state["offset"])}
-                with self.open("PATCH", path, chunk, **headers) as answer:
-                    state = json.load(answer)
-            return dict(state)
+                state = self._send_part(path, part, state)
+            confirmed = state
+            return state
 
         start = counter.done
         joined = io.BytesIO(b"".join(map(Path.read_bytes, files))) if len(files) > 1 else None
         with joined or open(files[0], "rb") as content:
             while True:
-                state = self.retry(reporter, send_chunk)
+                state = self.retry(reporter, send_next_part)
                 counter.advance(start + state["offset"] - counter.done)
                 if state["offset"] == size:
                     return state
+
+    def _send_part(self, path: str, part: bytes, state: dict[str, Any]) -> dict[str, Any]:
+        """Append to an upload, and return its new state: the old one if the part was too large."""
+        started = time.monotonic()
+        try:
+            with self.open(
+                "PATCH", path, part, **{"Upload-Offset": str(state["offset"])}
+            ) as answer:
+                new_state = dict(json.load(answer))
+            if part and new_state["offset"] == state["offset"]:
+                raise ConnectionError("no bytes have arrived")
+        except _TooLargeError:
+            if not self._part_size.limit_below(len(part)):
+                raise
+            return state
+        except _CONNECTION_ERRORS:
+            self._part_size.note_failure(len(part))
+            raise
+        self._part_size.note_success(len(part), time.monotonic() - started)
+        return new_state
 
     def download_results(
         self, job: int, folder: Path, force: bool, reporter: Reporter
@@ -217,7 +259,7 @@ class Server:
         with self.open("GET", f"/api/events?job={job}", **{"Last-Event-ID": after}) as answer:
             fields: dict[str, str] = {}
             while line := answer.readline():
-                self._last_response = time.monotonic()
+                self._last_progress = time.monotonic()
                 key, _, value = line.decode().rstrip("\r\n").partition(": ")
                 if key:
                     fields[key] = value
@@ -235,13 +277,16 @@ def run_remote_job(
     *,
     show: bool = False,
     shows_next: bool = True,
+    is_new: bool = False,
 ) -> int:
     """Run a command as a job on a server until it ends; return its number.
 
-    With `show`, print its output, and with `shows_next` the command that it proposes.
+    With `show`, print its output, and with `shows_next` the command that it proposes. `is_new`
+    says that the dataset which it writes did not exist when the command began.
     Raises VsodpipeError if it failed, and Interrupted if the user leaves it.
     """
-    submit = partial(server.post_job_request, "/api/jobs", {"kind": kind, "arguments": arguments})
+    request = {"kind": kind, "arguments": arguments} | ({"is_new": True} if is_new else {})
+    submit = partial(server.post_job_request, "/api/jobs", request)
     server.check_is_running()
     job = server.retry(reporter, submit)  # equal requests share their job
     _wait_for_job(server, job, reporter, lines=True, show=show, shows_next=shows_next)

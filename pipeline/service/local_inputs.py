@@ -9,7 +9,6 @@ import json
 import os
 import re
 import shutil
-import socket
 import tempfile
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Sequence
@@ -64,12 +63,11 @@ def run_with_inputs(
 
     # 1. Decide which names mean local files.
     dataset = _name_dataset(kind, arguments)
+    inputs = JobInputs()
     folder = _InputFolder(server, dataset, reporter)
     videos = _choose_local(arguments, _VIDEO_OPTIONS[kind], folder, kind != "import")
     labels = _choose_local(arguments, _LABEL_OPTIONS, folder, False)
     results = _list_paths(arguments, _RESULT_OPTIONS) if kind == "flow" else []
-    if videos and kind != "flow":
-        _check_dataset_is_meant(dataset, kind == "import" or "out" in arguments, folder)
     if kind == "pack":
         arguments, videos = _expand_lists(arguments, videos, reporter)
 
@@ -86,7 +84,8 @@ def run_with_inputs(
         server.check_is_running()
         request = {"kind": kind, "arguments": locate_copies(arguments)}
         server.ask("POST", "/api/jobs/check", reporter, request)
-        inputs = JobInputs() if kind == "flow" else folder.ask_for_inputs(request)
+        if kind != "flow":
+            inputs = folder.ask_for_inputs(request)
         with reporter.remember_lines():
             used = find_used_files(kind, arguments, videos, inputs, reporter)
         arguments = _drop_unused_names(arguments, _VIDEO_OPTIONS[kind], videos, used)
@@ -101,7 +100,12 @@ def run_with_inputs(
 
     # 3. Run the job, and say where its results are.
     job = client.run_remote_job(
-        server, kind, arguments, reporter, shows_next=not is_local and kind != "pack"
+        server,
+        kind,
+        arguments,
+        reporter,
+        shows_next=not is_local and kind != "pack",
+        is_new=inputs.is_new,
     )
     summary = folder.restore_paths(server.ask("GET", f"/api/jobs/{job}/output", reporter))
     if is_local and isinstance(summary, dict):
@@ -155,7 +159,7 @@ class _InputFolder:
     def __init__(self, server: client.Server, dataset: str, reporter: Reporter) -> None:
         self.server = server
         self.reporter = reporter
-        self._name = f"{dataset}-{_hash([socket.gethostname(), os.path.expanduser('~')])}"
+        self._name = f"{dataset}-{server.sender.id}"
         self._url = f"/api/inputs/{self._name}"
         self._prefix = f"{record_files.SOURCES_FOLDER}/{INPUTS}/{self._name}/"
         self.list_earlier_files = cache(self._list_files)
@@ -230,7 +234,8 @@ class _InputFolder:
         """Upload those of `files` that the server lacks, after counting them by kind."""
         only_named = {path for path in files if kinds[_to_local_path(path)] is Kind.NAME}
         kept = only_named & self.list_earlier_files().keys()  # a copy stands for its name too
-        missing = self._find_missing([file for path, file in files.items() if path not in kept])
+        wanted = [file for path, file in files.items() if path not in kept]
+        missing = self._find_missing(wanted)
         if present := sum(file.bytes > 0 for file in files.values()) - len(missing):
             self.reporter.say(f"the server already has {counted(present, 'file')}")
         if not missing:
@@ -249,7 +254,7 @@ class _InputFolder:
                 paths = [_to_local_path(file.path) for file in batch]
                 about = {"name": "inputs", "inputs": inputs}
                 self.server.upload_files(paths, about, counter, self.reporter)
-        if lost := self._find_missing(missing):
+        if lost := self._find_missing(wanted):  # also if someone has deleted the folder meanwhile
             raise VsodpipeError(
                 f"{_to_local_path(lost[0].path)}: has not arrived. Run the same command again."
             )
@@ -397,20 +402,6 @@ def _expand_lists(
     store = {"out": f"{_name_dataset('pack', arguments)}.{suffix}"}
     expanded = store | arguments | {"name": first} | ({"more": more} if more else {})
     return expanded, [name for name in expand(local) if "://" not in name]
-
-
-def _check_dataset_is_meant(dataset: str, is_named: bool, folder: _InputFolder) -> None:
-    """Say if videos join a dataset of others. Raises UsageError if the user has not named that."""
-    asked = {"names": [dataset], "meaning": "datasets"}
-    exists = folder.server.ask("POST", "/api/names", folder.reporter, asked)["names"]
-    if not exists or folder.list_earlier_files():
-        return
-    if not is_named:
-        raise UsageError(
-            f"the server has another dataset {dataset}. Name a new store with --out NAME.zarr, or "
-            f"add to that one with --out {dataset}.zarr"
-        )
-    folder.reporter.say(f"note: adding to the dataset {dataset}, which the server already has")
 
 
 def _locate_base(name: str) -> Path:

@@ -6,6 +6,8 @@ from typing import Any
 
 import pytest
 
+OTHER_HOST = "lab.test"
+"""A name of loopback that the browser does not trust, as it would trust localhost."""
 BROWSERS = ("chromium", "chromium-browser", "google-chrome")
 
 SECONDS = 60
@@ -30,6 +32,9 @@ def chromium() -> Iterator[Any]:
         pytest.skip(f"no browser here ({', '.join(BROWSERS)}): apt-get install chromium")
     with sync_api.sync_playwright() as playwright:
         # Chromium has no sandbox as root; the page is our own
-        made = playwright.chromium.launch(executable_path=binary, args=["--no-sandbox"])
+        made = playwright.chromium.launch(
+            executable_path=binary,
+            args=["--no-sandbox", f"--host-resolver-rules=MAP {OTHER_HOST} 127.0.0.1"],
+        )
         yield made
         made.close()

@@ -16,7 +16,7 @@ from helpers.serving import format_coco, serving
 from helpers.videos import render_shot, write_file, write_masks
 from vsodpipe.errors import UsageError
 from vsodpipe.io.files import write_bytes
-from vsodpipe.service import client, local_inputs
+from vsodpipe.service import client, part_size, senders
 from vsodpipe.service.data import inputs, upload
 from vsodpipe.service.jobs.requests import validate_request
 from vsodpipe.service.server.app import assemble_app
@@ -62,8 +62,8 @@ def test_a_store_follows_the_local_files(server, remotely, monkeypatch):
     write_bytes(Path("lists/some.txt"), b"clips/dog.mp4\n")
     assert "sending" not in remotely("pack", "lists/some.txt", *PACK[2:])
     assert list(Store(f"{server.url}/data/some.zarr").videos) == ["dog"]
-    monkeypatch.setattr(local_inputs.socket, "gethostname", lambda: "another laptop")
-    assert "has another dataset clips" in remotely("pack", "./clips", *PACK[2:], code=2)
+    monkeypatch.setattr(senders.socket, "gethostname", lambda: "another laptop")
+    assert "clips.zarr: belongs to" in remotely("pack", "./clips", *PACK[2:], code=2)
     assert "sending" not in remotely("flow", "./clips", "--engine", "mine.py", code=2)
 
 
@@ -92,7 +92,7 @@ def test_an_import_over_a_bad_connection(server, remotely, vsodpipe, monkeypatch
         proxy("127.0.0.1", int(server.url.rpartition(":")[2])) as between,
     ):
         patch.setattr(client.time, "sleep", lambda _: None)
-        patch.setattr(client, "_CHUNK_BYTES", 3000)
+        patch.setattr(part_size, "MAX_BYTES", 3000)
         between.plan = lambda number: ("pass", "drop", "pass", "truncate")[number % 4]
         url = f"http://127.0.0.1:{between.port}"
         code, _, err = vsodpipe("import", "--own", "mine", "raw", "--server", url)

@@ -1,6 +1,6 @@
 """The page of the service in a real browser: all functions, and no external requests.
 
-Needs Playwright's Python package and a Chromium of the system (`apt-get install chromium`).
+Needs Playwright's Python package, Chromium and nginx (`apt-get install chromium nginx`).
 """
 
 import json
@@ -11,6 +11,7 @@ import subprocess
 import sys
 import zipfile
 from collections.abc import Iterator
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
@@ -20,14 +21,16 @@ import torch
 
 pytest.importorskip("starlette", reason="the extra serve is not installed")
 
-from helpers.browser import chromium, expect
+from helpers.browser import OTHER_HOST, chromium, expect
+from helpers.nginx import format_plain_proxy, run_nginx
 from helpers.raft_clips import network
-from helpers.serving import Server, Stuck, serving
-from helpers.videos import write_file
+from helpers.serving import Server, Stuck, quiet_port, serving
+from helpers.videos import render_shot, write_file
 from vsodpipe import VideoDataset, synthetic
 from vsodpipe.io.files import write_bytes
 from vsodpipe.io.images import encode_png
 from vsodpipe.manifest.schema import read_manifest
+from vsodpipe.service.senders import Sender
 
 pytestmark = pytest.mark.checkout
 
@@ -36,8 +39,8 @@ TOKEN = "a-token-for-the-tests"
 JOB_MS = 600_000
 """Timeout for a job, which may wait for cores."""
 REFRESH_WITH_ANOTHER_MANIFEST = """async () => {
-    const { findManifests } = await import("/static/manifests.js");
-    const { state } = await import("/static/state.js");
+    const { findManifests } = await import("./static/manifests.js");
+    const { state } = await import("./static/state.js");
     const dataset = state.datasets.find(({ name }) => name === "lab");
     const before = findManifests(dataset).isPending;
     window.wasPending = !before && findManifests({ ...dataset, manifests: ["other"] }).isPending;
@@ -50,7 +53,7 @@ def browser() -> Iterator[Any]:
 
 
 @pytest.fixture(scope="module")
-def server(flow_once: Path, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Server]:
+def direct_server(flow_once: Path, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Server]:
     """A server with a token for the tiny data; the name of one video contains markup."""
     folder = tmp_path_factory.mktemp("page")
     root = Path(shutil.copytree(flow_once, folder / "datasets"))
@@ -72,11 +75,19 @@ def server(flow_once: Path, tmp_path_factory: pytest.TempPathFactory) -> Iterato
 
 
 @pytest.fixture(scope="module")
+def server(direct_server: Server) -> Iterator[Server]:
+    """That server under a path prefix of a plain nginx, where any absolute URL would fail."""
+    port = quiet_port()
+    with run_nginx(direct_server.log.parent, format_plain_proxy(port, direct_server.url), port):
+        yield replace(direct_server, url=f"http://127.0.0.1:{port}/lab")
+
+
+@pytest.fixture(scope="module")
 def context(browser: Any, server: Server) -> Iterator[Any]:
     """A browser that is logged in with the token."""
     made = browser.new_context(viewport={"width": 1280, "height": 800}, color_scheme="light")
     page = made.new_page()
-    page.goto(server.url)
+    page.goto(f"{server.url}/")
     assert not page.locator("#steps").is_visible(), "data are shown without the token"
     page.get_by_label("Token").fill("wrong")
     page.get_by_role("button", name="Log in").click()
@@ -98,7 +109,7 @@ def page(context: Any, server: Server) -> Iterator[Any]:
     shown.on("console", lambda message: faults.append(message.text))
     shown.on("pageerror", lambda error: faults.append(str(error)))
     shown.on("request", lambda request: requests.append(request.url))
-    shown.goto(server.url)
+    shown.goto(f"{server.url}/")
     shown.locator("#steps li").first.wait_for()
     yield shown
     # the browser reports every refused request
@@ -171,7 +182,7 @@ def test_viewer(page: Any, server: Server) -> None:
     page.keyboard.press("ArrowRight")
     page.keyboard.press("ArrowRight")
     expect(page.locator("#viewer output")).to_have_text("frame 00002, 3 of 5")
-    source = "/data/TINY_train/ball/RGB/00002.jpg"
+    source = "/lab/data/TINY_train/ball/RGB/00002.jpg"
     expect(images.locator("img").first).to_have_attribute("src", source)
     slider = page.get_by_role("slider", name="frame")
     slider.focus()
@@ -198,7 +209,7 @@ def test_closeup(page: Any, server: Server) -> None:
         page.keyboard.press(key)
     expect(large).to_have_attribute("src", re.compile(r"overlay\?video=ball&frame=00002"))
     page.keyboard.press("m")
-    expect(large).to_have_attribute("src", "/data/TINY_train/ball/RGB/00002.jpg")
+    expect(large).to_have_attribute("src", "/lab/data/TINY_train/ball/RGB/00002.jpg")
     page.get_by_role("button", name="enlarge the mask").click()
     expect(large).to_have_attribute("alt", "mask")
     expect(large).not_to_have_js_property("naturalWidth", 0)
@@ -597,3 +608,40 @@ def test_the_policy_holds(server: Server) -> None:
     assert server.get("/runs/mine/report.html").status == 401
     assert server.get("/static/page.html").status == server.get("/static/app.py").status == 404
     assert server.get("/static/page.js").status == server.get("/static/report.css").status == 200
+
+
+@pytest.mark.parametrize("is_proxied", [False, True])
+def test_login_upload_and_copies_over_plain_http(
+    browser, direct_server, server, is_proxied, vsodpipe, tmp_path, monkeypatch
+) -> None:
+    """At another name than localhost, the browser does not say that a request is the page's own."""
+    url = (server if is_proxied else direct_server).url
+    name = f"plain{int(is_proxied)}"
+    write_file(video := tmp_path / f"{name}.mp4", render_shot(0, 3))
+    with open(video, "ab") as file:  # padding, beyond the limit of nginx
+        file.write((5 * 10**6 + 8).to_bytes(4, "big") + b"free" + bytes(5 * 10**6))
+    monkeypatch.setenv("VSODPIPE_TOKEN", TOKEN)
+    words = ("pack", str(video), "--engine", "dis", "--size", "32", "--out", f"sent-{name}.zarr")
+    assert vsodpipe(*words, "--server", url)[0] == 0
+
+    with browser.new_context() as context:
+        page = context.new_page()
+        page.goto(url.replace("127.0.0.1", OTHER_HOST) + "/#videos")
+        page.get_by_label("Token").fill(TOKEN)
+        page.get_by_role("button", name="Log in").click()
+        page.get_by_label("Name of the new dataset").fill(name)
+        page.get_by_label("Choose files").set_input_files(video)
+        page.get_by_role("link", name="Next: prepare").wait_for(timeout=JOB_MS)
+        uploaded = server.log.parent / f"datasets/.sources/{name}/videos/{name}.mp4"
+        assert uploaded.read_bytes() == video.read_bytes()
+        assert [cookie["path"] for cookie in context.cookies()] == ["/lab" if is_proxied else "/"]
+
+        page.get_by_role("link", name="Jobs").click()
+        sender = Sender.describe_this_user().name
+        assert cells(page, "past", 0)[1] == sender
+        page.get_by_text("Files sent with").click()
+        row = cells(page, "copy-list", 0)
+        assert [row[n] for n in (1, 4, 6)] == [sender, "5.0 MB", f"sent-{name}.zarr"]
+        page.on("dialog", lambda dialog: dialog.accept())
+        page.get_by_role("button", name="delete the copies").click()
+        expect(page.locator("#copy-list")).to_have_text("There are none.")

@@ -20,7 +20,7 @@ from helpers import write_video
 from helpers.routed import settings_of
 from helpers.serving import Server
 from vsodpipe.io.files import write_bytes
-from vsodpipe.service import client
+from vsodpipe.service import client, part_size
 from vsodpipe.service.data import files, state
 from vsodpipe.service.jobs import requests, routes
 from vsodpipe.service.server import process as server_process
@@ -85,7 +85,7 @@ def test_a_local_video_is_sent_and_its_results_come_back(
 ) -> None:
     """Also over a bad connection, which breaks off every other request or response."""
     monkeypatch.setattr(client.time, "sleep", lambda _: None)
-    monkeypatch.setattr(client, "_CHUNK_BYTES", 1000)
+    monkeypatch.setattr(part_size, "MAX_BYTES", 1000)
     with proxy("127.0.0.1", int(server.url.rpartition(":")[2])) as between:
         between.plan = lambda number: ("pass", "drop", "pass", "truncate")[number % 4]
         url = f"http://127.0.0.1:{between.port}"

@@ -44,7 +44,7 @@ class Jobs:
         self.asked: list[tuple[str, dict[str, Any]]] = []
         self.states: dict[int, str] = {}
 
-    def submit(self, kind: str, arguments: dict[str, Any]) -> dict[str, Any]:
+    def submit(self, kind: str, arguments: dict[str, Any], *_: Any) -> dict[str, Any]:
         requests.validate_request(kind, arguments, self.settings)
         self.asked.append((kind, arguments))
         self.states[len(self.asked)] = "queued"
@@ -158,15 +158,32 @@ def test_folders_without_a_record_are_deleted(client: TestClient, settings: Sett
     assert not left.exists()
 
 
-def test_abandoned_uploads_block_nobody(client, settings, monkeypatch) -> None:
-    monkeypatch.setattr(upload, "MAX_OPEN_UPLOADS", 1)
-    numbers = []
-    for hours in (3, 2, 1):
-        numbers.append(announce(client, "a.mp4", b"x").json()["id"])
-        folder = settings.state / "uploads" / numbers[-1]
+def test_an_upload_displaces_only_idle_ones_of_its_sender(client, settings, monkeypatch) -> None:
+    monkeypatch.setattr(upload, "MAX_OPEN_UPLOADS", 2)
+
+    def begin(hours=0, sender="ann", part=b""):
+        about = {"name": "a.mp4", "bytes": 2, "dataset": "a"}
+        answer = client.post("/api/uploads", json=about, headers={"x-sender": sender})
+        if answer.status_code != 201:
+            return answer.status_code
+        folder = settings.state / "uploads" / answer.json()["id"]
+        if part:
+            client.patch(
+                f"/api/uploads/{folder.name}", content=part, headers={"upload-offset": "0"}
+            )
         for path in (folder, *folder.iterdir()):
             os.utime(path, (time.time() - 3600 * hours,) * 2)
-    assert {each["id"] for each in client.get("/api/uploads").json()["uploads"]} == {*numbers[1:]}
+        return folder.name
+
+    def list_senders():
+        return {each["id"]: each["sender"] for each in client.get("/api/uploads").json()["uploads"]}
+
+    others, half_sent, _ = begin(9, "bob"), begin(3, part=b"x"), begin(2)
+    under_way = begin()
+    assert list_senders() == {others: "bob", half_sent: "ann", under_way: "ann"}
+    latest = begin()
+    assert begin() == 429
+    assert list_senders().keys() == {others, under_way, latest}
 
 
 def test_two_new_datasets_never_merge(client) -> None:

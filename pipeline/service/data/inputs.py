@@ -9,28 +9,28 @@ a folder of its own, so that sending files for one changes no other. Equal files
 import glob
 import os
 import shutil
-import time
 from contextlib import suppress
 from pathlib import Path
-from typing import Annotated, Literal
+from typing import Annotated, Any, Literal
 
 from fastapi import APIRouter
 from pydantic import BaseModel, ConfigDict, Field
+from starlette.concurrency import run_in_threadpool
 from starlette.exceptions import HTTPException
+from starlette.requests import Request
 from starlette.responses import FileResponse, Response
 
 from vsodpipe.datasets import catalogue
 from vsodpipe.datasets.discovery import patterns
 from vsodpipe.errors import UsageError, VsodpipeError
-from vsodpipe.io.files import remove
 from vsodpipe.resolve.names import locate_datasets
-from vsodpipe.service.input_files import TEMPORARY, InputFile, is_data_file, is_inner_path
+from vsodpipe.service.data import copies
+from vsodpipe.service.input_files import InputFile, is_data_file, is_inner_path
 from vsodpipe.service.jobs.kinds import Rule, confine_value
+from vsodpipe.service.senders import Sender
 from vsodpipe.service.server import schemas
 from vsodpipe.service.server.settings import Settings
 
-KEPT_SECONDS = 30 * 24 * 3600
-"""Time after which the inputs and results of `flow` are deleted; a job may wait for days."""
 _COPY_BYTES = 2**20
 """Bytes per write."""
 
@@ -60,7 +60,7 @@ class NameList(BaseModel):
 
 
 def create_router(settings: Settings) -> APIRouter:
-    """Return the routes. FastAPI runs these functions in threads, as they read the disk."""
+    """Return the routes. They read the disk in threads."""
     router = APIRouter()
 
     @router.post("/api/names")
@@ -78,6 +78,26 @@ def create_router(settings: Settings) -> APIRouter:
         ]
         return NameList(names=names, meaning=asked.meaning)
 
+    @router.get("/api/inputs", response_model=schemas.CopiesList)
+    async def list_copies(request: Request) -> dict[str, Any]:
+        """List the folders of copies that clients have sent, with sender and size."""
+        jobs = request.app.state.jobs
+        await run_in_threadpool(copies.delete_expired, settings, copies.list_folders_in_use(jobs))
+        senders = jobs.queue.list_owners()
+        return {"copies": await run_in_threadpool(copies.list_copies, settings, senders)}
+
+    @router.delete("/api/inputs/{folder}", status_code=204)
+    async def delete_copies(request: Request, folder: FolderName) -> None:
+        """Delete a folder of copies, unless an open job reads it or a dataset links to it."""
+        if not (settings.inputs / folder).is_dir():
+            raise HTTPException(404, "no such copies.")
+        if folder in copies.list_folders_in_use(request.app.state.jobs):
+            raise HTTPException(409, "a job reads these copies. Cancel it, or wait for its end.")
+        try:
+            await run_in_threadpool(copies.delete_folder, folder, settings)
+        except UsageError as error:
+            raise HTTPException(409, str(error)) from None
+
     @router.get("/api/inputs/{folder}")
     def list_inputs(folder: FolderName) -> InputList:
         """List the files that a client has sent, and those that jobs have written beside them."""
@@ -90,15 +110,15 @@ def create_router(settings: Settings) -> APIRouter:
         return InputList(files=files)
 
     @router.post("/api/inputs/{folder}")
-    def find_missing(folder: FolderName, wanted: InputList) -> InputList:
+    async def find_missing(request: Request, folder: FolderName, wanted: InputList) -> InputList:
         """Fill a folder with files that the client has sent before; return those to upload."""
+        request.app.state.jobs.queue.set_owner(folder, Sender.read_headers(request.headers))
+        return await run_in_threadpool(reuse_files, folder, wanted)
+
+    def reuse_files(folder: str, wanted: InputList) -> InputList:
         root = settings.inputs / folder
         root.mkdir(parents=True, exist_ok=True)
-        os.utime(root)
-        for other in settings.inputs.glob(f"{TEMPORARY}*"):
-            with suppress(OSError):  # another request deletes it
-                if time.time() - other.stat().st_mtime > KEPT_SECONDS:
-                    remove(other)
+        os.utime(root)  # its copies expire from now on
         others = list(settings.inputs.glob(f"*-{folder.rpartition('-')[2]}"))
         try:
             return InputList(files=[f for f in wanted.files if not _reuse_file(f, root, others)])

@@ -4,7 +4,6 @@ An update reads the masks, maps and tables that its dataset keeps. They come fro
 as in a local run.
 """
 
-import os
 from pathlib import Path
 
 from vsodpipe.arrays import get_array
@@ -14,15 +13,14 @@ from vsodpipe.datasets.importing import update
 from vsodpipe.datasets.importing.import_types import ImportSettings
 from vsodpipe.datasets.masks.mask_options import MaskReading
 from vsodpipe.io import archive
-from vsodpipe.pack.sources.decoded.label_arrays import to_file_list
 from vsodpipe.provenance.records import mask_choices, source_list
-from vsodpipe.provenance.records.scanned import ScannedVideo
 from vsodpipe.provenance.records.segment_tables import read_tables
 from vsodpipe.provenance.records.source_arguments import read_arguments
 from vsodpipe.provenance.records.stored_maps import read_stored_maps
 from vsodpipe.provenance.video_search import SilentReporter
 from vsodpipe.service.data import stores
 from vsodpipe.service.input_files import JobInputs, ServerVideo
+from vsodpipe.service.jobs.ownership import is_target_new
 from vsodpipe.service.jobs.requests import Request
 from vsodpipe.service.server.settings import Settings
 from vsodpipe.service.targets import list_sources, name_target
@@ -44,6 +42,7 @@ def describe_inputs(request: Request, settings: Settings) -> JobInputs:
         inputs.card = known.file.read_text() if known and known.file else None
         return inputs
     target = settings.data / name
+    inputs.is_new = is_target_new(request, settings.data)
     if request.kind == "import":
         given = ImportSettings(
             masks=inputs.masks,
@@ -87,21 +86,7 @@ def _add_kept_by_store(inputs: JobInputs, store: Path, sources: list[str]) -> No
                 mask_choices.contains(source, video.url) or source == video.pattern
                 for source in sources
             ):
-                inputs.stored_masks += list_label_files(video)
-
-
-def list_label_files(video: ScannedVideo) -> list[str]:
-    """Return the masks and maps of a stored video, behind the links that `pack` has made."""
-    entries = (entry for files in video.labels.list_files().values() for entry in files)
-    files = (file for entry in entries for file in to_file_list(entry or ()))
-    return list(map(_follow_link, files))
-
-
-def _follow_link(file: str) -> str:
-    """Return the target of a link. Unlike `realpath`, this keeps the spelling of the data root."""
-    if not os.path.islink(file):
-        return file
-    return os.path.normpath(os.path.join(os.path.dirname(file), os.readlink(file)))
+                inputs.stored_masks += stores.list_label_files(video)
 
 
 def _list_videos(names: list[str], settings: Settings) -> list[ServerVideo]:

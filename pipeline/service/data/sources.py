@@ -28,6 +28,7 @@ from vsodpipe.service.data import removal as removals
 from vsodpipe.service.data.inventory import sum_file_sizes
 from vsodpipe.service.data.sorting import LABEL_SUFFIXES, get_stem, list_files
 from vsodpipe.service.jobs import conflicts
+from vsodpipe.service.senders import Sender
 from vsodpipe.service.server import schemas
 from vsodpipe.service.server.settings import MASKS, VIDEOS, Settings
 
@@ -75,7 +76,11 @@ def create_router(settings: Settings) -> APIRouter:
             removal = await _plan_removal(request, dataset, name, settings)
             if removal.video is not None and not removal.is_last:
                 response.status_code = 202
-                return {"job": request.app.state.jobs.submit_removal(removal)}
+                return {
+                    "job": request.app.state.jobs.submit_removal(
+                        removal, Sender.read_headers(request.headers)
+                    )
+                }
             await asyncio.to_thread(removals.remove_without_job, removal, settings)
             return {"job": None}
 

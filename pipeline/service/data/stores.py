@@ -1,5 +1,6 @@
 """The videos and frames of stores, for listings and the viewer."""
 
+import os
 from collections.abc import Mapping
 from functools import lru_cache
 from pathlib import Path
@@ -10,6 +11,8 @@ import numpy as np
 from vsodpipe import record_files
 from vsodpipe.datasets.masks.objects import colour_objects
 from vsodpipe.io import images
+from vsodpipe.pack.sources.decoded.label_arrays import to_file_list
+from vsodpipe.provenance.records.scanned import ScannedVideo
 from vsodpipe.store.reader import Store
 
 JPEG_QUALITY = 88
@@ -28,6 +31,20 @@ def locate_metadata(store: Path) -> Path:
 def is_decoded(store: Path) -> bool:
     """Return whether a store was made by decoding videos, and so lists their files."""
     return (store / record_files.SOURCE_LIST).is_file()
+
+
+def list_label_files(video: ScannedVideo) -> list[str]:
+    """Return the masks and maps of a stored video, behind the links that `pack` has made."""
+    entries = (entry for files in video.labels.list_files().values() for entry in files)
+    files = (file for entry in entries for file in to_file_list(entry or ()))
+    return list(map(_follow_link, files))
+
+
+def _follow_link(file: str) -> str:
+    """Return the target of a link. Unlike `realpath`, this keeps the spelling of the data root."""
+    if not os.path.islink(file):
+        return file
+    return os.path.normpath(os.path.join(os.path.dirname(file), os.readlink(file)))
 
 
 def open_store(path: Path) -> Store:

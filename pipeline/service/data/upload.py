@@ -21,7 +21,7 @@ import time
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
-from typing import Annotated, Any
+from typing import Annotated, Any, NamedTuple
 
 from fastapi import APIRouter, Header
 from fastapi import Path as PathParameter
@@ -41,15 +41,18 @@ from vsodpipe.service.data import inputs, sorting
 from vsodpipe.service.data import sources as source_files
 from vsodpipe.service.data.inputs import InputBatch
 from vsodpipe.service.input_files import ARCHIVE_SUFFIXES, compute_checksum
-from vsodpipe.service.jobs import processes, requests
+from vsodpipe.service.jobs import ownership, processes, requests
 from vsodpipe.service.jobs.queue import OPEN
+from vsodpipe.service.senders import Sender
 from vsodpipe.service.server import schemas
 from vsodpipe.service.server.settings import Settings
 
 KEPT_SECONDS = 7 * 24 * 3600
 """Unfinished uploads, and those with a failed import, are deleted after this time."""
 MAX_OPEN_UPLOADS = 64
-"""Uploads without an open job that are kept; a new one displaces the longest unchanged."""
+"""Uploads of one sender without an open job. A further one displaces an idle one, or is refused."""
+IDLE_SECONDS = 600
+"""Time without new bytes after which an unfinished upload is no longer under way."""
 CHECK_SECONDS = 120
 """Time limit for checking a complete upload."""
 WRITE_BUFFER_BYTES = 2**20
@@ -80,6 +83,17 @@ class UploadRequest(BaseModel):
     """Checksum of the whole file, in hexadecimal."""
 
 
+class _Listed(NamedTuple):
+    """An upload on the disk."""
+
+    folder: Path
+    job: int | None
+    sender: Sender
+    age: float
+    """Seconds since its last change."""
+    has_bytes: bool
+
+
 class Uploads:
     """The uploads of a server."""
 
@@ -93,8 +107,12 @@ class Uploads:
         """Start or resume an upload; returns its id and the offset at which to continue."""
         _check_name(about, self._settings)
         async with self._starting:  # so that only one of two uploads gets a new name
-            await self.delete_stale(request.app.state.jobs)
-            upload = await run_in_threadpool(self._create_upload, about)
+            kept = await self.delete_stale(request.app.state.jobs)
+            upload_id = _choose_id(about)
+            sender = Sender.read_headers(request.headers)
+            if all(upload.folder.name != upload_id for upload in kept):
+                await self._make_room([upload for upload in kept if upload.sender == sender])
+            upload = await run_in_threadpool(self._create_upload, upload_id, about, sender)
         if _get_job_state(request.app.state.jobs, upload["job"]) in ("failed", "cancelled"):
             # uploaded before, but the import failed: try it again
             with self._lock_upload(upload["id"]):
@@ -153,34 +171,45 @@ class Uploads:
         finally:
             self._busy.discard(upload_id)
 
-    async def delete_stale(self, jobs: Any) -> None:
-        """Delete imported uploads, those unchanged for a week, and the oldest of too many."""
-        kept = 0
-        uploads = await run_in_threadpool(self._list_uploads)
-        for folder, job, age in sorted(uploads, key=lambda upload: upload[2]):
-            state = _get_job_state(jobs, job)
-            if folder.name in self._busy or state in OPEN:
+    async def delete_stale(self, jobs: Any) -> list[_Listed]:
+        """Delete imported uploads and week-old ones; return the others that have no open job."""
+        kept = []
+        for upload in await run_in_threadpool(self._list_uploads):
+            state = _get_job_state(jobs, upload.job)
+            if state in OPEN:
                 continue
-            if state != "done" and age <= KEPT_SECONDS and kept < MAX_OPEN_UPLOADS:
-                kept += 1
+            if upload.folder.name in self._busy or (state != "done" and upload.age <= KEPT_SECONDS):
+                kept.append(upload)
             else:
-                with self._lock_upload(folder.name):
-                    await run_in_threadpool(remove, folder)
+                await self._remove_upload(upload)
+        return kept
 
-    def _list_uploads(self) -> list[tuple[Path, int | None, float]]:
-        """Return the folder of each upload, its job, and the seconds since its last change."""
+    async def _make_room(self, uploads: list[_Listed]) -> None:
+        """Displace idle `uploads` of a sender who has too many, those without any bytes first."""
+        idle = [u for u in uploads if u.job is not None or u.age > IDLE_SECONDS]
+        idle = [upload for upload in idle if upload.folder.name not in self._busy]
+        surplus = max(0, len(uploads) + 1 - MAX_OPEN_UPLOADS)
+        if surplus > len(idle):
+            raise HTTPException(
+                429, f"you have {len(uploads)} uploads under way. Finish or delete one of them."
+            )
+        for upload in sorted(idle, key=lambda upload: (upload.has_bytes, -upload.age))[:surplus]:
+            await self._remove_upload(upload)
+
+    async def _remove_upload(self, upload: _Listed) -> None:
+        with self._lock_upload(upload.folder.name):
+            await run_in_threadpool(remove, upload.folder)
+
+    def _list_uploads(self) -> list[_Listed]:
         uploads = []
         for folder in self._folder.glob("*"):
-            try:
-                newest = max(path.stat().st_mtime for path in (folder, *folder.iterdir()))
-                job = (
-                    read_json(folder / record_files.UPLOAD)["job"]
-                    if (folder / record_files.UPLOAD).is_file()
-                    else None
-                )
-                uploads.append((folder, job, time.time() - newest))
-            except (OSError, ValueError, DataError):  # just being deleted
-                continue
+            with suppress(OSError, ValueError, DataError):  # just being deleted
+                files = list(folder.iterdir())
+                age = time.time() - max(path.stat().st_mtime for path in (folder, *files))
+                record = folder / record_files.UPLOAD
+                about = read_json(record) if record.is_file() else {"job": None}
+                has_bytes = any(file != record for file in files)
+                uploads.append(_Listed(folder, about["job"], _get_sender(about), age, has_bytes))
         return uploads
 
     def _find_unfinished(self) -> list[dict[str, Any]]:
@@ -190,10 +219,9 @@ class Uploads:
                 uploads.append(self._read_state(folder.name))
         return [upload for upload in uploads if upload["job"] is None]
 
-    def _create_upload(self, about: UploadRequest) -> dict[str, Any]:
-        upload_id = secrets.token_hex(16)
-        if about.crc32c is not None:
-            upload_id = hashlib.sha256(about.model_dump_json().encode()).hexdigest()[:32]
+    def _create_upload(
+        self, upload_id: str, about: UploadRequest, sender: Sender
+    ) -> dict[str, Any]:
         folder = self._folder / upload_id
         if not (folder / record_files.UPLOAD).is_file():
             if about.bytes > self._settings.upload_bytes:
@@ -209,9 +237,15 @@ class Uploads:
             if about.bytes > shutil.disk_usage(self._folder).free:
                 raise HTTPException(507, f"{about.name}: not enough disk space on the server.")
             folder.mkdir(exist_ok=True)
+            state: dict[str, Any] = {
+                "job": None,
+                "sender": sender.name or None,
+                "sender_id": sender.id,
+            }
+            if about.dataset is not None:
+                state["is_new"] = not ownership.list_existing(about.dataset, self._settings.data)
             write_bytes(
-                folder / record_files.UPLOAD,
-                json.dumps({**about.model_dump(), "job": None}).encode(),
+                folder / record_files.UPLOAD, json.dumps(about.model_dump() | state).encode()
             )
         return self._read_state(upload_id)
 
@@ -282,7 +316,9 @@ class Uploads:
             kind = "import"
             arguments = {"name": about["dataset"], "source": [str(whole)]}
             arguments["own"] = own
-        job = request.app.state.jobs.submit(kind, arguments)
+        job = request.app.state.jobs.submit(
+            kind, arguments, _get_sender(about), about.get("is_new", False)
+        )
         write_bytes(folder / record_files.UPLOAD, json.dumps({**about, "job": job["id"]}).encode())
         return self._read_state(upload_id)
 
@@ -301,6 +337,16 @@ def create_router(settings: Settings) -> APIRouter:
     router.patch("/{id}", response_model=schemas.Upload, openapi_extra=body)(uploads.append_bytes)
     router.delete("/{id}", status_code=204)(uploads.delete_upload)
     return router
+
+
+def _choose_id(about: UploadRequest) -> str:
+    if about.crc32c is None:
+        return secrets.token_hex(16)
+    return hashlib.sha256(about.model_dump_json().encode()).hexdigest()[:32]
+
+
+def _get_sender(about: dict[str, Any]) -> Sender:
+    return Sender(about.get("sender") or "", about.get("sender_id", ""))
 
 
 def _get_job_state(jobs: Any, job: int | None) -> str | None:

@@ -18,6 +18,8 @@ class JobRecord(TypedDict):
     command: str
     """The same job as a shell command."""
     title: str
+    sender: str | None
+    """Who has submitted it, as that client has stated."""
     waits_for: list[int]
     """The jobs directly ahead of it, while its state is `waiting`."""
     data_set: str | None

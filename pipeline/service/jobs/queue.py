@@ -9,7 +9,7 @@ import sqlite3
 import sys
 import time
 import weakref
-from dataclasses import asdict
+from dataclasses import asdict, astuple
 from pathlib import Path
 from typing import Any, cast
 
@@ -18,6 +18,7 @@ from vsodpipe.service.data.removal import UploadRemoval
 from vsodpipe.service.jobs import conflicts
 from vsodpipe.service.jobs.job_record import JobRecord, format_title
 from vsodpipe.service.jobs.requests import Request
+from vsodpipe.service.senders import UNKNOWN, Sender
 
 OPEN = ("queued", "waiting", "running")
 ENDED = ("done", "failed", "cancelled")
@@ -27,8 +28,9 @@ _SCHEMA = Path(__file__).with_suffix(".sql").read_text()
 _VERSION = 1
 _PUBLIC_COLUMNS = (
     "id, kind, arguments, command, locks, state, code, created, started, ended, progress, "
-    "message, summary"
+    "message, summary, NULLIF(sender, '') AS sender"
 )
+_PUBLIC_TABLES = "jobs LEFT JOIN senders ON job = id"
 _JSON_COLUMNS = ("arguments", "locks", "progress", "summary")
 
 
@@ -80,12 +82,31 @@ class Queue:
             (job,) = self._db.execute(
                 f"SELECT id FROM jobs WHERE digest = ? AND state IN {OPEN}", (request.digest,)
             ).fetchone()
+            if new:
+                row = (job, *astuple(request.sender), request.is_new)
+                self._db.execute("INSERT INTO senders VALUES (?, ?, ?, ?)", row)
             if new and request.after is not None:
                 self._db.execute("INSERT INTO followers VALUES (?, ?)", (job, request.after))
             if new and request.removal is not None:
                 removal = json.dumps(asdict(request.removal))
                 self._db.execute("INSERT INTO removals VALUES (?, ?)", (job, removal))
         return self.get(job), bool(new)
+
+    def get_sender(self, job: int) -> tuple[Sender, bool]:
+        """Return who has submitted a job, and `Request.is_new`."""
+        row = self._db.execute("SELECT * FROM senders WHERE job = ?", (job,)).fetchone()
+        if row is None:  # a job of an earlier version
+            return UNKNOWN, False
+        return Sender(row["sender"], row["sender_id"]), bool(row["is_new"])
+
+    def set_owner(self, name: str, sender: Sender) -> None:
+        """Record who has sent a dataset, a store or a folder of copies."""
+        self._db.execute("REPLACE INTO owners VALUES (?, ?, ?)", (name, *astuple(sender)))
+
+    def list_owners(self) -> dict[str, Sender]:
+        """Return what `set_owner` has recorded."""
+        rows = self._db.execute("SELECT name, sender, sender_id FROM owners")
+        return {name: Sender(sender, sender_id) for name, sender, sender_id in rows}
 
     def get_removal(self, job: int) -> UploadRemoval | None:
         """Return the removal that a job is a part of, if any."""
@@ -104,7 +125,7 @@ class Queue:
     def get(self, job: int) -> JobRecord:
         """Return a job. Raises KeyError."""
         row = self._db.execute(
-            f"SELECT {_PUBLIC_COLUMNS} FROM jobs WHERE id = ?", (job,)
+            f"SELECT {_PUBLIC_COLUMNS} FROM {_PUBLIC_TABLES} WHERE id = ?", (job,)
         ).fetchone()
         if row is None:
             raise KeyError(job)
@@ -116,8 +137,14 @@ class Queue:
         """Return up to `limit` jobs older than job `before` with `naming` in their arguments."""
         where = "id < ? AND INSTR(arguments, ?)" + ("" if state is None else " AND state = ?")
         values = [before or 2**62, naming, *([] if state is None else [state]), limit]
-        call = f"SELECT {_PUBLIC_COLUMNS} FROM jobs WHERE {where} ORDER BY id DESC LIMIT ?"
-        return [self._decode_job(row) for row in self._db.execute(call, values)]
+        call = f"SELECT {_PUBLIC_COLUMNS} FROM {_PUBLIC_TABLES} WHERE {where}"
+        rows = self._db.execute(f"{call} ORDER BY id DESC LIMIT ?", values)
+        return [self._decode_job(row) for row in rows]
+
+    def list_open_arguments(self) -> list[str]:
+        """Return the arguments of each open job, as JSON."""
+        rows = self._db.execute(f"SELECT arguments FROM jobs WHERE state IN {OPEN}")
+        return [row["arguments"] for row in rows]
 
     def _decode_job(self, row: sqlite3.Row) -> JobRecord:
         job = dict(row)

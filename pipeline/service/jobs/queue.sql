@@ -26,3 +26,16 @@ CREATE TABLE IF NOT EXISTS followers (
 CREATE INDEX IF NOT EXISTS by_predecessor ON followers (predecessor);
 -- what is deleted once a job has taken a video out of its store, as JSON
 CREATE TABLE IF NOT EXISTS removals (job INTEGER PRIMARY KEY, removal TEXT NOT NULL);
+-- who has submitted a job, and whether its dataset was meant to be a new one
+CREATE TABLE IF NOT EXISTS senders (
+    job INTEGER PRIMARY KEY,
+    sender TEXT NOT NULL,
+    sender_id TEXT NOT NULL,
+    is_new INTEGER NOT NULL
+);
+-- who has sent a dataset, a store or a folder of copies, by the name of its file or folder
+CREATE TABLE IF NOT EXISTS owners (
+    name TEXT PRIMARY KEY,
+    sender TEXT NOT NULL,
+    sender_id TEXT NOT NULL
+);

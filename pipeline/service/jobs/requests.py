@@ -27,6 +27,7 @@ from vsodpipe.service.data.runs import RUN_RECORDS
 from vsodpipe.service.jobs.conflicts import Locks, list_locks
 from vsodpipe.service.jobs.job_record import JobRecord
 from vsodpipe.service.jobs.kinds import KINDS, Rule, confine_value, list_available_options
+from vsodpipe.service.senders import UNKNOWN, Sender
 from vsodpipe.service.server.settings import Settings
 
 _MAX_VALUES = 1000
@@ -49,6 +50,9 @@ class Request:
     """The job that has to succeed first."""
     removal: UploadRemoval | None = None
     """What the server finishes after the command."""
+    sender: Sender = UNKNOWN
+    is_new: bool = False
+    """Whether the sender means to make a dataset, and not to add to one."""
 
     @property
     def digest(self) -> str:

@@ -2,6 +2,7 @@
 
 import asyncio
 import re
+from dataclasses import replace
 from functools import reduce
 from operator import or_
 from pathlib import Path
@@ -16,12 +17,13 @@ from starlette.responses import FileResponse, Response, StreamingResponse
 from vsodpipe.errors import UsageError
 from vsodpipe.service.data.job_inputs import describe_inputs
 from vsodpipe.service.input_files import JobInputs
-from vsodpipe.service.jobs import events, requests
+from vsodpipe.service.jobs import events, ownership, requests
 from vsodpipe.service.jobs import results as job_results
 from vsodpipe.service.jobs.job_record import JobRecord
 from vsodpipe.service.jobs.kinds import KINDS
 from vsodpipe.service.jobs.queue import OPEN
 from vsodpipe.service.jobs.runner import Runner
+from vsodpipe.service.senders import Sender
 from vsodpipe.service.server import guard, schemas
 from vsodpipe.service.server.settings import Settings
 
@@ -40,6 +42,8 @@ class Submission(BaseModel):
     arguments: dict[str, Any] = Field(default_factory=dict)
     after: int | None = Field(None, gt=0, le=2**53)
     """The job that has to be done first; if that fails, this one is cancelled."""
+    is_new: bool = False
+    """Refuse the job if, at its start, another sender has a dataset of the name that it writes."""
 
 
 class Login(BaseModel):
@@ -56,6 +60,7 @@ def _build_submission_model(kind: str) -> type[BaseModel]:
         "kind": (Literal[kind], ...),
         "arguments": (arguments, None),
         "after": (int | None, Submission.model_fields["after"]),
+        "is_new": (bool, Submission.model_fields["is_new"]),
     }
     return create_model(f"{arguments.__name__}Job", **fields)
 
@@ -94,7 +99,10 @@ async def submit_job(
     request: Request, response: Response, asked: Annotated[Submission, Body(), _AS_ANY_KIND]
 ) -> JobRecord:
     """Submit a job (201); a request that equals an open job returns that job (200)."""
-    job, is_new = _get_runner(request).submit_or_reuse(asked.kind, asked.arguments, asked.after)
+    sender = Sender.read_headers(request.headers)
+    job, is_new = _get_runner(request).submit_or_reuse(
+        asked.kind, asked.arguments, asked.after, sender=sender, is_new=asked.is_new
+    )
     response.status_code = 201 if is_new else 200
     return job
 
@@ -102,7 +110,11 @@ async def submit_job(
 @router.post("/api/jobs/check", status_code=204)
 async def check_job(request: Request, asked: Annotated[Submission, Body(), _AS_ANY_KIND]) -> None:
     """Check a request for a job without submitting it, as before a long upload."""
-    requests.validate_request(asked.kind, asked.arguments, request.app.state.settings)
+    runner = _get_runner(request)
+    checked = requests.validate_request(asked.kind, asked.arguments, runner.settings)
+    checked = replace(checked, sender=Sender.read_headers(request.headers), is_new=asked.is_new)
+    owners = runner.queue.list_owners()
+    await asyncio.to_thread(ownership.check_target, checked, owners, runner.settings)
 
 
 @router.post("/api/jobs/inputs")
@@ -241,6 +253,7 @@ async def log_in(request: Request, login: Login) -> Response:
         max_age=_SESSION_SECONDS,
         httponly=True,
         samesite="strict",
-        secure=request.url.scheme == "https",
+        secure=request.headers.get("origin", "").startswith("https:"),  # a proxy does the TLS
+        path=None,  # so that of this URL, which has the prefix of a proxy
     )
     return response

@@ -13,10 +13,11 @@ from typing import Any
 from vsodpipe import record_files
 from vsodpipe.errors import UsageError, VsodpipeError
 from vsodpipe.service.data.removal import UploadRemoval, finish_removal
-from vsodpipe.service.jobs import processes, requests
+from vsodpipe.service.jobs import ownership, processes, requests
 from vsodpipe.service.jobs.hub import Hub
 from vsodpipe.service.jobs.job_record import JobRecord
 from vsodpipe.service.jobs.queue import OPEN, Queue
+from vsodpipe.service.senders import UNKNOWN, Sender
 from vsodpipe.service.server.settings import Settings
 
 LOG = logging.getLogger("vsodpipe.service")
@@ -57,14 +58,16 @@ class Runner:
 
     # requests
 
-    def submit(self, kind: str, arguments: dict[str, Any]) -> JobRecord:
+    def submit(
+        self, kind: str, arguments: dict[str, Any], sender: Sender = UNKNOWN, is_new: bool = False
+    ) -> JobRecord:
         """Return the job for a request, possibly an existing one. Raises UsageError."""
-        return self.submit_or_reuse(kind, arguments)[0]
+        return self.submit_or_reuse(kind, arguments, sender=sender, is_new=is_new)[0]
 
-    def submit_removal(self, removal: UploadRemoval) -> JobRecord:
+    def submit_removal(self, removal: UploadRemoval, sender: Sender = UNKNOWN) -> JobRecord:
         """Return a job that takes a video out of its store, and then finishes the `removal`."""
         arguments = {"name": f"./{removal.store_name}", "remove": [removal.video]}
-        return self.submit_or_reuse("pack", arguments, removal=removal)[0]
+        return self.submit_or_reuse("pack", arguments, removal=removal, sender=sender)[0]
 
     def submit_or_reuse(
         self,
@@ -72,17 +75,22 @@ class Runner:
         arguments: dict[str, Any],
         after: int | None = None,
         removal: UploadRemoval | None = None,
+        sender: Sender = UNKNOWN,
+        is_new: bool = False,
     ) -> tuple[JobRecord, bool]:
         """Return the job for a request, and whether it is new.
 
-        It starts when the job `after` is done, and is cancelled if that fails.
+        It starts when the job `after` is done, and is cancelled if that fails. `is_new` says that
+        its dataset did not exist when the sender began to upload.
         """
         request = requests.validate_request(kind, arguments, self.settings)
+        is_new = is_new or ownership.is_target_new(request, self.settings.data)
+        request = replace(request, after=after, removal=removal, sender=sender, is_new=is_new)
         try:
             predecessor = None if after is None else self.queue.get(after)
         except KeyError:
             raise UsageError(f"after: no such job: {after}.") from None
-        job, new = self.queue.submit(replace(request, after=after, removal=removal))
+        job, new = self.queue.submit(request)
         if new:
             self._report_state(job["id"], "queued", kind=kind)
             self._due.set()
@@ -199,6 +207,7 @@ class Runner:
         """Run a job and store its result."""
         code = last_line = process = None
         try:
+            await self._check_ownership(job)
             words = requests.build_command_line(self.queue.get(job), self.settings)
             process = await processes.start_job(words, self.get_output_file(job), self.settings)
             self._active[job] = process
@@ -219,6 +228,7 @@ class Runner:
                 )
             code = exit_code
         except (VsodpipeError, OSError) as error:
+            code = error.exit_code if isinstance(error, ownership.TakenError) else None
             last_line = self.settings.hide_paths(str(error))
         except Exception as error:
             LOG.exception("job", extra={"job": job})
@@ -230,6 +240,20 @@ class Runner:
         self._active.pop(job, None)
         self._cancelled.discard(job)
         self._due.set()
+
+    async def _check_ownership(self, job: int) -> None:
+        """Refuse or warn if a job writes to another sender's dataset; record who makes one."""
+        record = self.queue.get(job)
+        sender, is_new = self.queue.get_sender(job)
+        request = requests.validate_request(record["kind"], record["arguments"], self.settings)
+        request = replace(request, sender=sender, is_new=is_new)
+        owners = self.queue.list_owners()
+        warning = await asyncio.to_thread(ownership.check_target, request, owners, self.settings)
+        if warning:
+            with suppress(OSError), open(self.get_log_file(job), "a", encoding="utf-8") as log:
+                log.write(f"warning: {warning}\n")
+        if name := ownership.name_claim(request, self.settings.data):
+            await self._retry_write(lambda: self.queue.set_owner(name, sender))
 
     async def _read_stderr(self, job: int, process: processes.Process) -> AsyncIterator[str]:
         """Read progress from the process; write its other output to the log, and yield it."""

@@ -1,8 +1,20 @@
 // Helpers for elements, requests and formatting. Text is always inserted as text, never as markup.
 
+// The address of the server, with the path prefix of a proxy. The API's URLs lack that prefix.
+const PREFIX = location.pathname.replace(/\/[^/]*$/, "");
+export const SERVER = location.origin + PREFIX;
+export const locate = (url) => (url?.startsWith("/") ? PREFIX + url : url);
+
+// A browser knows neither user nor machine, so it gets a name of its own.
+const nameBrowser = () => {
+  if (!localStorage.getItem("vsodpipe-sender")) localStorage.setItem("vsodpipe-sender", `browser ${Math.random().toString(36).slice(2, 6)}`);
+  return localStorage.getItem("vsodpipe-sender");
+};
+
 const fill = (element, attributes, children) => {
   for (const [key, value] of Object.entries(attributes)) {
     if (key.startsWith("on")) element.addEventListener(key.slice(2), value);
+    else if (key === "href") element.setAttribute(key, locate(value));
     else if (value === true) element.setAttribute(key, "");
     else if (value !== false && value != null) element.setAttribute(key, value);
   }
@@ -55,15 +67,15 @@ export const attempt = async (place, task) => {
 // Send a request to the API; errors have the message of the server.
 export const ask = async (path, { method = "GET", json, ...more } = {}) => {
   const body = json === undefined ? more.body : JSON.stringify(json);
-  const headers = { ...(json === undefined ? {} : { "content-type": "application/json" }), ...more.headers };
+  const headers = { "x-requested-with": "vsodpipe", "x-sender": nameBrowser(), ...(json === undefined ? {} : { "content-type": "application/json" }), ...more.headers };
   let answer;
   try {
-    answer = await fetch(path, { method, body, headers, cache: "no-store" });
+    answer = await fetch(locate(path), { method, body, headers, cache: "no-store", signal: more.signal });
   } catch (fault) {
     throw Object.assign(new Error("the server does not respond."), { status: 0, fault });
   }
   const kind = answer.headers.get("content-type") ?? "";
-  const value = kind.startsWith("application/json") ? await answer.json() : await answer.text();
+  const value = kind.startsWith("application/json") && answer.status !== 204 ? await answer.json() : await answer.text();
   if (!answer.ok) throw Object.assign(new Error(value.error ?? `the server answered ${answer.status}.`), { status: answer.status });
   return value;
 };

@@ -1,6 +1,7 @@
 // Jobs: their cards with progress and errors, the view of all jobs, logs, and the import of an archive.
 import { openCommandForm } from "./command_form.js";
-import { ask, at, attempt, count, createButton, createFault, duration, h, redraw, table, when } from "./dom.js";
+import { startCopies } from "./copies.js";
+import { ask, at, attempt, count, createButton, createFault, duration, h, locate, name, redraw, table, when } from "./dom.js";
 import { cancelJob, complain, emit, isOpen, listJobs, loadJobs, noteJob, on, state } from "./state.js";
 import { sendFile } from "./upload.js";
 
@@ -50,7 +51,7 @@ export const createJobCard = (job, title = job.title) => {
   const onCancel = () => confirm(`Cancel job ${job.id} (${job.title})? It may be someone else's.`) && cancelJob(job).catch(complain);
   return h("article", { class: "card job", "data-job": job.id },
     h("div", { class: "line" },
-      h("div", { class: "what" }, createTitle(job, title), createBadge(job)),
+      h("div", { class: "what" }, createTitle(job, title), createBadge(job), job.sender && h("span", { class: "soft" }, "from ", name(job.sender))),
       h("span", { class: "buttons" }, createLogButton(job),
         isOpen(job) && createButton("Cancel", `cancel-${job.id}`, onCancel, { "aria-label": `cancel job ${job.id}` }))),
     // a bar without a value is animated: the job runs but has not reported progress yet
@@ -86,6 +87,7 @@ export const drawJobs = () => {
       h("summary", {}, `${folded.length} more open jobs`), folded));
   const columns = [
     ["job", createTitle],
+    ["sender", (job) => name(job.sender ?? "-")],
     ["state", createBadge],
     ["ended", (job) => when(job.ended)],
     ["took", (job) => (job.started ? duration(job.ended - job.started) : "-")],
@@ -108,7 +110,7 @@ const showLog = (job) => {
     text.textContent = lines.join("\n") || "No output yet.";
     if (isAtEnd) text.scrollTop = text.scrollHeight;
   };
-  const source = new EventSource(`/api/events?job=${job.id}`);
+  const source = new EventSource(locate(`/api/events?job=${job.id}`));
   source.addEventListener("line", (event) => {
     lines.push(JSON.parse(event.data).text);
     if (lines.length > MAX_LOG_LINES) lines.shift();
@@ -140,5 +142,6 @@ const importArchive = async (event) => {
 
 export const startJobs = () => {
   on("progress", showProgress);
+  startCopies();
   at("import").addEventListener("submit", importArchive);
 };

@@ -1,6 +1,6 @@
 // Drop a video, watch its job, play the result, share its link, download or delete it.
 // The address #job-N shows the result of that job and nothing else.
-import { ask, at, attempt, createCopyButton, h, setChoices } from "./dom.js";
+import { ask, at, attempt, createCopyButton, h, locate, SERVER, setChoices } from "./dom.js";
 import { describeProgress } from "./jobs.js";
 import { noteJob, on, readAddress, state } from "./state.js";
 import { sendFile } from "./upload.js";
@@ -29,7 +29,7 @@ const createCard = (title) => {
   return { ...parts, whole, state: null };
 };
 
-const createShareButton = (job) => createCopyButton("Copy link", `${location.origin}/#job-${job.id}`);
+const createShareButton = (job) => createCopyButton("Copy link", `${SERVER}/#job-${job.id}`);
 
 const createDeleteButton = (job, card) => {
   const onclick = async () => {
@@ -54,7 +54,7 @@ const createPlayer = (video, sources) => {
   const buttons = sources.map((source) => h("button", { type: "button", onclick: () => select(source) }, source.label));
   const select = (chosen) => {
     const time = player.currentTime;
-    player.src = chosen.url;
+    player.src = locate(chosen.url);
     player.currentTime = time;
     player.classList.toggle("transparent", chosen.form === "webm");
     sources.forEach((source, i) => buttons[i].setAttribute("aria-pressed", source === chosen));

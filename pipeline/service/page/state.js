@@ -1,5 +1,5 @@
 // What the page knows of the server and of the address. Views draw from it whenever it changes.
-import { ask, at } from "./dom.js";
+import { ask, at, locate } from "./dom.js";
 
 const OPEN = ["queued", "waiting", "running"];
 export const STEPS = ["videos", "prepare", "dataset", "train"];
@@ -109,7 +109,7 @@ export const loadJobs = async (before = null) => {
 };
 
 export const followJobs = () => {
-  const source = new EventSource("/api/events");
+  const source = new EventSource(locate("/api/events"));
   const listen = (kind, listener) => source.addEventListener(kind, (event) => listener(JSON.parse(event.data)));
   const catchUp = () => {
     at("state").textContent = "";

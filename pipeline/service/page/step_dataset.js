@@ -1,5 +1,5 @@
 // Step 3: look at a dataset, select from it by its statistics, and stream it from elsewhere.
-import { ask, at, bytes, count, counted, createButton, createFault, getFileName, h, redraw } from "./dom.js";
+import { ask, at, bytes, count, counted, createButton, createFault, getFileName, h, redraw, SERVER } from "./dom.js";
 import { drawFilter, hideFilter, showFilter, startFilter } from "./filter.js";
 import { createJobCard } from "./jobs.js";
 import { findManifests } from "./manifests.js";
@@ -30,7 +30,7 @@ const createFacts = (dataset) => {
     Contents: `${dataset.videos ? `${counted(dataset.videos, "video")}, ` : ""}${counted(dataset.frames, "frame")}, ${count(dataset.masks)} with a mask`,
     Flow: describeFlow(dataset),
     Store: dataset.stores.map(describeStore).join("; ") || "none",
-    ...(dataset.stores.length && { "Store URL": h("code", {}, location.origin + dataset.stores[0].url) }),
+    ...(dataset.stores.length && { "Store URL": h("code", {}, SERVER + dataset.stores[0].url) }),
     Manifest: dataset.manifests.length ? dataset.manifests.map((url) => [h("a", { href: url, target: "_blank" }, getFileName(url)), " "]) : "none",
   };
   const [step, label] = dataset.manifests.length ? ["train", "Next: train"] : ["prepare", "Prepare it for training"];

@@ -1,5 +1,5 @@
 // The Python that streams a dataset from another machine: the frames and the split of its chosen manifest.
-import { counted, createCopyButton, h } from "./dom.js";
+import { counted, createCopyButton, h, SERVER } from "./dom.js";
 import { findUnsavedExpression } from "./filter.js";
 import { findManifests } from "./manifests.js";
 import { state } from "./state.js";
@@ -36,7 +36,7 @@ export const createStreaming = (dataset) => {
   if (isPending) return h("div", { class: "card streaming soft" }, "The code follows the manifest…");
   const source = chooseSource(dataset, manifest);
   if (!source) return null;
-  const url = location.origin + source.path;
+  const url = SERVER + source.path;
   const program = writeProgram(url, source);
   const address = h("code", { class: "command", id: "store-url" }, url);
   const code = h("pre", { id: "store-code" }, program);
@@ -46,5 +46,5 @@ export const createStreaming = (dataset) => {
     source.isOutdated && h("p", { class: "warning" }, "Videos of this manifest have changed since it was written. Save the selection again."),
     Boolean(findUnsavedExpression(dataset.name, manifest)) && h("p", { class: "warning" }, "The filter is not in this code yet. Save it as a manifest."),
     code,
-    state.machine.token && h("p", { class: "note" }, "First set ", h("code", {}, `VSODPIPE_SERVER=${location.origin}`), " and ", h("code", {}, "VSODPIPE_TOKEN"), "."));
+    state.machine.token && h("p", { class: "note" }, "First set ", h("code", {}, `VSODPIPE_SERVER=${SERVER}`), " and ", h("code", {}, "VSODPIPE_TOKEN"), "."));
 };

@@ -1,11 +1,11 @@
 // The thumbnails in the table of videos. Each is loaded when it comes into view.
-import { h } from "./dom.js";
+import { h, locate } from "./dom.js";
 
 // loading="lazy" would fetch all rows within thousands of pixels
 const observer = new IntersectionObserver((entries) => {
   for (const { target } of entries.filter((entry) => entry.isIntersecting)) {
     observer.unobserve(target);
-    target.src = target.dataset.src;
+    target.src = locate(target.dataset.src);
   }
 });
 

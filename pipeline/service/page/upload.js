@@ -1,7 +1,14 @@
 // Uploads: resumable ones of single files, and folders as one archive.
 import { ask, bytes } from "./dom.js";
 
-const SLICE_BYTES = 8 * 2 ** 20;
+// The size of the parts follows the link and the limit of a proxy, as in part_size.py.
+const [MIN_BYTES, FIRST_BYTES, MAX_BYTES] = [2 ** 13, 2 ** 19, 8 * 2 ** 20];
+const [QUICK_MS, SLOW_MS] = [2000, 15000];
+const PARTS_AFTER_FAILURE = 16;
+const TIMEOUT_MS = 180000; // of one part; the last one includes the check of the file
+const PATIENCE_MS = 60000; // without progress
+const RETRIED = [0, 408, 409, 429, 502, 503, 504];
+const part = { bytes: FIRST_BYTES, limit: MAX_BYTES, toWait: 0 };
 const TAR_BLOCK = 512;
 
 // An interrupted upload of the same file is resumed.
@@ -23,14 +30,43 @@ const beginUpload = async (file, purpose) => {
   return upload;
 };
 
+// Send the next part of an upload, and return its state. Parts shrink until one arrives.
+const sendPart = async (file, upload) => {
+  let failingSince = null;
+  for (let state = upload; ; state = null) {
+    const started = Date.now();
+    const body = file.slice(upload.offset, upload.offset + part.bytes);
+    const half = Math.max(MIN_BYTES, Math.floor(body.size / 2));
+    try {
+      state ??= await ask(`/api/uploads/${upload.id}`); // an interrupted part may have arrived
+      if (state.offset !== upload.offset) return state;
+      const headers = { "upload-offset": String(upload.offset) };
+      state = await ask(`/api/uploads/${upload.id}`, { method: "PATCH", body, headers, signal: AbortSignal.timeout(TIMEOUT_MS) });
+      if (body.size && state.offset === upload.offset) throw Object.assign(new Error("no bytes have arrived."), { status: 0 });
+      const took = Date.now() - started;
+      part.toWait -= 1;
+      if (took > SLOW_MS) part.bytes = half;
+      else if (took < QUICK_MS && part.toWait <= 0 && body.size === part.bytes) part.bytes = Math.min(2 * part.bytes, part.limit);
+      return state;
+    } catch (fault) {
+      if (fault.status === 413 && body.size <= MIN_BYTES) throw new Error("a proxy refuses the upload. Raise its limit, which is client_max_body_size in nginx.");
+      if (fault.status === 413) part.bytes = part.limit = half;
+      else if (!RETRIED.includes(fault.status) || Date.now() - (failingSince ??= Date.now()) > PATIENCE_MS) throw fault;
+      else {
+        Object.assign(part, { bytes: half, toWait: PARTS_AFTER_FAILURE });
+        await new Promise((resolve) => setTimeout(resolve, 1000));
+      }
+    }
+  }
+};
+
 // Send a file for a purpose: {dataset}, {predict} or {sources}. Return the finished upload.
 export const sendFile = async (file, purpose, bar, status) => {
   let upload = await beginUpload(file, purpose);
   do {
     [bar.max, bar.value] = [file.size, upload.offset];
     status.textContent = `sending ${file.name}: ${bytes(upload.offset)} of ${bytes(file.size)}`;
-    const body = file.slice(upload.offset, upload.offset + SLICE_BYTES);
-    upload = await ask(`/api/uploads/${upload.id}`, { method: "PATCH", body, headers: { "upload-offset": String(upload.offset) } });
+    upload = await sendPart(file, upload);
   } while (upload.offset < file.size);
   localStorage.removeItem(getResumeKey(file, purpose));
   return upload;

@@ -1,6 +1,6 @@
 // The viewer: a video's frames beside their flow, masks and saliency maps.
 // A click moves it into the close-up, a dialog in which one of these fills the window.
-import { ask, at, count, createButton, createFault, h } from "./dom.js";
+import { ask, at, count, createButton, createFault, h, locate } from "./dom.js";
 import { emit } from "./state.js";
 
 const PANES = { img: "frame", flow: "flow", gt: "mask", objects: "objects" };
@@ -83,7 +83,7 @@ const drawVideo = (select, video) => {
     const main = (isEnlarged() && panes.find(({ title }) => title === largePane)) || panes[0];
     main.figure.append(notes);
     for (const { getFrame, image, figure } of panes) {
-      const url = getFrame(shown.frame);
+      const url = locate(getFrame(shown.frame));
       figure.classList.toggle("none", !url);
       if (!figure.classList.toggle("large", isEnlarged() && figure === main.figure)) figure.classList.remove("zoomed");
       if (!url) image.removeAttribute("src");

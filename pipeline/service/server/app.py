@@ -19,7 +19,7 @@ from starlette.types import ASGIApp, Receive, Scope, Send
 
 from vsodpipe import __version__
 from vsodpipe.errors import VsodpipeError
-from vsodpipe.service.data import files, inputs, sources, state, upload
+from vsodpipe.service.data import copies, files, inputs, sources, state, upload
 from vsodpipe.service.data.watch import watch_folder
 from vsodpipe.service.jobs import routes as jobs_routes
 from vsodpipe.service.jobs.hub import Hub
@@ -141,6 +141,7 @@ async def _run_background_tasks(app: FastAPI) -> AsyncIterator[None]:
     runner: Runner = app.state.jobs
     app.state.closing = runner.hub.closing
     work = app.state.work = [asyncio.create_task(runner.run())]
+    work.append(asyncio.create_task(copies.expire_copies(settings, runner)))
     if settings.watch is not None:
         work.append(asyncio.create_task(watch_folder(settings, runner)))
     for task in work:

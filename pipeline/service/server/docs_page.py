@@ -30,7 +30,7 @@ def render_docs_page(document: dict[str, Any]) -> str:
         '<!doctype html><html lang="en"><meta charset="utf-8">'
         '<meta name="viewport" content="width=device-width"><meta name="color-scheme" '
         'content="light dark"><title>vsodpipe API</title>'
-        f'<h1>vsodpipe {escape(__version__)}</h1><p>OpenAPI document: <a href="/openapi.json">'
+        f'<h1>vsodpipe {escape(__version__)}</h1><p>OpenAPI document: <a href="openapi.json">'
         "openapi.json</a>. Example: <code>POST /api/jobs {&quot;kind&quot;: &quot;flow&quot;, "
         "&quot;arguments&quot;: {&quot;names&quot;: [&quot;DAVIS_train&quot;]}}</code>. "
         f"* required.</p>{''.join(parts)}</html>"

@@ -50,6 +50,8 @@ class Job(_Body):
     arguments: dict[str, Any]
     command: str
     title: str
+    sender: str | None
+    """What the client has stated in the header X-Sender, such as USER@MACHINE."""
     data_set: str | None
     state: JobState
     waits_for: list[int]
@@ -104,6 +106,7 @@ class Upload(_Body):
     offset: int
     """The bytes that have arrived."""
     job: int | None
+    sender: str | None = None
     left_out: list[str] = []
     """After the last bytes for `sources`: the files that are no videos, frames or labels."""
 
@@ -112,6 +115,30 @@ class UploadList(_Body):
     """The unfinished uploads."""
 
     uploads: list[Upload]
+
+
+class Copies(_Body):
+    """The files that one client has sent for a dataset, or for one `flow` command."""
+
+    folder: str
+    dataset: str | None
+    sender: str | None
+    files: int
+    bytes: int
+    largest: list[str]
+    """The names of the largest files."""
+    sent: float
+    """When the client has last used them, in seconds since the epoch."""
+    used_by: list[str]
+    """The datasets, stores and manifests that refer to them."""
+    expires: float | None
+    """When they are deleted; null while they are used."""
+
+
+class CopiesList(_Body):
+    """All folders of copies."""
+
+    copies: list[Copies]
 
 
 class SourceVideo(_Body):
