@@ -12,6 +12,7 @@ import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, suppress
+from contextvars import copy_context
 from pathlib import Path
 from typing import BinaryIO
 
@@ -143,9 +144,10 @@ class ShardCache:
     def _download_parts(self, url: str, file: BinaryIO, size: int) -> bool:
         """Download parts in parallel. Returns False if the server only sends whole files."""
         writing = threading.Lock()
+        context = copy_context()  # with any `remote.bypass_caches`
 
         def download_part(start: int) -> bool:
-            data = remote.read_range(url, start, min(start + PART_BYTES, size))
+            data = context.copy().run(remote.read_range, url, start, min(start + PART_BYTES, size))
             if data is None:
                 self._sends_parts = False
                 return False

@@ -68,6 +68,20 @@ def open_container(
 
     During an update, they are all of the old store or all of the new one.
     """
+    try:
+        with remote.bypass_caches():
+            return _open_revision(url, container, cache, cache_bytes, allow_damage)
+    except DataError:
+        # A cache that ignores no-cache may have mixed the files of two revisions.
+        if not (key := updates.make_cache_key(url, name_root(container))):
+            raise
+    with remote.bypass_caches(key):
+        return _open_revision(url, container, cache, cache_bytes, allow_damage)
+
+
+def _open_revision(
+    url: str, container: Container, cache: Path | None, cache_bytes: int, allow_damage: bool
+) -> tuple[Files, schema.Parts]:
     root = name_root(container)
     revision = updates.read_revision(url, root)
     may_discard = container != "zarr"

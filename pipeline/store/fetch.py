@@ -4,6 +4,7 @@ Remote ranges are requested in parallel. With a cache, shards are downloaded who
 server that only sends whole files (`python -m http.server`) gets a temporary cache.
 """
 
+import errno
 import logging
 import os
 import shutil
@@ -11,7 +12,7 @@ import tempfile
 import weakref
 from collections import deque
 from collections.abc import Sequence
-from contextlib import suppress
+from contextlib import AbstractContextManager, nullcontext, suppress
 from functools import cache
 from pathlib import Path
 from typing import Any
@@ -36,6 +37,7 @@ MAX_OPEN_FILES = 256
 """Files of all local stores that a process keeps open; at most a quarter of its limit."""
 OPEN_FILE_LIMIT = 1024
 """The limit of open files is raised to this, the usual one on Linux."""
+_REPLACED = "was replaced while it was read. Run again."
 
 Range = tuple[str, int, int]
 """File name, first byte, and the byte after the last one."""
@@ -92,6 +94,8 @@ class Files:
         self.staged = updates.StagedFiles(self.location, self.revision.staged_files)
         self.tags: dict[str, str] = {}
         """A hash of the content of shards, by name, under which the cache keeps them."""
+        self._outdated: dict[str, str] = {}
+        """The files that an HTTP cache may have in an earlier version, and a key to bypass it."""
         self._first_stamps: dict[str, str] = {}
         self._opened: dict[str, _OpenFile] = {}
 
@@ -115,10 +119,14 @@ class Files:
             return [read_bytes(self.path(name)) for name in names]
         return self._fetch_ranges([(name, None, None) for name in names])
 
-    def size(self, name: str) -> int | None:
-        """Return the size of a local file in bytes, None if it is missing or remote."""
+    def size(self, name: str, *, fresh: bool = False) -> int | None:
+        """Return the size of a local file in bytes, None if it is missing or remote.
+
+        Unless it is `fresh`, it may be from the cache of NFS.
+        """
+        read_status = updates.read_fresh_status if fresh else os.stat
         try:
-            return os.stat(self._resolve_path(name)).st_size if self.is_local else None
+            return read_status(self._resolve_path(name)).st_size if self.is_local else None
         except OSError:
             return None
 
@@ -149,7 +157,14 @@ class Files:
         file = self._open_file(name)
         views = [slot.data.cast("B") for slot in slots]
         while views:  # a read may return early
-            count = file.read_at(views, start) if start >= 0 else 0
+            try:
+                count = file.read_at(views, start) if start >= 0 else 0
+            except OSError as error:
+                if error.errno != errno.ESTALE:
+                    raise
+                # On NFS, an open file is lost when another machine replaces it.
+                self._opened.pop(name, None)
+                raise ReplacedError(f"{self.path(name)}: {_REPLACED}") from error
             if not count:
                 raise corruption_error(self.path(name), "truncated")
             start += count
@@ -164,23 +179,38 @@ class Files:
         return self.is_local or self.cache is not None
 
     def discard_copy(self, error: Exception, discarded: set[str]) -> bool:
-        """Take the file that `error` calls corrupt out of the cache; return whether to read again.
+        """Distrust cached copies of the file that `error` calls corrupt; return whether to reread.
 
-        `discarded` collects these files, so that each is downloaded only once more.
+        The copy may be in our cache, or in an HTTP cache. `discarded` collects these files, so that
+        each is downloaded only once more.
         """
-        if self.cache is None or not isinstance(error, CorruptError) or error.file in discarded:
+        may_be_cached = self.cache is not None or remote.is_web_url(self.url)
+        if not may_be_cached or not isinstance(error, CorruptError) or error.file in discarded:
             return False
         discarded.add(error.file)
         name = next((name for name in list(self.tags) if self.path(name) == error.file), "")
-        for url in (error.file, self.path("")):  # a shard, or the archive around it
-            self.cache.discard_file(url, self._get_tag(name))
+        if remote.is_web_url(self.url):
+            self._outdated[name] = updates.make_cache_key(
+                self.url, self.staged.locate(name), self.revision
+            )
+        if self.cache is not None:
+            for url in (error.file, self.path("")):  # a shard, or the archive around it
+                self.cache.discard_file(url, self._get_tag(name))
         return True
+
+    def _choose_caching(self, key: str | None) -> AbstractContextManager[None]:
+        """Return the context of a request. Only outdated files have a `key`."""
+        return nullcontext() if key is None else remote.bypass_caches(key)
+
+    def _download_file(self, cache: ShardCache, name: str) -> Path:
+        with self._choose_caching(self._outdated.get(name)):
+            return cache.fetch_file(self.path(name), self._get_tag(name))
 
     def prefetch(self, names: Sequence[str]) -> None:
         """Download remote files to the cache, if there is one."""
         if self.cache is not None:
             for name in names:
-                self.cache.fetch_file(self.path(name), self._get_tag(name))
+                self._download_file(self.cache, name)
 
     def _open_file(self, name: str) -> _OpenFile:
         """Return an open file.
@@ -195,9 +225,7 @@ class Files:
         if self.is_local:  # its frames are verified only once, and its index is read only once
             stamp = updates.format_stamp(os.fstat(file.descriptor))
             if self._first_stamps.setdefault(name, stamp) != stamp:
-                raise ReplacedError(
-                    f"{self.path(name)}: was replaced while it was read. Run again."
-                )
+                raise ReplacedError(f"{self.path(name)}: {_REPLACED}")
         # cached files are opened each time, to update their last use
         if self.cache is None and hasattr(os, "preadv"):
             self._opened[name] = file
@@ -220,7 +248,7 @@ class Files:
         try:
             while self.cache is not None:
                 with suppress(FileNotFoundError):  # evicted in the meantime
-                    return _OpenFile(self.cache.fetch_file(self.path(name), self._get_tag(name)))
+                    return _OpenFile(self._download_file(self.cache, name))
             return _OpenFile(self._resolve_path(name))
         except OSError as error:
             raise DataError(
@@ -233,7 +261,17 @@ class Files:
 
         If the server sends whole files instead, keep them in a temporary cache.
         """
-        parts = remote.read_ranges([(self.path(name), first, end) for name, first, end in wanted])
+        keys = [self._outdated.get(name) for name, _, _ in wanted]
+        answers = {}
+        for key in set(keys):
+            requests = [
+                (self.path(name), first, end)
+                for (name, first, end), own_key in zip(wanted, keys, strict=True)
+                if own_key == key
+            ]
+            with self._choose_caching(key):
+                answers[key] = iter(remote.read_ranges(requests))
+        parts = [next(answers[key]) for key in keys]
         ranges = [(name, first, end) for name, first, end in wanted if first is not None and end]
         if len(ranges) < len(wanted) or all(
             len(part) <= end - first for part, (_, first, end) in zip(parts, ranges, strict=True)

@@ -26,6 +26,7 @@ from vsodpipe.arrays import find_array, get_array
 from vsodpipe.errors import DataError, RemoteError, counted, unknown
 from vsodpipe.flows import colour
 from vsodpipe.flows.flow_options import FlowOptions
+from vsodpipe.io import remote
 from vsodpipe.io.files import summarise_error
 from vsodpipe.io.text import make_name_key
 from vsodpipe.store import containers, schema, shards, updates
@@ -338,10 +339,8 @@ class Store(StoreTables):
                     raise
                 continue
             # Local frames are verified only once, and a copy may have overwritten their open files.
-            if (
-                not files.is_local
-                or updates.read_stamp(files.location, self._root) == files.revision.root
-            ):
+            stamp = files.revision.root
+            if not files.is_local or updates.has_stamp(files.location, self._root, stamp):
                 return result
             self._successor = Successor(self.reopen())
         raise updates.make_restless_error(self.url)
@@ -350,16 +349,19 @@ class Store(StoreTables):
         """Return the store as it is now, if an update may have caused the `error` of a read."""
         files = self._files
         try:
-            revision = updates.read_revision(files.location, self._root)
+            key = updates.make_cache_key(files.location, self._root)
+            with remote.bypass_caches(key):
+                revision = updates.read_revision(files.location, self._root)
         except RemoteError:  # an outage, which `error` tells of
             return None
         if isinstance(error, RemoteError) and revision.root is None:  # access has ended
             return None
-        if revision != files.revision or isinstance(error, ReplacedError):
-            return self.reopen()
-        if not files.is_local and isinstance(error, shards.CorruptError):
-            newer = self.reopen()  # the stamps of some servers miss a change
-            return newer if newer.fingerprint != self.fingerprint else None
+        with remote.bypass_caches(key):
+            if revision != files.revision or isinstance(error, ReplacedError):
+                return self.reopen()
+            if not files.is_local and isinstance(error, shards.CorruptError):
+                newer = self.reopen()  # the stamps of some servers miss a change
+                return newer if newer.fingerprint != self.fingerprint else None
         return None
 
     def _read_frames(self, frames: NDArray[np.int64], outs: Mapping[str, NDArray[Any]]) -> None:

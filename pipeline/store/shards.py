@@ -18,6 +18,7 @@ from numpy.typing import NDArray
 from vsodpipe.errors import DataError
 from vsodpipe.flows.colour import Components
 from vsodpipe.flows.files import STEPS
+from vsodpipe.io.remote import is_web_url
 from vsodpipe.store import bounded_flow, h264
 
 Codec = Literal[
@@ -190,6 +191,8 @@ class CorruptError(DataError):
 def corruption_error(where: str, reason: str, remedy: str = "") -> CorruptError:
     """Return the error for a damaged file of a store."""
     remedy = remedy or "Copy the store again, or run vsodpipe store --check on it and re-pack it."
+    if is_web_url(where):
+        remedy += " If the server is behind a cache or a CDN, purge that first."
     error = CorruptError(f"{where}: corrupt: {reason}. {remedy}")
     error.file = where
     return error

@@ -5,8 +5,11 @@ see `pack.transaction.commit`. From `commit.json` on, the new store is complete,
 files is either still staged or in place. So readers neither wait nor repair, even if the writer was
 killed: they look in both places (`StagedFiles`). What they have read belongs together if the
 `Revision` is the same before and after.
+
+NFS and HTTP caches may answer with an earlier state, so a revision is always read past them.
 """
 
+import hashlib
 import json
 import os
 from collections.abc import Iterable, Iterator
@@ -65,6 +68,8 @@ class Revision(NamedTuple):
 
 def read_revision(url: str, root: str) -> Revision:
     """Return the present revision of a store whose metadata is in the file `root`."""
+    if root and "://" not in url:
+        _refresh_folders(url)
     staged_files = _read_commit(url) if root else frozenset()
     staged_root = read_stamp(url, f"{STAGED}/{root}") if staged_files else None
     # The root is looked at last, so that an update which has just ended shows in its stamp.
@@ -75,11 +80,32 @@ def read_revision(url: str, root: str) -> Revision:
     return Revision(read_stamp(url, root), staged_root, staged_files)
 
 
+def make_cache_key(url: str, name: str, revision: Revision | None = None) -> str:
+    """Return a key for `remote.bypass_caches`: that of a `revision`, or else one never used before.
+
+    It is empty unless a web server has the file `name`, and accepts a query that it does not know.
+    """
+    if not remote.is_web_url(url):
+        return ""
+    seed = os.urandom(8) if revision is None else f"{revision.root} {revision.staged_root}".encode()
+    key = hashlib.sha256(seed).hexdigest()[:16]
+    with remote.bypass_caches(key):
+        return "" if read_stamp(url, name) is None else key
+
+
+def _refresh_folders(url: str) -> None:
+    """Make NFS forget that it has found no commit, which it does when a folder is opened."""
+    for folder in (url, f"{url}/{record_files.PACK_JOURNAL}"):
+        with suppress(OSError):
+            os.scandir(folder).close()
+
+
 def _read_commit(url: str) -> frozenset[str]:
     """Return the files that a committed update has staged; none if there is no such update."""
     # A server may refuse what it does not have, or answer every path with a page of its own.
     with suppress(DataError, RefusedError, ValueError, LookupError, TypeError, RecursionError):
-        return frozenset(json.loads(read_bytes(remote.join_url(url, COMMIT)))["keep"])
+        with remote.bypass_caches():
+            return frozenset(json.loads(read_bytes(remote.join_url(url, COMMIT)))["keep"])
     return frozenset()
 
 
@@ -87,9 +113,32 @@ def read_stamp(url: str, name: str) -> str | None:
     """Return what changes when the file `name` of a store is replaced; None if it is missing."""
     path = remote.join_url(url, name)
     try:
-        return remote.read_status(path).stamp if "://" in url else format_stamp(os.stat(path))
+        if "://" not in url:
+            return format_stamp(read_fresh_status(path))
+        with remote.bypass_caches():
+            return remote.read_status(path).stamp
     except (OSError, DataError, RefusedError):
         return None
+
+
+def has_stamp(folder: str, name: str, stamp: str | None) -> bool:
+    """Return whether a local file still has `stamp`. If NFS remembers so, its server is spared."""
+    with suppress(OSError):
+        if format_stamp(os.stat(remote.join_url(folder, name))) == stamp:
+            return True
+    return read_stamp(folder, name) == stamp
+
+
+def read_fresh_status(path: str) -> os.stat_result:
+    """Return `os.stat(path)`, which NFS would take from its cache unless the file is opened."""
+    try:
+        descriptor = os.open(path, os.O_RDONLY | getattr(os, "O_NONBLOCK", 0))  # a pipe would wait
+    except PermissionError:
+        return os.stat(path)
+    try:
+        return os.fstat(descriptor)
+    finally:
+        os.close(descriptor)
 
 
 def format_stamp(status: os.stat_result) -> str:

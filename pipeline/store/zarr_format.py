@@ -131,7 +131,7 @@ def check_shard_sizes(files: Files, parts: schema.Parts) -> None:
     """Raise DataError if a shard of a local store is missing or has the wrong size."""
     for pixels in parts.pixels.values() if files.is_local else ():
         for name, size in zip(pixels.files, pixels.sizes, strict=True):
-            if (actual := files.size(name)) != size:
+            if files.size(name) != size and (actual := files.size(name, fresh=True)) != size:
                 reason = "missing" if actual is None else f"expected {size} bytes, got {actual}"
                 raise shards.corruption_error(files.path(name), reason)
 

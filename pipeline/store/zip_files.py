@@ -92,7 +92,7 @@ class ZipFiles(Files):
     def read_whole(self, names: Sequence[str]) -> Sequence[Data]:
         return self.read_ranges([(name, 0, self._find_member(name).file_size) for name in names])
 
-    def size(self, name: str) -> int | None:
+    def size(self, name: str, *, fresh: bool = False) -> int | None:
         return self._members[name].file_size if name in self._members else None
 
     def read_ranges(self, wanted: Sequence[Range]) -> Sequence[Data]:

@@ -30,6 +30,23 @@ class WebServer:
     """Path and range of each GET."""
     redirects: dict[str, str] = field(default_factory=dict)
     """The Location for a path."""
+    cache: str = ""
+    """A cache keeps files for ever. It obeys only the "header" no-cache, or only a new "query"."""
+    cached: dict[str, tuple[bytes, str]] = field(default_factory=dict)
+    """Its content and ETag by address."""
+    misses: list[str] = field(default_factory=list)
+    """The addresses for which it has read a file."""
+
+    def read_file(self, path: Path, request: BaseHTTPRequestHandler) -> tuple[bytes, str]:
+        address = request.path if self.cache == "query" else urlsplit(request.path).path
+        is_checked = self.cache == "header" and request.headers.get("Cache-Control") == "no-cache"
+        if address in self.cached and not is_checked:
+            return self.cached[address]
+        answer = path.read_bytes(), f'"{path.stat().st_ino}-{path.stat().st_mtime_ns}"'
+        if self.cache:
+            self.cached[address] = answer
+            self.misses.append(address)
+        return answer
 
 
 class _Handler(BaseHTTPRequestHandler):
@@ -56,8 +73,8 @@ class _Handler(BaseHTTPRequestHandler):
             page = "".join(f'<a href="{name}">x</a>' for name in ["../", "?C=N", *names])
             self._send(200, {"Content-Type": "text/html"}, page.encode(), fault)
             return
-        body = path.read_bytes()
-        headers = {"ETag": f'"{path.stat().st_ino}-{path.stat().st_mtime_ns}"'}
+        body, version = site.read_file(path, self)
+        headers = {"ETag": version}
         span = site.ranges and re.fullmatch(r"bytes=(\d+)-(\d*)", self.headers.get("Range", ""))
         if not span:
             self._send(200, headers, body, fault)

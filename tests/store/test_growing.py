@@ -1,5 +1,6 @@
 """Manifests and readers outlast the updates of their store."""
 
+import errno
 import json
 import os
 import pickle
@@ -18,6 +19,7 @@ from helpers import growing
 from helpers.growing import add_videos, check_video, make_video
 from helpers.serving import serving
 from helpers.systems import needs_posix
+from helpers.web import serve_site
 from vsodpipe.errors import DataError
 from vsodpipe.io.output import OutputFolder
 from vsodpipe.resolve import compact
@@ -161,6 +163,72 @@ def test_the_cache_keeps_unchanged_shards(tmp_path, caplog):
         counts.append(len(list(tmp_path.glob("shards/*.shard"))))
     assert counts == [3 * 3, 3 * 4], "only the last shard of each array is downloaded again"
     assert "damaged" not in caplog.text
+
+
+@needs_posix("preadv")
+def test_readers_on_nfs_follow_an_update(monkeypatch):
+    add_videos(DISK, 4)
+    reading, idle = Store(DISK), Store(DISK)
+    check_video(reading, "v4")
+    remembered = {str(file): file.stat() for file in Path(DISK).absolute().rglob("*")}
+    add_videos(DISK, 1)
+    stat, preadv = os.stat, os.preadv
+
+    def stat_from_cache(path, **options):
+        return remembered.get(os.path.abspath(path)) or stat(path, **options)
+
+    def read_unless_replaced(descriptor, *arguments):
+        if os.fstat(descriptor).st_nlink == 0:
+            raise OSError(errno.ESTALE, "Stale file handle")
+        return preadv(descriptor, *arguments)
+
+    with monkeypatch.context() as patch:
+        patch.setattr(os, "stat", stat_from_cache)
+        patch.setattr(os, "preadv", read_unless_replaced)
+        check_video(reading, "v4")
+        check_video(idle, "v4")
+        check_video(Store(DISK), "v1")
+
+
+@pytest.mark.parametrize(
+    ("obeyed", "folder"),
+    [
+        ("header", None),
+        *(
+            pytest.param(*case, marks=pytest.mark.slow)
+            for case in [("query", None), ("header", Path("shards")), ("query", Path("shards"))]
+        ),
+    ],
+)
+def test_readers_behind_an_http_cache_follow_an_update(tmp_path, obeyed, folder):
+    add_videos(DISK, 4)
+    with serve_site(tmp_path, cache=obeyed) as site:
+        url = f"{site.url}/{DISK}"
+        earlier = Store(url, folder)
+        Store(url).read_clip(0, range(6), "img")  # the cache gets the images, and no masks
+        add_videos(DISK, 1)
+        check_video(earlier, "v4")
+        if obeyed == "query":  # its copies expire at different times
+            del site.cached[f"/{DISK}/zarr.json"]
+        for name in ("v1", "v4"):
+            check_video(Store(url, folder), name)
+        site.misses.clear()
+        later = Store(url, folder)
+        for name in later.videos:
+            check_video(later, name)
+        assert not [address for address in site.misses if "/img/" in address]
+        assert len([address for address in site.cached if "/img/c/0/" in address]) == 1
+
+
+@pytest.mark.slow
+def test_a_cache_that_obeys_nothing_is_named(tmp_path):
+    add_videos(DISK, 4)
+    with serve_site(tmp_path, cache="query") as site:
+        url = f"{site.url}/{DISK}?signature=1"
+        Store(url).read_clip(0, range(6), "img")
+        add_videos(DISK, 1)
+        with pytest.raises(DataError, match="behind a cache or a CDN, purge"):
+            check_video(Store(url), "v4")
 
 
 @pytest.mark.slow

@@ -29,6 +29,7 @@ from vsodpipe.errors import (
     unwritable,
 )
 from vsodpipe.io.remote import http_requests
+from vsodpipe.io.remote.http_requests import bypass_caches as bypass_caches
 from vsodpipe.io.remote.retries import is_occupied, is_past_end, is_unsupported, retry
 
 STORE_SCHEME = "vsodpipe-store"

@@ -1,7 +1,9 @@
 """Single HTTP requests on the session of fsspec, whose own methods drop status and headers."""
 
 import re
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import contextmanager
+from contextvars import ContextVar
 from dataclasses import dataclass
 from typing import Any
 from urllib.parse import quote
@@ -17,6 +19,9 @@ _CONTENT_RANGE = re.compile(r"bytes (\d+)-(\d+)/(\d+|\*)")
 _ILLEGAL = re.compile(r"%(?![0-9A-Fa-f]{2})|[^A-Za-z0-9%._~!$&'()*+,;=:@/?\[\]-]+")
 """What the path and the query of a URL must not contain."""
 
+_cache_key: ContextVar[str | None] = ContextVar("cache_key", default=None)
+"""The `key` of the enclosing `bypass_caches`. fsspec runs a request in its caller's context."""
+
 
 @dataclass(frozen=True)
 class HttpAnswer:
@@ -28,6 +33,20 @@ class HttpAnswer:
     """Whether the body is the range that was requested, rather than the whole file."""
 
 
+@contextmanager
+def bypass_caches(key: str = "") -> Iterator[None]:
+    """Let the block's requests say `no-cache`, so that an HTTP cache checks its copy first.
+
+    nginx and most CDNs ignore that header. A `key` gets past them too, as the query of every URL
+    that has none of its own. A block without a key keeps that of the block around it.
+    """
+    token = _cache_key.set(key or _cache_key.get() or "")
+    try:
+        yield
+    finally:
+        _cache_key.reset(token)
+
+
 async def create_session(use_proxy: bool, **options: Any) -> Any:
     """Return an aiohttp session; with `use_proxy`, one that obeys HTTPS_PROXY and the like.
 
@@ -37,7 +56,13 @@ async def create_session(use_proxy: bool, **options: Any) -> Any:
 
     class EscapedRequest(aiohttp.ClientRequest):
         def __init__(self, method: str, url: Any, **arguments: Any) -> None:
-            super().__init__(method, _escape_illegal(url), **arguments)
+            url = _escape_illegal(url)
+            key = _cache_key.get()
+            if key and not url.raw_query_string:  # any other query may be signed
+                url = url.with_query(fresh=key)
+            super().__init__(method, url, **arguments)
+            if key is not None:
+                self.headers["Cache-Control"] = "no-cache"
 
     timeout = aiohttp.ClientTimeout(sock_connect=CONNECT_SECONDS, sock_read=SILENCE_SECONDS)
     defaults: dict[str, Any] = {
