@@ -119,7 +119,9 @@ def locate(path: Path) -> Path:
     if not path.exists() and str(path) == path.name and shipped.is_file():
         return shipped
     if not path.is_file():
-        raise WeightsError(f"{path}: no such checkpoint. Name a run folder or a .pt file.")
+        raise WeightsError(
+            f"{path}: no such checkpoint. Name a run folder or a .pt file.", path=path
+        )
     return path
 
 

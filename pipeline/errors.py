@@ -47,6 +47,7 @@ class VsodpipeError(Exception):
 
     Args:
         *args: The message.
+        path: The file or folder that could not be read, if that is the cause.
 
     Examples:
         >>> import vsodpipe as vp
@@ -59,7 +60,8 @@ class VsodpipeError(Exception):
 
     exit_code = 1
 
-    def __init__(self, *args: object) -> None:
+    def __init__(self, *args: object, path: object = None) -> None:
+        self.path = None if path is None else str(path)
         super().__init__(
             *(redact(_name_stores(arg)) if isinstance(arg, str) else arg for arg in args)
         )

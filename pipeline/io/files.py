@@ -271,10 +271,12 @@ def make_read_error(path: str | Path, error: Exception) -> DataError:
     """Return the error for a `path` that could not be read because of `error`."""
     if isinstance(error, FileNotFoundError) and os.path.islink(path):  # the user sees a file there
         target = read_link(path)
-        return DataError(f"{path}: links to {target}, which is gone. Import the data again.")
+        return DataError(
+            f"{path}: links to {target}, which is gone. Import the data again.", path=path
+        )
     reason = summarise_error(error)
     remedy = "Change its permissions" if isinstance(error, PermissionError) else "Check the path"
-    return DataError(f"{path}: cannot be read: {reason}. {remedy}.")
+    return DataError(f"{path}: cannot be read: {reason}. {remedy}.", path=path)
 
 
 def summarise_error(error: Exception) -> str:

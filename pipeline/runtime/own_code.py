@@ -54,7 +54,7 @@ def import_file(file: Path) -> ModuleType:
     fails.
     """
     if not file.is_file():
-        raise UsageError(f"{file}: no such file. Check the path.")
+        raise UsageError(f"{file}: no such file. Check the path.", path=file)
     files = (file.resolve(), *list_own_imports(file))
     return _import_file_cached(file, files, tuple(own.stat().st_mtime_ns for own in files))
 

@@ -36,6 +36,17 @@ def select_local_files(paths: Iterable[object]) -> list[str]:
     return [str(path) for path in paths if path and os.path.exists(str(path))]
 
 
+def _find_path(error: BaseException | None) -> str | None:
+    """Return the path that an error, or one of its causes, could not read."""
+    while error is not None:
+        if isinstance(error, VsodpipeError) and error.path is not None:
+            return error.path
+        if isinstance(error, OSError) and error.filename is not None:
+            return str(error.filename)
+        error = error.__cause__
+    return None
+
+
 def run_checked(task: Callable[[], R], files: Iterable[str]) -> R | Failure:
     """On a worker, return `task()`, or its failure; it does not start without all `files`."""
     from dask.distributed import get_worker
@@ -47,8 +58,8 @@ def run_checked(task: Callable[[], R], files: Iterable[str]) -> R | Failure:
     try:
         return task()
     except VsodpipeError as error:
-        path = str(error).partition(": ")[0]  # messages begin with what they are about
-        return Failure(worker, error, None if os.path.exists(path) else path)
+        path = _find_path(error)
+        return Failure(worker, error, None if path is None or os.path.exists(path) else path)
     except Exception as error:
         error.add_note(f"on worker {worker}")
         raise

@@ -89,7 +89,10 @@ def load(files: Files) -> schema.Parts:
     version: tuple[int, ...] = ()
     if files.is_local:
         if not Path(files.url).is_file():
-            raise DataError(f"{files.url}: not a store. Make one with vsodpipe pack --format hdf5.")
+            raise DataError(
+                f"{files.url}: not a store. Make one with vsodpipe pack --format hdf5.",
+                path=files.url,
+            )
         state = os.stat(files.url)
         version = state.st_dev, state.st_ino, state.st_size, state.st_mtime_ns
     _probe_in_subprocess(files.url, version)

@@ -111,7 +111,7 @@ def load(files: Files) -> schema.Parts:
         else:
             reason = str(error).rstrip(".")
         raise DataError(
-            f"{files.url}: not a store: {reason}. Make one with vsodpipe pack."
+            f"{files.url}: not a store: {reason}. Make one with vsodpipe pack.", path=files.url
         ) from error
     try:
         root = json.loads(bytes(data))

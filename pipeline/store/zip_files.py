@@ -65,7 +65,10 @@ class ZipFiles(Files):
     def _list_members(self) -> dict[str, zipfile.ZipInfo]:
         """Return the files of the store by their names in it."""
         if self.is_local and not os.path.isfile(self.url):
-            raise DataError(f"{self.url}: not a store: no such file. Make one with vsodpipe pack.")
+            raise DataError(
+                f"{self.url}: not a store: no such file. Make one with vsodpipe pack.",
+                path=self.url,
+            )
         try:
             with self.open_stream() as raw, zipfile.ZipFile(raw) as archive:
                 members = archive.infolist()

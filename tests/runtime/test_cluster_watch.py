@@ -118,7 +118,7 @@ def test_errors_name_their_worker_and_the_files_that_it_lacks(scheduler, tmp_pat
     weights.touch()
     assert str(fail(WeightsError(f"{weights}: corrupt."))) == f"{worker}: {weights}: corrupt."
     hide_from_workers(monkeypatch, weights)
-    error = fail(WeightsError(f"{weights}: no such file."))
+    error = fail(WeightsError(f"{weights}: no such file.", path=weights))
     assert type(error) is UsageError and f"{weights}: is here, but not on {worker}." in str(error)
 
 

@@ -210,7 +210,7 @@ def _get_duration(container: InputContainer, stream: VideoStream) -> float:
 def open_stream(path: Location) -> Iterator[tuple[InputContainer, VideoStream]]:
     """Open the file `path` and its video stream. Raises DataError if there is none."""
     if not isinstance(path, RemoteFile) and not Path(path).is_file():
-        raise DataError(f"{path}: no such video file.")
+        raise DataError(f"{path}: no such video file.", path=path)
     # older versions of torchvision turn FFmpeg's messages on, which can also make PyAV hang
     av.logging.set_level(None)
     with ExitStack() as stack:
