@@ -16,6 +16,8 @@ INIT_STAGE = "initial weights"
 
 VideoHashes = dict[str, str | None]
 """Video -> the fingerprint of its frames; None if unknown."""
+SegmentExtents = dict[str, dict[str, dict[str, Any]]]
+"""Dataset -> segment -> the fields of its `Extent`. Any other video is its own recording."""
 
 
 class DatasetUsage(TypedDict):
@@ -78,10 +80,14 @@ class TrainingProvenance(ManifestHashes, FlowProvenance, total=False):
     initial_weights: InitialWeights
     trained_on: dict[str, dict[str, VideoHashes]]
     """Stage -> dataset -> its training videos. Those of --init are under `INIT_STAGE`."""
+    segments: dict[str, SegmentExtents]
+    """Stage -> the segments among its videos of `trained_on` and `validated_on`."""
     training_sets: dict[str, dict[str, DatasetUsage]]
     """Stage -> dataset -> how many samples it gave."""
     frames_and_masks: dict[str, str]
     """Dataset -> the hash of its images and masks, unless these files were gone."""
+    mask_readings: dict[str, str]
+    """Dataset -> the hash of the encoding of its masks and of its void pixels."""
     stores: dict[str, str]
     """Dataset -> the image size and lossy compression of the store that it was read from."""
     has_lanes: bool

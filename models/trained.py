@@ -7,14 +7,14 @@
 import hashlib
 from collections.abc import Mapping, Sequence
 from pathlib import Path
-from typing import TypedDict
+from typing import Any, TypedDict
 
 import torch
 from torch import Tensor
 
 from vsodpipe.errors import WeightsError
 from vsodpipe.models import checkpoint
-from vsodpipe.models.provenance import VideoHashes
+from vsodpipe.models.provenance import SegmentExtents, VideoHashes
 
 
 class Progress(TypedDict):
@@ -38,17 +38,18 @@ def weights_sha256(state: Mapping[str, Tensor]) -> str:
     return digest.hexdigest()
 
 
-def read_training_videos(files: Sequence[Path]) -> dict[str, VideoHashes]:
-    """Return dataset -> videos that the weights in `files` were trained on, if known."""
-    by_dataset: dict[str, VideoHashes] = {}
+def read_training_videos(files: Sequence[Path]) -> tuple[dict[str, VideoHashes], SegmentExtents]:
+    """Return dataset -> videos that the weights in `files` were trained on, and their segments."""
+    merged: dict[str, dict[str, Any]] = {"trained_on": {}, "segments": {}}
     for file in files:
         content = checkpoint.load(file)
         provenance = content.get("provenance") if isinstance(content, Mapping) else None
-        recorded = provenance.get("trained_on") if isinstance(provenance, Mapping) else None
-        for datasets in recorded.values() if isinstance(recorded, Mapping) else ():
-            for dataset, videos in datasets.items():
-                by_dataset.setdefault(dataset, {}).update(videos)
-    return by_dataset
+        for key, by_dataset in merged.items():
+            recorded = provenance.get(key) if isinstance(provenance, Mapping) else None
+            for datasets in recorded.values() if isinstance(recorded, Mapping) else ():
+                for dataset, videos in datasets.items():
+                    by_dataset.setdefault(dataset, {}).update(videos)
+    return merged["trained_on"], merged["segments"]
 
 
 def describe_progress(

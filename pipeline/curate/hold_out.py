@@ -1,12 +1,12 @@
 """`vsodpipe manifest --hold-out`: split datasets by video into training and validation data.
 
-A *side* is train or val. A *unit* is a set of videos that must be on the same side: *copies*, which
-share frames, or *pieces* that were cut from one longer recording.
+A *side* is train or val. A *unit* is a set of videos that must be on the same side: those of one
+recording, and whole videos whose pixels show that they are *copies* or *pieces* of each other.
 
-`split_source` is the entry point. It finds the related videos, lets `choose_videos` pick the
+`split_source` is the entry point. It finds the related videos, lets a `Splitter` pick the
 validation videos of each dataset, and builds the new manifest. The side of a unit follows from a
-hash of the seed and a video name, so it does not depend on unrelated videos. In return, the
-held-out share only approximates the fraction.
+hash of the seed and its recording's name, so it does not depend on unrelated videos, or on the rows
+of a table of segments. In return, the held-out share only approximates the fraction.
 """
 
 import hashlib
@@ -17,12 +17,13 @@ from typing import TypeVar
 
 from vsodpipe.errors import DataError, UsageError, counted, few
 from vsodpipe.manifest import subset
+from vsodpipe.manifest.extent import Extent
 from vsodpipe.manifest.schema import Outline, Source, Split
 from vsodpipe.resolve.dataset import Dataset, list_datasets
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.stats.duplicates import connect_items
 from vsodpipe.stats.leaks import RelatedVideos, VideoKey, find_related
-from vsodpipe.stats.recordings import name_recording
+from vsodpipe.stats.recordings import Relation, group_videos, name_recording, place_video
 
 T = TypeVar("T", bound=Hashable)
 
@@ -33,13 +34,30 @@ SEEDS_TRIED = 20
 
 
 @dataclass(frozen=True)
+class Sides:
+    """Name -> whether it is held out, for the videos and the recordings of one dataset."""
+
+    videos: Mapping[str, bool] = field(default_factory=dict)
+    recordings: Mapping[str, bool] = field(default_factory=dict)
+    """Without those that lie on both sides."""
+
+    def find_side(self, video: str, extent: Extent) -> bool | None:
+        """Return the side of a video's recording. Its own name may since have gone to another."""
+        if extent.recording in self.recordings:
+            return self.recordings[extent.recording]
+        # The manifest knows the recording by this name if it is whole, or from an earlier release.
+        is_own_recording = not extent.is_segment or video in self.recordings
+        return self.videos.get(video) if is_own_recording else None
+
+
+@dataclass(frozen=True)
 class HoldOut:
     """The settings of a split. `fraction` is the share of videos for validation."""
 
     fraction: float
     seed: int = 0
-    earlier: Mapping[str, Mapping[str, bool]] = field(default_factory=dict)
-    """Dataset -> video -> whether an earlier split with these settings has held it out."""
+    earlier: Mapping[str, Sides] = field(default_factory=dict)
+    """Dataset -> its sides in an earlier split with these settings."""
 
 
 def check_fraction(fraction: float) -> None:
@@ -55,13 +73,20 @@ def name_train_and_val(dataset: str) -> tuple[str, str]:
     return f"{dataset}_train", f"{dataset}_val"
 
 
-def read_sides(manifest: Outline) -> dict[str, dict[str, bool]]:
-    """Return dataset -> video -> whether the video is validation data in `manifest`."""
-    sides: dict[str, dict[str, bool]] = {}
+def read_sides(manifest: Outline) -> dict[str, Sides]:
+    """Return dataset -> which of its videos and recordings are validation data in `manifest`."""
+    videos: dict[str, dict[str, bool]] = {}
+    recordings: dict[str, dict[str, set[bool]]] = {}
     for split in manifest.datasets:
-        videos = sides.setdefault(split.original_name, {})
-        videos |= {video.name: split.split == "val" for video in split.videos}
-    return sides
+        name, is_val = split.original_name, split.split == "val"
+        for video in split.videos:
+            videos.setdefault(name, {})[video.name] = is_val
+            recording = video.recording or video.name  # a reference to a store has no extent
+            recordings.setdefault(name, {}).setdefault(recording, set()).add(is_val)
+    return {
+        name: Sides(videos[name], {r: all(s) for r, s in by_recording.items() if len(s) == 1})
+        for name, by_recording in recordings.items()
+    }
 
 
 def split_source(
@@ -73,7 +98,7 @@ def split_source(
 ) -> Source:
     """Return the manifest with each training dataset split into NAME_train and NAME_val.
 
-    Videos that share frames stay on one side, and so do the pieces of a recording, also if they are
+    The videos of a recording stay on one side, and so do copies of whole videos, also if they are
     in different datasets.
 
     Args:
@@ -96,9 +121,12 @@ def split_source(
     for split in training:
         _check_names_are_free(split.dataset, source)
     related = find_related([Dataset(source, split) for split in training], reporter)
-    _report_related(related, reporter, has_several_datasets=len(training) > 1)
-    splitter = _Splitter(training, related)
+    splitter = Splitter(training, related)
+    _report_related(splitter.related, reporter, has_several_datasets=len(training) > 1)
     held_out = splitter.choose_all(hold_out, reporter)
+    _warn_of_parted_copies(related, held_out, reporter)
+    for split in training:
+        _warn_of_moved_segments(split, held_out[split.dataset], hold_out, reporter)
     splits: list[Split] = []
     roots: dict[str, str] = {}
     for dataset in list_datasets(source):
@@ -120,6 +148,7 @@ def choose_videos(
     groups: Iterable[Collection[str]],
     reporter: Reporter,
     *,
+    extents: Mapping[str, Extent],
     pieces: Iterable[Collection[str]] = (),
     decided: Mapping[str, bool] | None = None,
 ) -> set[str]:
@@ -134,36 +163,46 @@ def choose_videos(
         hold_out: The fraction and the seed.
         groups: Videos that share frames, and are never parted.
         reporter: Is warned if a recording has to be parted.
-        pieces: Videos of one recording, besides those whose names say so.
+        extents: The extent of each video.
+        pieces: Videos of one recording, besides those whose extents or names say so.
         decided: Whether a video is held out, if a related one in another dataset decides that.
     """
     groups = list(groups)
     decided = decided or {}
     is_usable = has_masks if any(has_masks.values()) else dict.fromkeys(has_masks, True)
+    placements = [(video, place_video(dataset, extents[video])) for video in has_masks]
 
     def list_usable(units: Iterable[frozenset[str]]) -> list[frozenset[str]]:
         """Return the units that have masks; all units if the dataset has no masks."""
         return [unit for unit in units if any(is_usable[video] for video in unit)]
 
-    units = _merge_groups(has_masks, [*groups, *pieces, *_group_by_recording(dataset, has_masks)])
-    has_conflicting_sides = any(
-        len({decided[v] for v in unit if v in decided}) > 1 for unit in units
-    )
-    if has_conflicting_sides or (len(list_usable(units)) < 2 and not decided):
-        # Whole recordings allow no split, so only copies stay together.
-        units = _merge_groups(has_masks, groups)
-        if len(list_usable(units)) < 2 and not decided:
-            raise _make_too_few_error(dataset, has_masks, units)
+    # Keep as much together as still allows a split.
+    for relation in (Relation.NAME, Relation.RECORDING, Relation.FRAMES):
+        relatives = [*groups, *group_videos(placements, relation)]
+        units = _merge_groups(
+            has_masks, [*relatives, *(pieces if relation is Relation.NAME else ())]
+        )
+        has_conflict = any(len({decided[v] for v in unit if v in decided}) > 1 for unit in units)
+        if not has_conflict and (len(list_usable(units)) > 1 or decided):
+            break
+    if len(list_usable(units)) < 2 and not decided:
+        raise _make_too_few_error(dataset, has_masks, units)
+    if relation is not Relation.NAME:
         reporter.warn(
             f"{dataset}: by their names or frames, all videos are shots of one. They are split."
         )
-    ranks = {unit: _rank_unit(dataset, unit, hold_out.seed) for unit in units}
-    earlier_sides = hold_out.earlier.get(dataset, {})
+
+    ranks = {unit: _rank_unit(dataset, unit, extents, relation, hold_out.seed) for unit in units}
+    earlier = hold_out.earlier.get(dataset, Sides())
     val_units = set()
     for unit in units:
+        if relation is Relation.FRAMES:  # the recording is divided, and so has no side
+            remembered = [earlier.videos.get(video) for video in unit]
+        else:
+            remembered = [earlier.find_side(video, extents[video]) for video in unit]
         # Precedence: relatives in other datasets, then an earlier hold-out, then the hash.
         sides = [decided[video] for video in unit if video in decided]
-        sides = sides or [earlier_sides[video] for video in unit if video in earlier_sides]
+        sides = sides or [side for side in remembered if side is not None]
         hash_value, _ = ranks[unit]
         is_held_out = all(sides) if sides else hash_value < hold_out.fraction
         if is_held_out:
@@ -172,11 +211,20 @@ def choose_videos(
     # If a side has no usable unit, it gets the one whose hash is nearest.
     usable_units = sorted(list_usable(units), key=ranks.__getitem__)
     movable_units = [unit for unit in usable_units if unit.isdisjoint(decided)]
+    moved_unit: frozenset[str] = frozenset()
     if len(usable_units) > 1 and movable_units:
         if val_units.isdisjoint(usable_units):
-            val_units.add(movable_units[0])
+            val_units.add(moved_unit := movable_units[0])
         elif val_units.issuperset(usable_units):
-            val_units.remove(movable_units[-1])
+            val_units.remove(moved_unit := movable_units[-1])
+    moved_recordings = {extents[v].recording for v in moved_unit if extents[v].is_segment}
+    if moved_recordings and relation is not Relation.FRAMES:
+        side = "val" if moved_unit in val_units else "train"
+        reporter.say(
+            f"note: {dataset}: no recording falls to {side}, so it gets "
+            f"{few(sorted(moved_recordings))}. Keep the --name when you add recordings, or that "
+            "may change."
+        )
     return {video for unit in val_units for video in unit}
 
 
@@ -221,33 +269,45 @@ def _join_names(names: Sequence[str]) -> str:
     return " + ".join([*names[:MAX_NAMED_VIDEOS], *rest])
 
 
-class _Splitter:
+class Splitter:
     """Runs `choose_videos` on each dataset, and keeps units that span datasets on one side."""
 
     def __init__(self, splits: Sequence[Split], related: RelatedVideos) -> None:
         self.splits = splits
-        keys = [(split.dataset, video.name) for split in splits for video in split.videos]
-        videos_by_recording: dict[VideoKey, list[VideoKey]] = {}
-        for split in splits:
-            for video in split.videos:
-                recording = video.recording or name_recording(split.original_name, video.name)
-                # Videos named as pieces of a recording match across datasets (scope "").
-                # Other videos match only within their dataset.
-                scope = split.dataset if recording == video.name else ""
-                for key in {(scope, recording), (split.dataset, recording)}:
-                    videos_by_recording.setdefault(key, []).append((split.dataset, video.name))
-        all_relations = [*related.copies, *related.pieces, *videos_by_recording.values()]
-        self._copy_units = [unit for unit in _merge_groups(keys, related.copies) if len(unit) > 1]
-        self._recording_units = [
-            unit for unit in _merge_groups(keys, all_relations) if len(unit) > 1
+        self._extents = {s.dataset: {v.name: v.extent for v in s.videos} for s in splits}
+        placements = [
+            ((s.dataset, video), place_video(s.original_name, extent)._replace(dataset=s.dataset))
+            for s in splits
+            for video, extent in self._extents[s.dataset].items()
         ]
+        keys = [key for key, _ in placements]
+        # The pixels of a segment change with its row, and so must not decide its side.
+        segments = {key for key, placement in placements if placement.extent.is_segment}
+        self.related = replace(
+            related,
+            copies=[pair for pair in related.copies if segments.isdisjoint(pair)],
+            pieces=[pair for pair in related.pieces if segments.isdisjoint(pair)],
+        )
+        """The relations by pixels that keep videos on one side."""
+        copies = [*self.related.copies, *group_videos(placements, Relation.FRAMES)]
+        relatives = [*copies, *self.related.pieces, *group_videos(placements, Relation.NAME)]
+        self._copy_units = [unit for unit in _merge_groups(keys, copies) if len(unit) > 1]
+        self._recording_units = [unit for unit in _merge_groups(keys, relatives) if len(unit) > 1]
 
-    def choose_all(self, hold_out: HoldOut, reporter: Reporter) -> dict[str, set[str]]:
-        """Return the videos to hold out of each dataset. Raises as `choose_videos`."""
+    def choose_all(
+        self, hold_out: HoldOut, reporter: Reporter, drawn: Mapping[str, Sides] | None = None
+    ) -> dict[str, set[str]]:
+        """Return the videos to hold out of each dataset. Raises as `choose_videos`.
+
+        `drawn` has sides that the caller has chosen for whole videos, with or without masks.
+        """
         is_held_out: dict[VideoKey, bool] = {}
         held_out = {}
         for split in self.splits:
+            extents = self._extents[split.dataset]
             has_masks = {v.name: bool(v.list_present("gt").any()) for v in split.videos}
+            if drawn and not any(extent.is_segment for extent in extents.values()):
+                has_masks = dict.fromkeys(has_masks, False)
             # Videos with relatives in an earlier dataset follow these, if those all agree.
             decided: dict[str, bool] = {}
             for unit in (*self._recording_units, *self._copy_units):
@@ -257,9 +317,12 @@ class _Splitter:
             val_videos = choose_videos(
                 split.original_name,
                 has_masks,
-                hold_out,
+                replace(hold_out, earlier={split.original_name: drawn[split.dataset]})
+                if drawn
+                else hold_out,
                 [_list_videos(unit, split) for unit in self._copy_units],
                 reporter,
+                extents=extents,
                 pieces=[_list_videos(unit, split) for unit in self._recording_units],
                 decided=decided,
             )
@@ -297,8 +360,43 @@ def _split_dataset(
     return parts
 
 
+def _warn_of_parted_copies(
+    related: RelatedVideos, held_out: Mapping[str, Collection[str]], reporter: Reporter
+) -> None:
+    """Warn of segments that look like a video of another recording on the other side."""
+    parted = [
+        f"{first} and {second}"
+        for (first_dataset, first), (second_dataset, second) in related.copies
+        if (first in held_out[first_dataset]) != (second in held_out[second_dataset])
+    ]
+    if parted:
+        reporter.warn(
+            f"these videos seem to share frames, but lie on different sides: {few(parted, 3)}. If "
+            "they are copies, delete the rows of one from the table of segments."
+        )
+
+
+def _warn_of_moved_segments(
+    split: Split, held_out: Collection[str], hold_out: HoldOut, reporter: Reporter
+) -> None:
+    """Warn of segments that change their side, as when all recordings of the other one are gone."""
+    earlier = hold_out.earlier.get(split.original_name, Sides())
+    moved = []
+    for video in (video for video in split.videos if video.extent.is_segment):
+        was_held_out = earlier.recordings.get(
+            video.extent.recording, earlier.videos.get(video.name)
+        )
+        if was_held_out not in (None, video.name in held_out):
+            moved.append(video.name)
+    if moved:
+        reporter.warn(
+            f"{split.dataset}: {few(moved)} changed between train and val, so do not score earlier "
+            "runs on this split."
+        )
+
+
 def _warn_if_far_from_fraction(
-    splitter: _Splitter,
+    splitter: Splitter,
     held_out: Mapping[str, Collection[str]],
     fraction: float,
     format_command: Callable[[int], str],
@@ -344,14 +442,6 @@ def _make_too_few_error(
     )
 
 
-def _group_by_recording(dataset: str, videos: Iterable[str]) -> list[list[str]]:
-    """Group the videos whose names say that they are pieces of the same recording."""
-    recordings: dict[str, list[str]] = {}
-    for video in videos:
-        recordings.setdefault(name_recording(dataset, video), []).append(video)
-    return list(recordings.values())
-
-
 def _merge_groups(videos: Iterable[T], groups: Iterable[Collection[T]]) -> list[frozenset[T]]:
     """Merge overlapping groups into connected components.
 
@@ -368,8 +458,22 @@ def _merge_groups(videos: Iterable[T], groups: Iterable[Collection[T]]) -> list[
     return [frozenset(component) for component in components.values()]
 
 
-def _rank_unit(dataset: str, unit: Collection[str], seed: int) -> tuple[float, str]:
-    """Return (hash from 0 to 1, first video name) of a unit. The name breaks ties in sorting."""
-    first = min(unit)
-    digest = hashlib.sha256(f"{seed}/{name_recording(dataset, first)}".encode()).digest()
+def _rank_unit(
+    dataset: str,
+    unit: Collection[str],
+    extents: Mapping[str, Extent],
+    relation: Relation,
+    seed: int,
+) -> tuple[float, str]:
+    """Return (hash from 0 to 1, first name) of a unit. The name breaks ties in sorting.
+
+    `relation` has formed the units. The hash is that of the name which their videos share.
+    """
+    if relation is Relation.FRAMES:
+        first = min(unit)
+    else:
+        first = min(extents[video].recording for video in unit)
+    is_exact = relation is Relation.RECORDING and any(extents[v].is_segment for v in unit)
+    name = first if is_exact else name_recording(dataset, first)
+    digest = hashlib.sha256(f"{seed}/{name}".encode()).digest()
     return int.from_bytes(digest[:6], "big") / 2**48, first

@@ -7,9 +7,10 @@ from pathlib import Path
 
 from vsodpipe.curate.options import ManifestOptions
 from vsodpipe.datasets.hints import manifest_commands
-from vsodpipe.datasets.masks.mask_options import MaskReading, ReadingUpdate, parse_reading
+from vsodpipe.datasets.masks.mask_options import MaskReading, ReadingUpdate
 from vsodpipe.errors import shell
 from vsodpipe.manifest import schema
+from vsodpipe.manifest.arguments import read_arguments
 from vsodpipe.provenance import readings
 from vsodpipe.runtime.option_fields import format_flags
 from vsodpipe.runtime.progress import Reporter
@@ -18,13 +19,11 @@ from vsodpipe.runtime.progress import Reporter
 def inherit_overrides(options: ManifestOptions, reporter: Reporter) -> ManifestOptions:
     """Complete a repeated selection from manifests with the options that overrode their reading."""
     file = options.out / f"{options.name}.json"
-    commands = manifest_commands.split_commands(manifest_commands.read_head(file).get("made_by"))
-    inputs = manifest_commands.list_input_manifests(["vsodpipe", "manifest", *options.names])
-    if not (options.name and commands and inputs):
+    earlier = read_arguments(file) if options.name else None
+    inputs = manifest_commands.find_manifests(options.names)
+    if earlier is None or not inputs or inputs != earlier.list_input_manifests():
         return options
-    if inputs != manifest_commands.list_input_manifests(commands[-1]):
-        return options
-    if kept := options.inherit_from(parse_reading(commands[-1])):
+    if kept := options.inherit_from(earlier.reading):
         reporter.say(f"note: {file} keeps {shell(*format_flags(kept))}")
     return replace(options, **kept)
 

@@ -13,7 +13,7 @@ from pathlib import Path
 
 from vsodpipe.curate import hold_out
 from vsodpipe.curate.inputs import open_names, sort_splits
-from vsodpipe.curate.options import ManifestOptions, build_command, list_hold_out_options
+from vsodpipe.curate.options import ManifestOptions, build_command, collect_arguments
 from vsodpipe.datasets import catalogue
 from vsodpipe.datasets.hints import manifest_commands
 from vsodpipe.datasets.masks.mask_options import ReadingUpdate
@@ -68,10 +68,12 @@ def build_mixture(
     if options.sample is not None:
         manifest = subset.sample_videos(manifest, options.sample, options.seed or 0)
     manifest = subset.apply_weights(manifest, weights)
-    made_by = _format_made_by(options, parts)
-    source = replace(
-        source, manifest=manifest.model_copy(update={"made_by": made_by, "converted_by": None})
-    )
+    command_fields = {
+        "made_by": _format_made_by(options, parts),
+        "made_with": collect_arguments(options),
+        "converted_by": None,
+    }
+    source = replace(source, manifest=manifest.model_copy(update=command_fields))
     if options.hold_out is None:
         return source
     settings = hold_out.HoldOut(options.hold_out, options.seed or 0, _read_earlier_sides(options))
@@ -101,14 +103,15 @@ def _is_whole_group(source: Source, root: Path) -> bool:
     )
 
 
-def _read_earlier_sides(options: ManifestOptions) -> dict[str, dict[str, bool]]:
-    """Return dataset -> video -> whether it is held out in the manifest that will be replaced.
+def _read_earlier_sides(options: ManifestOptions) -> dict[str, hold_out.Sides]:
+    """Return the sides of each dataset in the manifest that will be replaced.
 
     Empty unless that manifest was made with the same fraction and seed.
     """
     with suppress(DataError):  # no readable manifest yet
         earlier = read_outline(options.out / f"{options.name}.json")
-        if f" {shell(*list_hold_out_options(options))} " in f"{earlier.made_by} ":
+        given = earlier.arguments
+        if given and (given.hold_out, given.seed) == (options.hold_out, options.seed or 0):
             return hold_out.read_sides(earlier)
     return {}
 

@@ -3,6 +3,7 @@
 - selections: the options, such as `--where`, that chose these frames from the whole dataset.
 - cuts: the frames that begin a new shot.
 - ends: the first and last annotated frame of the whole video, which some protocols do not score.
+- extent: the recording of a segment, and its range of frames there.
 
 There are three kinds of copies:
 
@@ -12,15 +13,17 @@ There are three kinds of copies:
 - A txt list gets the metadata from its manifest: see `copy_inherited_metadata`.
 """
 
-from collections.abc import Iterable, Mapping, Sequence
+import os
+from collections.abc import Callable, Mapping, Sequence
 from functools import cache
 from pathlib import Path, PurePosixPath
-from typing import Any
+from typing import Any, Self
 
 from pydantic import BaseModel, ConfigDict
 
 from vsodpipe import record_files
 from vsodpipe.io.files import read_json
+from vsodpipe.manifest.extent import Extent, Span, measure_span
 from vsodpipe.manifest.schema import Name, Selection, Split, Text, Video, valid
 
 ATTRIBUTE = "part"
@@ -39,7 +42,32 @@ class StoredPart(BaseModel):
     ends: dict[Name, tuple[Name, ...]] = {}
     """Video name -> names of its ends."""
     recordings: dict[Name, Text] = {}
-    """Video name -> its recording, for the videos of `pack --segments`."""
+    """This and the next two hold the extent of each segment, by its name."""
+    spans: dict[Name, Span] = {}
+    checksums: dict[Name, Text] = {}
+
+    def add_extents(self, extents: Mapping[str, Extent]) -> Self:
+        """Return a copy that holds the `extents` of these videos."""
+        segments = [(name, extent) for name, extent in extents.items() if extent.is_segment]
+        fields = {
+            "recordings": {name: extent.recording for name, extent in segments},
+            "spans": {name: extent.span for name, extent in segments},
+            "checksums": {name: extent.checksum for name, extent in segments if extent.checksum},
+        }
+        return self.model_copy(update=fields)
+
+    def find_extent(self, video: str, list_names: Callable[[], Sequence[str]]) -> Extent:
+        """Return the extent of a video. In stores of earlier releases, its frames tell the span."""
+        if video not in self.recordings:
+            return Extent(video)
+        span = self.spans.get(video) or measure_span(list_names())
+        return Extent(self.recordings[video], span, self.checksums.get(video))
+
+    def keep_videos(self, names: Sequence[str]) -> Self:
+        """Return a copy without the entries of other videos."""
+        tables = {key: table for key, table in self if isinstance(table, dict)}
+        kept = {key: {n: table[n] for n in names if n in table} for key, table in tables.items()}
+        return self.model_copy(update=kept)
 
     def as_attribute(self) -> dict[str, Any] | None:
         """Return the attribute of the store; None if it holds a whole dataset."""
@@ -47,12 +75,10 @@ class StoredPart(BaseModel):
 
 
 def make_stored_part(split: Split) -> StoredPart:
-    """Return the origin, selections and ends of `split`, to be saved in a store."""
+    """Return the origin, selections, ends and extents of `split`, to be saved in a store."""
     ends = {video.name: video.ends for video in split.videos if video.ends is not None}
-    recordings = {video.name: video.recording for video in split.videos if video.recording}
-    return StoredPart(
-        origin=split.origin, selections=split.selections, ends=ends, recordings=recordings
-    )
+    part = StoredPart(origin=split.origin, selections=split.selections, ends=ends)
+    return part.add_extents({video.name: video.extent for video in split.videos})
 
 
 def read_part(attributes: Mapping[str, Any], url: str) -> StoredPart:
@@ -79,8 +105,22 @@ class FolderRecord(BaseModel):
     selections: tuple[Selection, ...] | None = None
     cuts: tuple[Text, ...] = ()
     ends: tuple[Text, ...] | None = None
-    recording: Text | None = None
+    extent: Extent | None = None
     """That of the folder's video, if this is a segment."""
+    extent_by_stem: dict[Text, Extent] = {}
+    """If several videos share the folder: the extent for each frame of a segment."""
+    recording: Text | None = None
+    """What earlier releases have written in place of `extent`."""
+
+    @property
+    def has_extents(self) -> bool:
+        return bool(self.extent or self.extent_by_stem or self.recording)
+
+    def find_extent(self, stems: Sequence[str]) -> Extent | None:
+        """Return the extent of the video that has these frames; None unless it is a segment."""
+        if self.recording:
+            return Extent(self.recording, measure_span(stems))
+        return self.extent or self.extent_by_stem.get(stems[0])
 
     def dump(self) -> str:
         """Return the record as JSON; an empty string if all fields have their defaults."""
@@ -89,7 +129,7 @@ class FolderRecord(BaseModel):
 
 
 def make_folder_record(
-    split: Split, videos: Iterable[tuple[Video, Mapping[str, str]]]
+    split: Split, videos: Sequence[tuple[Video, Mapping[str, str]]]
 ) -> FolderRecord:
     """Return the record for a folder into which some videos of `split` are written.
 
@@ -100,9 +140,10 @@ def make_folder_record(
     cuts: list[str] = []
     ends = []
     has_ends = False
-    recordings = set()
+    extent_by_stem: dict[str, Extent] = {}
     for video, stems in videos:
-        recordings.add(video.recording)
+        if (extent := video.extent).is_segment:
+            extent_by_stem |= dict.fromkeys(stems.values(), extent)
         for cut in video.cuts or ():
             # If the frame at a cut is left out, the next written frame begins the shot.
             later_stems = (stems[frame.name] for frame in video.frames[cut:] if frame.name in stems)
@@ -115,7 +156,8 @@ def make_folder_record(
         selections=split.selections,
         cuts=tuple(cuts),
         ends=tuple(ends) if has_ends else None,
-        recording=recordings.pop() if len(recordings) == 1 else None,
+        extent=next(iter(extent_by_stem.values()), None) if len(videos) == 1 else None,
+        extent_by_stem=extent_by_stem if len(videos) > 1 else {},
     )
 
 
@@ -132,7 +174,10 @@ def apply_records(split: Split, root: Path) -> Split:
     """Return `split` with the metadata from the records in its frame folders below `root`."""
     read_once = cache(read_folder_record)
     records = [read_once((root / video.frames[0].img).parent) for video in split.videos]
-    videos = tuple(map(_apply_record, split.videos, records))
+    videos = tuple(
+        _apply_record(_restore_extent(video, root, record, read_once), record)
+        for video, record in zip(split.videos, records, strict=True)
+    )
     recorded_split = next((record.split for record in records if record.split), None)
     selections = next((record.selections for record in records if record.selections), None)
     return split.model_copy(
@@ -140,10 +185,22 @@ def apply_records(split: Split, root: Path) -> Split:
     )
 
 
+def _restore_extent(
+    video: Video, root: Path, record: FolderRecord, read_record: Callable[[Path], FolderRecord]
+) -> Video:
+    """Return `video` with the extent that its folder records, or the folder that it links to."""
+    if not record.has_extents and len(video.frames) > 1:  # still images are too many to follow
+        image = root / video.frames[0].img
+        if os.path.islink(image):  # as after `import`
+            record = read_record(Path(os.path.realpath(image)).parent)
+    if not record.has_extents:
+        return video
+    extent = record.find_extent([PurePosixPath(frame.img).stem for frame in video.frames])
+    return video.model_copy(update=extent.as_fields()) if extent else video
+
+
 def _apply_record(video: Video, record: FolderRecord) -> Video:
     """Return `video` with the cuts and ends of `record`, translated from stems to frame names."""
-    if record.recording:
-        video = video.model_copy(update={"recording": record.recording})
     if not record.cuts and record.ends is None:
         return video
     name_by_stem = {PurePosixPath(frame.img).stem: frame.name for frame in video.frames}
@@ -154,7 +211,7 @@ def _apply_record(video: Video, record: FolderRecord) -> Video:
 
 
 def copy_inherited_metadata(split: Split, copy: Split) -> Split:
-    """Return `copy` with the cuts, ends and selections of `split`.
+    """Return `copy` with the cuts, ends, extents and selections of `split`.
 
     Both datasets have the same frames in the same order, perhaps under different names.
     """
@@ -166,7 +223,8 @@ def copy_inherited_metadata(split: Split, copy: Split) -> Split:
         ends = None
         if video.ends is not None:
             ends = tuple(new_names[name] for name in video.ends if name in new_names)
-        videos.append(copied_video.model_copy(update={"cuts": video.cuts, "ends": ends}))
+        fields = {"cuts": video.cuts, "ends": ends, **video.extent.as_fields()}
+        videos.append(copied_video.model_copy(update=fields))
     return copy.model_copy(update={"videos": tuple(videos), "selections": split.selections})
 
 

@@ -51,6 +51,8 @@ from vsodpipe.io.files import read_bytes
 from vsodpipe.io.remote import STORE_SCHEME
 from vsodpipe.io.text import LIST_SUFFIXES, make_name_key, read_text, shown
 from vsodpipe.manifest import ranges
+from vsodpipe.manifest.arguments import SelectionArguments, parse_old_command
+from vsodpipe.manifest.extent import Extent, Span, measure_span
 from vsodpipe.manifest.validation import (
     check_inside_root,
     check_plain_text,
@@ -183,12 +185,24 @@ class Video(_StrictModel):
     ends: tuple[Name, ...] | None = None
     """In a selection: names of the original video's first and last annotated frame, if kept."""
     recording: Text | None = None
-    """For a segment: the name of the recording that it was taken from."""
+    """For a segment: the name of its recording. Code reads this and the next two as `extent`."""
+    span: Span | None = None
+    """For a segment: the number of its first frame in the recording, and that after its last."""
+    recording_checksum: Text | None = None
     fingerprint: Fingerprint | None = None
     """In a store: a hash of the whole video, which tells whether an update has changed it."""
     row: Row | None = None
     """In a store: where the video began when the manifest was written, which fixes the shuffle."""
     frames: Frames
+
+    @property
+    def extent(self) -> Extent:
+        """Its recording and its range of frames there."""
+        if self.recording is None:
+            return Extent(self.name)
+        # Earlier releases have saved no span, but the frames of a segment keep their numbers.
+        span = self.span or measure_span(self.list_names())
+        return Extent(self.recording, span, self.recording_checksum)
 
     def list_names(self) -> list[str]:
         """Return the frame names in order."""
@@ -246,6 +260,8 @@ class VideoReference:
     cuts: Positions | None = None
     """Positions of the frames that begin a new shot, counted among the referenced frames."""
     ends: tuple[Name, ...] | None = None
+    recording: Text | None = None
+    """For a segment: the name of its recording, which outlasts the segment in the store."""
     fingerprint: Fingerprint | None = None
     row: Row | None = None
 
@@ -365,8 +381,15 @@ class _ManifestHead(_StrictModel):
     """If `root` is a store, its fingerprint. Paths then name its frames: VIDEO/KIND/FRAME.png."""
     made_by: Text | None = None
     """The command that made a selection or mixture; absent for complete datasets."""
+    made_with: SelectionArguments | None = None
+    """The arguments of that command; absent in the manifests of earlier releases."""
     converted_by: Text | None = None
     """The commands that converted txt lists into this manifest."""
+
+    @property
+    def arguments(self) -> SelectionArguments | None:
+        """The arguments that made a selection, also if an earlier release has written it."""
+        return self.made_with or parse_old_command(self.made_by)
 
 
 class Manifest(_ManifestHead):

@@ -12,6 +12,7 @@ from typing import Any, Generic, Protocol, TypedDict, TypeVar
 from vsodpipe.io.derived import Record
 from vsodpipe.pack.transaction.journal import PackJournal
 from vsodpipe.pack.writer.rows import ReadContext, RowReader
+from vsodpipe.provenance.records.removed_videos import RemovedVideo
 from vsodpipe.runtime.cluster import Cluster
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.store.settings import PackSettings, Size
@@ -84,6 +85,10 @@ class ListContext(Generic[V]):
     """Whether nothing of the store is kept, so that the `stored` videos have to be read again."""
     is_removed: Callable[[str], bool]
     """Returns whether the video of this name is to be left out."""
+    removed_earlier: Collection[RemovedVideo] = ()
+    """The videos that earlier commands have removed; see `sources.kept_out`."""
+    is_forced: bool = False
+    """Whether the command has `--force`."""
     journal: PackJournal
     """The hidden folder in the store that lets an interrupted job resume."""
     files: Collection[str]
@@ -102,6 +107,8 @@ class Listing(Generic[V]):
     """Whether the existing store has exactly these videos, so that nothing has to be written."""
     unlisted_count: int = 0
     """The number of stored videos that stay, although the command has not named them."""
+    removed: Collection[RemovedVideo] = ()
+    """The videos of `--remove`, in this command or earlier, that later updates leave out."""
 
 
 @dataclass(frozen=True, kw_only=True)

@@ -272,8 +272,10 @@ def _make_records(
         }
         if own_vectors:
             origin["vectors"] = own_vectors[video.name]
-        if video.name in seen:
+        if video.name in seen.trained:
             origin["trained_on"] = True
+        if video.name in seen.related:
+            origin["trained_on_recording"] = True
         if video.name in selecting:
             origin["chosen_on"] = True
         if variant := choose.name_variant(saved.stage.name):
@@ -286,15 +288,21 @@ def _make_records(
 
 def _find_leaked_videos(
     saved: checkpoint.Checkpoint, dataset: Dataset, reporter: Reporter
-) -> tuple[list[str], list[str]]:
+) -> tuple[seen_videos.SeenVideos, list[str]]:
     """Return the videos that a checkpoint was trained on, and those that selected it; and warn."""
     split = dataset.split
     seen = seen_videos.find_seen_videos(saved, dataset)
-    if seen:
-        share = format_share(len(seen), len(split.videos), "video")
+    if seen.trained:
+        share = format_share(len(seen.trained), len(split.videos), "video")
         reporter.warn(
-            f"{split.dataset}: the network was trained on {share} ({few(seen)}), so those scores "
-            "mean little."
+            f"{split.dataset}: the network was trained on {share} ({few(seen.trained)}), so those "
+            "scores mean little."
+        )
+    if seen.related:
+        share = format_share(len(seen.related), len(split.videos), "video")
+        reporter.warn(
+            f"{split.dataset}: the network was trained on other parts of the recordings of {share} "
+            f"({few(seen.related)}), so those scores are optimistic."
         )
     selecting = seen_videos.find_selection_videos(saved, dataset)
     if selecting:

@@ -1,21 +1,42 @@
 """Finding the videos of a dataset that a checkpoint was trained on, or was chosen on."""
 
-from collections.abc import Mapping, Sequence
+import os
+import re
+import sys
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
+from typing import NamedTuple
 
-from vsodpipe.errors import DataError, WeightsError
+from pydantic import TypeAdapter
+
+from vsodpipe.errors import DataError, VsodpipeError, WeightsError
+from vsodpipe.manifest.extent import UNKNOWN_SPAN, Extent
 from vsodpipe.manifest.schema import Source
 from vsodpipe.models import checkpoint
 from vsodpipe.models.provenance import VideoHashes
+from vsodpipe.resolve import names
 from vsodpipe.resolve.dataset import Dataset, list_datasets
+from vsodpipe.stats.recordings import RecordingIndex, Relation, place_video
 
 MAX_SHARED_FRACTION = 0.1
 """A video counts as trained on if more than this fraction of its frames are training frames. A few
 equal frames, such as black ones, prove nothing."""
+_DEFAULT_SEGMENT_NAME = re.compile(r"(.+)_(?:(\d+)-(\d+|end)|[\d.]+s-(?:[\d.]+s|end))")
+"""Matches the name that `pack` gives a row without one, such as `walk_2-10` or `walk_58s-end`."""
+_EXTENT = TypeAdapter(Extent)
 
 
-def find_seen_videos(saved: checkpoint.Checkpoint, dataset: Dataset) -> list[str]:
-    """Return the videos of a dataset that `saved` was trained on, including copies.
+class SeenVideos(NamedTuple):
+    """The videos of a dataset that a network knows."""
+
+    trained: list[str]
+    """Those with training frames, including copies."""
+    related: list[str]
+    """Further ones, whose recordings have other parts among the training videos."""
+
+
+def find_seen_videos(saved: checkpoint.Checkpoint, dataset: Dataset) -> SeenVideos:
+    """Return the videos of a dataset that `saved` was trained on.
 
     Copies of parts are found if the training videos are in the manifest, too.
     For published weights, the datasets of their recipe count. Raises WeightsError for bad records.
@@ -23,50 +44,132 @@ def find_seen_videos(saved: checkpoint.Checkpoint, dataset: Dataset) -> list[str
     recorded = saved.provenance.get("trained_on")
     if recorded is None:
         published = dataset.name in saved.stage.data.datasets
-        return [video.name for video in dataset.videos] if published else []
+        return SeenVideos([video.name for video in dataset.videos] if published else [], [])
+    by_stage = {}
     by_dataset: dict[str, VideoHashes] = {}
     try:
         for stage, datasets in recorded.items():
+            by_stage[stage] = datasets
             for name, videos in datasets.items():
                 by_dataset.setdefault(name, {}).update(videos)
             if stage == saved.stage.name:
                 break
-        copies = find_common_videos(by_dataset, dataset)
+        relations = _relate_to_known(saved, by_stage, dataset)
         shared = count_shared_frames(_find_unchanged(by_dataset, dataset.source), dataset)
-        return [
-            video.name
-            for video in dataset.videos
-            if video.name in copies or shared[video.name] > MAX_SHARED_FRACTION * len(video.frames)
-        ]
     except (AttributeError, TypeError, ValueError) as error:
         raise WeightsError(f"{saved.file}: corrupt record of its training data.") from error
+    for video in dataset.videos:
+        if shared[video.name] > MAX_SHARED_FRACTION * len(video.frames):
+            relations[video.name] = Relation.FRAMES
+    return SeenVideos(
+        trained=[name for name, relation in relations.items() if relation is Relation.FRAMES],
+        related=[name for name, r in relations.items() if Relation.NONE < r < Relation.FRAMES],
+    )
 
 
 def find_selection_videos(saved: checkpoint.Checkpoint, dataset: Dataset) -> list[str]:
-    """Return the videos of a dataset on which `saved` was chosen as the best, including copies.
+    """Return the videos of a dataset on whose recordings `saved` was chosen as the best.
 
     Raises WeightsError for bad records.
     """
     if "proxy" not in saved.training:  # only the best checkpoint has the validation's metrics
         return []
     try:
-        names = saved.provenance.get("best_chosen_on", {}).get(saved.stage.name, {})
+        stage = saved.stage.name
+        chosen_on = saved.provenance.get("best_chosen_on", {}).get(stage, {})
         known: dict[str, VideoHashes] = {
-            name: dict.fromkeys(videos) for name, videos in names.items()
+            name: dict.fromkeys(videos) for name, videos in chosen_on.items()
         }
-        known |= saved.provenance.get("validated_on", {}).get(saved.stage.name, {})
-        return find_common_videos(known, dataset)
+        known |= saved.provenance.get("validated_on", {}).get(stage, {})
+        relations = _relate_to_known(saved, {stage: known}, dataset)
     except (AttributeError, TypeError, ValueError) as error:
         raise WeightsError(f"{saved.file}: corrupt record of its validation data.") from error
+    return [name for name, relation in relations.items() if relation >= Relation.RECORDING]
 
 
-def find_common_videos(known: Mapping[str, VideoHashes], dataset: Dataset) -> list[str]:
-    """Return the videos of `dataset` that are in `known` (name -> videos), including copies."""
-    names = {*known.get(dataset.name, ()), *known.get(dataset.split.original_name, ())}
-    frames = {digest for videos in known.values() for digest in videos.values() if digest}
-    return [
-        n for n, digest in dataset.hash_images_per_video().items() if n in names or digest in frames
-    ]
+def _relate_to_known(
+    saved: checkpoint.Checkpoint, known: Mapping[str, Mapping[str, VideoHashes]], dataset: Dataset
+) -> dict[str, Relation]:
+    """Return video of `dataset` -> its closest relation to `known`: stage -> dataset -> videos."""
+    origin = dataset.split.original_name
+    own_names = [dataset.name, origin]
+    if dataset.split.origin:  # it may be one side of `--hold-out`
+        own_names.append(f"{origin}_train")
+    index = RecordingIndex(
+        (name, place_video(origin if name in own_names else name, extent))
+        for name, extent in _list_known_extents(saved, known, dataset)
+    )
+    digests = {
+        digest
+        for datasets in known.values()
+        for videos in datasets.values()
+        for digest in videos.values()
+    }
+    own_digests = dataset.hash_images_per_video()
+    family = origin.rpartition("_")[0] or origin
+    relations = {}
+    for video in dataset.videos:
+        relatives = index.find_relatives(place_video(origin, video.extent))
+        # Names are evidence only within the splits of one dataset, and if not all share them.
+        evidence = (
+            relation
+            for name, relation in relatives
+            if relation > Relation.NAME
+            or (index.stem_count > 1 and (name in own_names or name == f"{family}_train"))
+        )
+        is_copy = own_digests[video.name] is not None and own_digests[video.name] in digests
+        relations[video.name] = Relation.FRAMES if is_copy else next(evidence, Relation.NONE)
+    return relations
+
+
+def _list_known_extents(
+    saved: checkpoint.Checkpoint, known: Mapping[str, Mapping[str, VideoHashes]], dataset: Dataset
+) -> Iterator[tuple[str, Extent]]:
+    """Yield the name of the dataset and the extent of each video in `known`."""
+    segments = saved.provenance.get("segments")
+    recovered = _recover_extents(saved, dataset) if segments is None else {}
+    for stage, datasets in known.items():
+        for name, videos in datasets.items():
+            recorded = (segments or {}).get(stage, {}).get(name, {})
+            for video in videos:
+                if video in recorded:
+                    yield name, _EXTENT.validate_python(recorded[video])
+                elif segments is None:
+                    yield name, recovered.get((name, video)) or _parse_old_name(video)
+                else:
+                    yield name, Extent(video)
+
+
+def _recover_extents(
+    saved: checkpoint.Checkpoint, dataset: Dataset
+) -> dict[tuple[str, str], Extent]:
+    """Return (dataset, video) -> extent for a checkpoint of an earlier release, which has none.
+
+    They come from the manifest of `dataset`, and from the training data if that is still here.
+    """
+    splits = list(dataset.source.manifest.datasets)
+    location = str(saved.provenance.get("manifest"))
+    has_segments = any(video.extent.is_segment for video in dataset.videos)
+    if has_segments and location.endswith((".json", ".zarr")) and os.path.exists(location):
+        with suppress(VsodpipeError):
+            splits += names.open_source(location).manifest.datasets
+    return {
+        (name, video.name): video.extent
+        for split in splits
+        for video in split.videos
+        for name in (split.dataset, split.original_name, f"{split.original_name}_train")
+    }
+
+
+def _parse_old_name(video: str) -> Extent:
+    """Return the extent of a video that a checkpoint of an earlier release knows only by name."""
+    match = _DEFAULT_SEGMENT_NAME.fullmatch(video)
+    if match is None:
+        return Extent(video)
+    recording, start, end = match.groups()
+    if start is None:  # seconds
+        return Extent(recording, UNKNOWN_SPAN)
+    return Extent(recording, (int(start), sys.maxsize if end == "end" else int(end)))
 
 
 def count_shared_frames(training: Sequence[Dataset], dataset: Dataset) -> dict[str, int]:

@@ -18,6 +18,7 @@ from vsodpipe.manifest import inheritance
 from vsodpipe.manifest.schema import Split, Video
 from vsodpipe.provenance import remedies
 from vsodpipe.provenance.records.mask_choices import read_choices
+from vsodpipe.provenance.records.removed_videos import list_removed_names
 from vsodpipe.provenance.records.store_record import is_copy
 from vsodpipe.resolve import source_files
 from vsodpipe.resolve.differences import Difference, InputHashes, Kind, compare_inputs, is_decoded
@@ -145,7 +146,7 @@ def _find_added_and_removed(
         return []  # the store of a selection or split lacks frames on purpose
     lengths = (store.offsets[1:] - store.offsets[:-1]).tolist()
     stored_lengths = dict(zip(store.videos, lengths, strict=True))
-    skipped_names: set[str] = set()  # the videos that `--skip-bad` has left out
+    skipped_names = set(list_removed_names(store.attributes))  # by `--remove` or `--skip-bad`
     for entry in store.attributes.get("skipped") or ():
         skipped_names.update(Path(entry["video"]).parts[-2:])  # DATASET/VIDEO, or VIDEO/RGB
 

@@ -18,6 +18,7 @@ from vsodpipe.errors import DataError, UsageError, shell
 from vsodpipe.io.files import shorten_location, shorten_path
 from vsodpipe.manifest.schema import Source
 from vsodpipe.provenance import remedies
+from vsodpipe.provenance.records.removed_videos import list_removed_names
 from vsodpipe.provenance.records.store_record import ORIGIN
 from vsodpipe.resolve import names, snapshot, source_files
 from vsodpipe.resolve.dataset import Dataset
@@ -120,8 +121,11 @@ def _list_differences(store: Store, dataset: Dataset) -> list[Difference]:
     stored_names = set(store.videos)
     shared_videos = tuple(video for video in dataset.videos if video.name in stored_names)
     video_differences = _find_removed(store, [video.name for video in shared_videos])
-    # After `--skip-bad`, a store lacks videos on purpose.
-    if len(shared_videos) < len(dataset.videos) and not store.attributes.get("skipped"):
+    # After `--remove` or `--skip-bad`, a store lacks videos on purpose.
+    known_names = stored_names.union(list_removed_names(store.attributes))
+    if any(video.name not in known_names for video in dataset.videos) and not store.attributes.get(
+        "skipped"
+    ):
         video_differences.append(Difference(Kind.FEWER_FRAMES))
     if not shared_videos:
         return video_differences

@@ -8,11 +8,11 @@ import mmap
 import os
 from collections.abc import Callable, Iterator
 from contextlib import suppress
-from itertools import pairwise
 from pathlib import Path
 
+from vsodpipe import record_files
 from vsodpipe.datasets.hints import manifest_commands
-from vsodpipe.datasets.masks.mask_options import MaskReading, parse_reading
+from vsodpipe.datasets.masks.mask_options import MaskReading
 from vsodpipe.datasets.naming import folders
 from vsodpipe.errors import DataError, few
 from vsodpipe.io.files import shorten_path
@@ -58,14 +58,14 @@ def read_manifests(folder: Path, *, only_chosen: bool) -> Iterator[tuple[Path, s
         head = manifest_commands.read_head(file)
         if head and "store" not in head:
             with suppress(DataError, OSError):
-                if not only_chosen or _contains(file, b'"reading":', b" classes="):
+                if not only_chosen or _may_have_reading(file):
                     yield file, schema.read_outline(file)
 
 
-def _contains(file: Path, *texts: bytes) -> bool:
-    """Search a file, which takes a hundredth of the time of parsing it."""
+def _may_have_reading(file: Path) -> bool:
+    """Return False if a manifest surely has none. This takes a hundredth of the time to parse."""
     with open(file, "rb") as stream, mmap.mmap(stream.fileno(), 0, access=mmap.ACCESS_READ) as data:
-        return any(data.find(text) >= 0 for text in texts)
+        return any(data.find(text) >= 0 for text in (b'"reading"', b" classes="))
 
 
 def _list_manifests(
@@ -86,6 +86,8 @@ def _list_manifests(
 
 def _list_stores(mask_folder: Path) -> Iterator[tuple[Path, str, MaskReading]]:
     """Yield the same for the stores that users have packed beside the dataset, or here."""
+    if any((folder / record_files.UNPACKED_STORE).is_file() for folder in mask_folder.parents):
+        return  # these masks are the result of a store's reading, and not its source
     paths = [p for p in folders.list_entries(Path()) if p.suffix in folders.STORE_SUFFIXES]
     paths += (
         Path(f"{p}{suffix}") for p in mask_folder.parents for suffix in folders.STORE_SUFFIXES
@@ -103,23 +105,22 @@ def _list_stores(mask_folder: Path) -> Iterator[tuple[Path, str, MaskReading]]:
 def explain_outdated_selection(dataset: Dataset) -> str | None:
     """Return why a saved selection no longer follows from the masks of a dataset, if so."""
     split, file = dataset.split, dataset.source.local_file
-    commands = manifest_commands.split_commands(dataset.source.manifest.made_by)
-    if file is None or not commands or not (dataset.has_local_files and split.masks):
+    arguments = dataset.source.manifest.arguments
+    if file is None or arguments is None or not (dataset.has_local_files and split.masks):
         return None
-    given = parse_reading(commands[-1])
-    for input_file in manifest_commands.list_input_manifests(commands[-1]):
+    given = arguments.reading
+    for input_file in arguments.list_input_manifests():
         if os.path.realpath(input_file) == os.path.realpath(file):
             continue
-        if not input_file.is_file() or not _contains(input_file, b'"reading":', b" classes="):
+        if not input_file.is_file() or not _may_have_reading(input_file):
             continue
         for listed in schema.read_outline(input_file).datasets:
             reading = listed.chosen_reading
             is_origin = listed.original_name == split.original_name and reading.reading
             if is_origin and not given.complete_from(reading).reads_like(split.chosen_reading):
                 return f"{input_file} now reads the masks of {listed.dataset} {reading.describe()}"
-    # An expression that has kept every frame is only in the command.
-    expressions = [value for flag, value in pairwise(commands[-1]) if flag == "--where"]
-    expressions += [step.where or "" for step in split.selections or ()]
+    # An expression that has kept every frame is only among the arguments.
+    expressions = [arguments.where or "", *(step.where or "" for step in split.selections or ())]
     if any("mask_" in expression for expression in expressions):
         current = dataset.fingerprint_videos(("gt",))
         videos = (video for video in dataset.videos if video.contents)

@@ -7,7 +7,7 @@ into text with a `vsodpipe pack` command that the user can run as printed. They 
 - Missing flow: `propose_vectors` and `explain_missing_backward_flow`.
 """
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
@@ -19,6 +19,7 @@ from vsodpipe.errors import DataError, shell, use_slashes
 from vsodpipe.flows.records.record import is_given
 from vsodpipe.io.files import shorten_location, shorten_path
 from vsodpipe.manifest import inheritance
+from vsodpipe.provenance.records.removed_videos import list_removed_names
 from vsodpipe.provenance.records.store_record import has_computed_flow, read_attributes
 from vsodpipe.resolve.choice import Candidate, StoreChoice
 from vsodpipe.resolve.dataset import Dataset
@@ -41,6 +42,7 @@ def format_update(
     root: str | Path,
     default_stem: str | None,
     masks: str | None = None,
+    needed: Collection[str] = (),
 ) -> str:
     """Return the `pack` command that updates a store and keeps its settings.
 
@@ -52,12 +54,19 @@ def format_update(
         default_stem: The name, without suffix, of the store that `pack` writes without `--out`.
             None if that is unknown, so that the command needs `--out`.
         masks: The value of `--masks`, if any.
+        needed: Videos that the store has to get, even if `--remove` has taken them out.
     """
     kinds = {difference.kind for difference in differences}
     removed_videos: list[str] = []
     for difference in differences:
         if difference.kind is Kind.MORE_FRAMES:  # the store has videos that its source has lost
             removed_videos += difference.names
+    taken_out = list_removed_names(store.attributes)
+    # If a kind of file was added or deleted, the store may lose an array, which needs --force.
+    force = Kind.OTHER_FILES in kinds and not is_decoded(store)
+    force |= any(video in needed for video in taken_out)
+    if force:  # which would bring all of them back
+        removed_videos += [video for video in taken_out if video not in needed]
     default_path = Path(root, default_stem or "").resolve()
     has_default_path = Path(store.url).with_suffix("").resolve() == default_path
     return _format_pack(
@@ -67,8 +76,7 @@ def format_update(
         out=None if has_default_path or "://" in store.url else shorten_location(store.url),
         masks=masks,
         remove=removed_videos,
-        # If a kind of file was added or deleted, the store may lose an array, which needs --force.
-        force=Kind.OTHER_FILES in kinds and not is_decoded(store),
+        force=force,
     )
 
 
@@ -80,6 +88,7 @@ def explain_refusal(refused: Candidate, dataset: Dataset) -> str:
     if store is None:  # it could not be opened
         return str(main_difference)
     stem = Path(store.url).stem
+    needed = {video.name for video in split.videos}
     is_store_of_folder = stem == split.original_name and catalogue.is_dataset(
         Path(dataset.root, stem)
     )
@@ -99,9 +108,13 @@ def explain_refusal(refused: Candidate, dataset: Dataset) -> str:
         differences = _recompute_removed_videos(
             store, refused.differences, stem, Path(dataset.root)
         )
-        remedy = f"Run: {format_update(store, differences, stem, dataset.root, stem)}"
+        remedy = (
+            f"Run: {format_update(store, differences, stem, dataset.root, stem, needed=needed)}"
+        )
     else:
-        command = format_update(store, refused.differences, dataset.source.file, dataset.root, stem)
+        command = format_update(
+            store, refused.differences, dataset.source.file, dataset.root, stem, needed=needed
+        )
         remedy = f"Run: {command}"
     return f"{shorten_location(store.url)}: {main_difference}. {remedy}"
 

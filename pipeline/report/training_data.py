@@ -62,9 +62,8 @@ def inspect_stage_data(
     video_hashes = {
         name: validation_hashes.get(name, {}) | hashes for name, hashes in train_hashes.items()
     }
-    content_hashes = provenance.get("frames_and_masks", {})
     try:
-        changes = _list_data_changes(open_source(manifest), video_hashes, content_hashes)
+        changes = _list_data_changes(open_source(manifest), video_hashes, provenance)
         fault = f"{few(changes)} have changed since the training" if changes else None
     except VsodpipeError as error:
         fault = str(error)
@@ -73,14 +72,14 @@ def inspect_stage_data(
 
 
 def _list_data_changes(
-    source: Source, video_hashes: Mapping[str, VideoHashes], content_hashes: Mapping[str, str]
+    source: Source, video_hashes: Mapping[str, VideoHashes], provenance: TrainingProvenance
 ) -> list[str]:
     """Return the videos with changed frames or, if there are none, "the masks of DATASET".
 
     Args:
         source: The training manifest as it is now.
         video_hashes: Dataset -> video -> hash of its images at training time.
-        content_hashes: Dataset -> hash of all its images and masks at training time.
+        provenance: Has the hashes of all images and masks at training time.
     """
     changes: list[str] = []
     for dataset, saved_hashes in video_hashes.items():
@@ -89,8 +88,7 @@ def _list_data_changes(
     if changes:
         return changes
     # A content hash covers frames and masks, and the frames are known to be unchanged.
-    for dataset in video_hashes.keys() & content_hashes.keys():
-        current_hash = data_hashes.hash_contents(Dataset.from_name(source, dataset))
-        if current_hash not in (None, content_hashes[dataset]):
+    for dataset in video_hashes:
+        if data_hashes.has_changed(Dataset.from_name(source, dataset), provenance):
             changes.append(f"the masks of {dataset}")
     return changes

@@ -63,7 +63,7 @@ def describe_grown_stores(
         changes = (snapshot.describe_changes(store, fingerprint, split) for split in splits)
         if store.fingerprint != fingerprint and not any(changes):
             listed = {video.name for split in splits for video in split.videos}
-            if note := snapshot.describe_unlisted(store, listed, file):
+            if note := snapshot.describe_unlisted(store, listed, file, outline.arguments):
                 yield note
 
 
@@ -217,6 +217,7 @@ def make_reference(video: Video, frame_ranges: str) -> VideoReference:
         ranges=frame_ranges,
         cuts=None if video.cuts is None else ranges.format_positions(video.cuts),
         ends=video.ends,
+        recording=video.recording,
         fingerprint=video.fingerprint,
         row=video.row,
     )

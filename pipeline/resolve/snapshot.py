@@ -6,12 +6,14 @@ after any update.
 """
 
 from collections.abc import Callable, Collection
+from fnmatch import fnmatchcase
 from pathlib import Path
 
 from vsodpipe.arrays import get_array
 from vsodpipe.datasets.hints import manifest_commands
 from vsodpipe.errors import DataError, counted, few, shell
 from vsodpipe.io.files import shorten_location
+from vsodpipe.manifest.arguments import SelectionArguments, read_arguments
 from vsodpipe.manifest.schema import CompactSplit, Source, Split
 from vsodpipe.store.reader import Store
 
@@ -72,16 +74,27 @@ def select_arrays(store: Store, split: Split | CompactSplit) -> tuple[str, ...]:
     return tuple(a for a in store.arrays if a in listed or get_array(a).origin != "objects")
 
 
-def describe_unlisted(store: Store, listed: Collection[str], file: Path | str) -> str:
-    """Return which videos of an updated store the manifest `file` lacks; empty if none."""
-    # New videos are usually the last, and a selection lacks earlier ones on purpose.
+def describe_unlisted(
+    store: Store, listed: Collection[str], file: Path | str, arguments: SelectionArguments | None
+) -> str:
+    """Return which videos of an updated store the manifest `file` lacks; empty if none.
+
+    Videos that the `arguments` of a selection leave out do not count.
+    """
+    arguments = arguments or SelectionArguments()
     unlisted = [name for name in reversed(store.video_numbers) if name not in listed]
+    if arguments.video:  # a pattern may begin with a dataset, whose name the manifest decides
+        patterns = [pattern.rpartition("/")[2] for pattern in arguments.video]
+        unlisted = [n for n in unlisted if any(n == p or fnmatchcase(n, p) for p in patterns)]
     if not unlisted:
         return ""
     location = shorten_location(store.url)
     commands = [] if "://" in str(file) else manifest_commands.list_commands(Path(file))
+    command = " && ".join(commands) or shell("vsodpipe", "manifest", location)
+    has_selected_input = any(map(read_arguments, arguments.list_input_manifests()))
+    if arguments.where or arguments.sample or has_selected_input:  # only the command can tell
+        return f"{location} was updated since {file} was selected. To select again, run: {command}"
     return (
         f"{location} was updated, and has {counted(len(unlisted), 'video')} that {file} lacks: "
-        f"{few(unlisted)}. To take in new videos, run: "
-        f"{' && '.join(commands) or shell('vsodpipe', 'manifest', location)}"
+        f"{few(unlisted)}. To take in new videos, run: {command}"
     )

@@ -10,6 +10,7 @@ from vsodpipe.datasets import catalogue
 from vsodpipe.datasets.catalogue import FrameFiles, VideoFiles, get_group_and_split
 from vsodpipe.errors import DataError, UsageError, shell, unknown
 from vsodpipe.io.text import make_name_key
+from vsodpipe.manifest.extent import Extent
 from vsodpipe.manifest.schema import Source, require_flow
 from vsodpipe.resolve import names
 from vsodpipe.resolve.dataset import Dataset, list_datasets
@@ -97,7 +98,7 @@ def find_splits(options: RunOptions, root: Path) -> Splits:
     _check_flow(members, options)
     extra_datasets = tuple(member.dataset for member in extra)
     if len(own) == 1 and own[0].split in ("train", None) and _has_masks(own[0].dataset):
-        train, val = _hold_out(own[0].dataset)
+        train, val = _hold_out(own[0])
         return Splits(group, (train, val), extra_datasets, (val,), members, own_names[0])
     if not extra and not any(member.split in ("train", None) for member in own):
         raise UsageError(
@@ -167,13 +168,16 @@ def _check_flow(members: Sequence[BenchmarkSplit], options: RunOptions) -> None:
             )
 
 
-def _hold_out(
-    dataset: catalogue.DatasetFolder,
-) -> tuple[catalogue.DatasetFolder, catalogue.DatasetFolder]:
-    """Return the training and validation part of `dataset`, for the plan."""
+def _hold_out(member: BenchmarkSplit) -> tuple[catalogue.DatasetFolder, catalogue.DatasetFolder]:
+    """Return the training and validation part of a dataset, for the plan."""
+    dataset = member.dataset
+    extents = {video.name: Extent(video.name) for video in dataset.videos}
+    extents |= {video.name: video.extent for video in member.listed.videos} if member.listed else {}
     has_masks = {video.name: any(frame.gt for frame in video.frames) for video in dataset.videos}
     settings = hold_out.HoldOut(HELD_OUT)
-    held_out = hold_out.choose_videos(dataset.name, has_masks, settings, (), Reporter(quiet=True))
+    held_out = hold_out.choose_videos(
+        dataset.name, has_masks, settings, (), Reporter(quiet=True), extents=extents
+    )
     train, val = hold_out.name_train_and_val(dataset.name)
     return (
         catalogue.DatasetFolder(

@@ -91,6 +91,8 @@ class MapDetails(InferenceCost, total=False):
     """How far an unfinished training had got, such as `epoch 2 of 400`."""
     trained_on: bool
     """Present if the network was trained on this video."""
+    trained_on_recording: bool
+    """Present if it was trained only on other parts of this video's recording."""
     chosen_on: bool
     """Present if this video was among the validation data that selected the checkpoint."""
     variant: str

@@ -222,6 +222,13 @@ def collect_notes(folder: Folder, reporter: Reporter) -> list[str]:
     if seen:
         remarks.append(f"trained on {format_share(len(seen), len(folder.dataset.videos), 'video')}")
         reporter.warn(f"{folder.path}: the network was trained on {few(seen)}.")
+    if related := [name for name, entry in details.items() if entry.get("trained_on_recording")]:
+        count = format_share(len(related), len(folder.dataset.videos), "video")
+        remarks.append(f"trained on the recordings of {count}, so optimistic")
+        reporter.warn(
+            f"{folder.path}: the network was trained on other parts of the recordings of "
+            f"{few(related)}."
+        )
     if selecting := [name for name, entry in details.items() if entry.get("chosen_on")]:
         count = format_share(len(selecting), len(folder.dataset.videos), "video")
         remarks.append(f"checkpoint chosen on {count}, so optimistic")

@@ -9,6 +9,7 @@ from vsodpipe.manifest.schema import Split, Video
 from vsodpipe.resolve.dataset import Dataset
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.stats import duplicates, recordings
+from vsodpipe.stats.recordings import Relation
 from vsodpipe.stats.results import VideoResults
 from vsodpipe.stats.table import format_ranges
 from vsodpipe.stats.thumbnails import Thumbnails
@@ -106,37 +107,47 @@ class LeakSearch:
             )
             if sides[pair[0]] != sides[pair[1]]:
                 pieces.append(Leak(evaluated, trained, is_copy=False))
-        by_video = {leak.evaluated.place: leak for leak in pieces}
+        by_video = {leak.evaluated.place: leak for leak in sorted(pieces, key=lambda p: p.is_copy)}
         copied = {leak.evaluated.place for leak in leaks}
         return leaks + [leak for place, leak in by_video.items() if place not in copied]
 
 
 def find_named_leaks(training: Sequence[Split], evaluated: Sequence[Split]) -> Iterator[Leak]:
-    """Yield a leak for each evaluated video whose name or frame numbers show one."""
-    by_recording: dict[str, list[tuple[Split, Video]]] = {}
-    for split in training:
-        for video in split.videos:
-            name = video.recording or recordings.name_recording(split.original_name, video.name)
-            by_recording.setdefault(name, []).append((split, video))
+    """Yield a leak for each evaluated video whose extent, name or frame numbers show one."""
+    if not evaluated:
+        return
+    trained = [(split, video) for split in training for video in split.videos]
+    index = recordings.RecordingIndex(
+        ((split, video), recordings.place_video(split.original_name, video.extent))
+        for split, video in trained
+    )
+    namesakes: dict[str, list[tuple[Split, Video]]] = {}
+    for split, video in trained:
+        namesakes.setdefault(video.name, []).append((split, video))
+
+    def find_relatives(split: Split, video: Video) -> Iterator[tuple[Split, Video, bool]]:
+        """Yield training videos of the same recording, and whether they share frames."""
+        placement = recordings.place_video(split.original_name, video.extent)
+        for (other_split, other), relation in index.find_relatives(placement):
+            # A recording name that all videos share, as in my_scene_1, is no evidence.
+            is_named_piece = (
+                other.name != video.name
+                and _name_family(split) == _name_family(other_split)
+                and index.stem_count > 1
+            )
+            if relation > Relation.NAME or is_named_piece:
+                yield other_split, other, relation is Relation.FRAMES
+        for other_split, other in () if video.extent.is_segment else namesakes.get(video.name, ()):
+            if recordings.are_numbered_as_one(video, other):
+                yield other_split, other, False
+
     for split in evaluated:
         for video in split.videos:
-            name = video.recording or recordings.name_recording(split.original_name, video.name)
-            for other_split, other in by_recording.get(name, ()):
-                is_copy = False
-                if other.name != video.name:
-                    # A recording name that all videos share, as in my_scene_1, is no evidence.
-                    is_leak = (
-                        _name_family(split) == _name_family(other_split) and len(by_recording) > 1
-                    )
-                elif split.original_name == other_split.original_name:
-                    is_leak = is_copy = True
-                else:
-                    is_leak = recordings.are_numbered_as_one(video, other)
-                if is_leak:
-                    yield Leak(
-                        _describe_video(split, video), _describe_video(other_split, other), is_copy
-                    )
-                    break
+            if relative := next(find_relatives(split, video), None):
+                other_split, other, is_copy = relative
+                yield Leak(
+                    _describe_video(split, video), _describe_video(other_split, other), is_copy
+                )
 
 
 def _name_family(split: Split) -> str:

@@ -1,14 +1,26 @@
-"""Finding videos that share no frame, but are pieces of one recording: by names, or by content."""
+"""Whether two videos share a recording, or frames.
+
+`relate_videos` decides that from their extents, and `RecordingIndex` finds the pairs to ask about.
+Files that were cut elsewhere have no extents in common. For these, `name_recording` reads their
+names, and `find_continuations` their content.
+"""
 
 import re
-from collections.abc import Iterator, Sequence
+from bisect import bisect_left
+from collections.abc import Iterable, Iterator, Sequence
+from enum import IntEnum
+from itertools import accumulate
+from typing import Generic, NamedTuple, TypeVar
 
 import numpy as np
 
 from vsodpipe.datasets.naming import frame_names
+from vsodpipe.manifest.extent import Extent
 from vsodpipe.manifest.schema import Video
 from vsodpipe.stats.candidates import find_candidates
 from vsodpipe.stats.thumbnails import MAX_DISTANCE, Thumbnails, measure_lengths, normalise
+
+T = TypeVar("T")
 
 EDGE_FRAMES = 3
 """Frames at the end of a video and at the start of another that are compared."""
@@ -27,11 +39,133 @@ _PIECE_NUMBER = re.compile(
 """The end of the name of one piece of a recording."""
 _PIECE_PATTERNS = {"YouTube-Objects": re.compile(r"_\d+$")}
 """The same for published datasets, by their name."""
+_GOPRO_CHAPTER = re.compile(
+    r"(?<![a-z\d])(?:(?P<camera>G[HXS])\d\d|GP\d\d|GOPR)(?P<number>\d{4})$", re.IGNORECASE
+)
+"""GX010042 is followed by GX020042, and on early cameras GOPR0042 by GP010042."""
+
+
+class Relation(IntEnum):
+    """What two videos have in common. Each value implies those before it."""
+
+    NONE = 0
+    NAME = 1
+    """Their names say that they were cut from one recording."""
+    RECORDING = 2
+    FRAMES = 3
+
+
+class Placement(NamedTuple):
+    """The extent of a video, with the dataset in which the name of its recording is unique."""
+
+    dataset: str
+    extent: Extent
+    stem: str
+    """The result of `name_recording` for that recording."""
+
+    @property
+    def is_piece(self) -> bool:
+        """Whether it is known or named to be only a part of something longer."""
+        recording = self.extent.recording
+        is_chapter = _GOPRO_CHAPTER.search(recording) is not None
+        return self.extent.is_segment or self.stem != recording or is_chapter
+
+
+def place_video(dataset: str, extent: Extent) -> Placement:
+    """Return the placement of a video, given the original name of its dataset."""
+    return Placement(dataset, extent, name_recording(dataset, extent.recording))
+
+
+def relate_videos(first: Placement, second: Placement) -> Relation:
+    """Return whether two videos share a recording, or frames. No pixels are compared.
+
+    Datasets often have different whole videos of one name. A segment, however, belongs to any
+    recording of its name, unless the checksums of two datasets differ.
+    """
+    a, b = first.extent, second.extent
+    is_same_dataset = first.dataset == second.dataset
+    if a.recording == b.recording and (is_same_dataset or a.is_segment or b.is_segment):
+        if not is_same_dataset and a.checksum and b.checksum and a.checksum != b.checksum:
+            return Relation.NONE
+        return Relation.FRAMES if a.overlaps(b) else Relation.RECORDING
+    if first.stem == second.stem and (is_same_dataset or first.is_piece or second.is_piece):
+        return Relation.NAME
+    return Relation.NONE
+
+
+class RecordingIndex(Generic[T]):
+    """Finds the relatives of a video among many, without comparing it with each of them."""
+
+    def __init__(self, videos: Iterable[tuple[T, Placement]]) -> None:
+        groups: dict[object, list[tuple[T, Placement]]] = {}
+        for key, placement in videos:
+            extent = placement.extent
+            identity = placement.dataset, extent.recording, extent.checksum, extent.is_segment
+            groups.setdefault(identity, []).append((key, placement))
+        self._by_recording: dict[str, list[_Ranges[T]]] = {}
+        self._by_stem: dict[str, dict[str, list[tuple[T, Placement]]]] = {}
+        for group in groups.values():
+            _, first = group[0]
+            self._by_recording.setdefault(first.extent.recording, []).append(_Ranges(group))
+            self._by_stem.setdefault(first.stem, {}).setdefault(first.dataset, []).append(group[0])
+
+    @property
+    def stem_count(self) -> int:
+        """The number of different recordings, if names count too."""
+        return len(self._by_stem)
+
+    def find_relatives(self, video: Placement) -> list[tuple[T, Relation]]:
+        """Return a few related videos that stand for all the others, the closest first."""
+        groups = self._by_recording.get(video.extent.recording, ())
+        candidates = [group.find_nearest(video.extent) for group in groups]
+        candidates += [group.videos[0] for group in groups]  # which connects those without overlap
+        for pieces in self._by_stem.get(video.stem, {}).values():
+            others = (p for p in pieces if p[1].extent.recording != video.extent.recording)
+            if other := next(others, None):
+                candidates.append(other)
+        relatives = [(key, relate_videos(video, placement)) for key, placement in candidates]
+        return sorted((pair for pair in relatives if pair[1]), key=lambda pair: -pair[1])
+
+
+class _Ranges(Generic[T]):
+    """Videos whose placements differ only in their spans."""
+
+    def __init__(self, videos: Sequence[tuple[T, Placement]]) -> None:
+        self.videos = sorted(videos, key=lambda video: video[1].extent.span or ())
+        self._spans = [placement.extent.span or (0, 0) for _, placement in self.videos]
+        self._furthest = list(accumulate(range(len(videos)), self._choose_later_end))
+        """For each position: that of the video up to it which ends last."""
+
+    def _choose_later_end(self, first: int, second: int) -> int:
+        return second if self._spans[second][1] > self._spans[first][1] else first
+
+    def find_nearest(self, extent: Extent) -> tuple[T, Placement]:
+        """Return the first video that overlaps `extent`; any other if none does."""
+        start, _ = extent.span or (0, 0)
+        position = bisect_left(self._furthest, start + 1, key=lambda n: self._spans[n][1])
+        return self.videos[self._furthest[min(position, len(self.videos) - 1)]]
+
+
+def group_videos(videos: Sequence[tuple[T, Placement]], least: Relation) -> list[tuple[T, T]]:
+    """Return pairs that connect all videos which have at least this relation."""
+    index = RecordingIndex(videos)
+    return [
+        (key, other)
+        for key, placement in videos
+        for other, relation in index.find_relatives(placement)
+        if relation >= least and other != key
+    ]
 
 
 def name_recording(dataset: str, video: str) -> str:
-    """Return the name of the recording that `video` is a piece of; its own if it is none."""
-    return _PIECE_PATTERNS.get(dataset.rpartition("_")[0], _PIECE_NUMBER).sub("", video)
+    """Return the name that the pieces of a recording share; that of `video` if it is none."""
+    stem = _PIECE_PATTERNS.get(dataset.rpartition("_")[0], _PIECE_NUMBER).sub("", video)
+    return _GOPRO_CHAPTER.sub(_name_first_chapter, stem)
+
+
+def _name_first_chapter(chapter: re.Match[str]) -> str:
+    prefix = f"{chapter['camera']}01" if chapter["camera"] else "GOPR"
+    return (prefix if chapter[0][0].isupper() else prefix.lower()) + chapter["number"]
 
 
 def are_numbered_as_one(first: Video, second: Video) -> bool:

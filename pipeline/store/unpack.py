@@ -1,6 +1,7 @@
 """Unpacking a store to files: VIDEO/RGB, GT, FLOW and so on, as `vsodpipe manifest` reads them."""
 
 import math
+from functools import partial
 from pathlib import Path
 
 import numpy as np
@@ -76,18 +77,20 @@ def _is_flow(key: str) -> bool:
 
 
 def _write_records(store: Store, folder: Path, stills: bool) -> None:
-    """Write beside the frames what they do not show: cuts, the split, and that they are a part."""
+    """Write beside the frames what they do not show: cuts, split, selections and extents."""
     part = inheritance.read_part(store.attributes, store.url)
     by_name = catalogue.get_group_and_split(catalogue.load_cards(folder.parent), store.dataset)[1]
     packed_as = store.attributes.get("split")
     side = packed_as if by_name is None and packed_as in ("val", "test") else None
     for video, name in enumerate([""] if stills else store.videos):
         frames = store.frames(video)
+        extent = part.find_extent(name, partial(store.frames, video))
         record = inheritance.FolderRecord(
             split=side,
             selections=part.selections,
             cuts=tuple(frames[cut] for cut in store.cuts(video)),
             ends=part.ends.get(name),
+            extent=extent if extent.is_segment else None,
         )
         if text := record.dump():
             (folder / name / TABLE["img"].folder / record_files.INHERITED).write_bytes(

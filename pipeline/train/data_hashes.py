@@ -15,6 +15,7 @@ from vsodpipe.arrays import USUAL_MAPS
 from vsodpipe.manifest.schema import Source
 from vsodpipe.models.provenance import (
     ManifestHashes,
+    TrainingProvenance,
 )
 from vsodpipe.models.recipe import Stage
 from vsodpipe.resolve.dataset import Dataset, list_datasets
@@ -22,7 +23,7 @@ from vsodpipe.resolve.dataset import Dataset, list_datasets
 _UNHASHED_FIELDS = ("root", "store", "files", "arrays", "reading")
 """Fields of a `Split` that are not hashed. They give its location, cover unlisted videos, or have
 their whole effect in `masks`."""
-_UNHASHED_VIDEO_FIELDS = ("fingerprint", "row")
+_UNHASHED_VIDEO_FIELDS = ("fingerprint", "row", "span", "recording_checksum")
 """Fields of a `Video` that earlier releases lack. `own_videos` compares the fingerprints."""
 _DEFAULT_KINDS = ("img", "gt", "flow", *USUAL_MAPS)
 """The kinds of files whose presence is hashed if a video does not list its `contents`."""
@@ -107,6 +108,26 @@ def hash_contents(dataset: Dataset) -> str | None:
         return None
     contents = json.dumps(dataset.fingerprint_videos(("img", "gt")), sort_keys=True)
     return hashlib.sha256(contents.encode()).hexdigest()[:16]
+
+
+def hash_mask_reading(dataset: Dataset) -> str | None:
+    """Return a hash of what else decides the ground truth: its encoding, and the void pixels."""
+    if not dataset.is_available():
+        return None
+    void_hashes = {name: h for name, h in dataset.fingerprint_videos(("ignore",)).items() if h}
+    contents = json.dumps([dataset.split.masks, void_hashes], sort_keys=True)
+    return hashlib.sha256(contents.encode()).hexdigest()[:16]
+
+
+def has_changed(dataset: Dataset, provenance: TrainingProvenance) -> bool:
+    """Return whether frames or ground truth differ from the hashes that a run has, if any."""
+    for recorded, hash_dataset in (
+        (provenance.get("frames_and_masks", {}), hash_contents),
+        (provenance.get("mask_readings", {}), hash_mask_reading),
+    ):
+        if dataset.name in recorded and hash_dataset(dataset) not in (None, recorded[dataset.name]):
+            return True
+    return False
 
 
 def has_same_data(

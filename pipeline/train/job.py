@@ -57,7 +57,7 @@ def train(job: Job, reporter: Reporter, *, resume: bool = False) -> Path:
     _check_start(job, resume)
 
     # 1. Select the data of each stage, and find where to start.
-    data = _select_data(job, reporter)
+    data = _select_data(job, reporter, resume)
     saved = run_folder.read_last(job) if resume else None
     start = Position(**saved.training["position"]) if saved else Position()
     if saved is None:
@@ -151,12 +151,18 @@ def _check_start(job: Job, resume: bool) -> None:
     job.ranks.run_on_main(lambda: logs.check_installed(job.logs))
 
 
-def _select_data(job: Job, reporter: Reporter) -> list[StageData]:
+def _select_data(job: Job, reporter: Reporter, resume: bool) -> list[StageData]:
     """Return the data of each stage. Raises DataError if the manifest is outdated for it."""
     stages = [apply_training_inputs(job.model, stage) for stage in job.stages]
     stages = [add_ignored_pixels(job.model, stage, job.source) for stage in stages]
+    held_out = job.ranks.run_on_main(lambda: run_folder.read_held_out(job.run)) if resume else {}
     with job.ranks.fail_together():
-        data = [select_data(stage, job.source, strict=job.strict_data) for stage in stages]
+        data = [
+            select_data(
+                stage, job.source, strict=job.strict_data, held_out=held_out.get(stage.name)
+            )
+            for stage in stages
+        ]
         review.warn_of_changed_sources(job, data, reporter)
         checks.check_current(job.source, data)
     run_provenance.check_same_data(job, data)

@@ -221,6 +221,12 @@ def _read_run(run: Path, model: str) -> tuple[list[dict[str, Any]], RunRecord, b
     return [*map(recipe.to_dict, stages)], read_run_json(run), _is_finished(run, stages)
 
 
+def read_held_out(run: Path) -> dict[str, dict[str, list[str]]]:
+    """Return stage -> dataset -> the validation videos with which a run has begun."""
+    is_recorded = (run / record_files.RUN).is_file()
+    return read_run_json(run).get("best_chosen_on", {}) if is_recorded else {}
+
+
 def check_new(run: Path) -> None:
     """Raise UsageError if `run` exists and has contents.
 

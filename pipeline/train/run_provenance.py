@@ -7,7 +7,7 @@ per stage: its datasets, and its training samples.
 """
 
 import hashlib
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import asdict
 from pathlib import Path
 from typing import Any
@@ -22,6 +22,7 @@ from vsodpipe.models.provenance import (
     DatasetUsage,
     FlowProvenance,
     InitialWeights,
+    SegmentExtents,
     TrainingProvenance,
     VideoHashes,
     WeightsFile,
@@ -32,7 +33,13 @@ from vsodpipe.redaction import redact
 from vsodpipe.resolve.dataset import Dataset
 from vsodpipe.stream import loader
 from vsodpipe.stream.loader import Clips
-from vsodpipe.train.data_hashes import build_hash_entries, hash_contents, hash_manifest_entries
+from vsodpipe.train.data_hashes import (
+    build_hash_entries,
+    has_changed,
+    hash_contents,
+    hash_manifest_entries,
+    hash_mask_reading,
+)
 from vsodpipe.train.distributed import check_agreement
 from vsodpipe.train.initial_weights import locate_initial_weights
 from vsodpipe.train.settings import Job, Position, StageData
@@ -50,16 +57,18 @@ def build_provenance(
 
     # Each of these maps the name of a stage to facts about its datasets.
     trained_on = {}
+    segments = {}
     training_sets = {}
     missing_datasets = {}
     validated_on = {}
     validation_videos = {}
     if job.init:
         init_files = locate_initial_weights(job)
-        trained_on[INIT_STAGE] = trained.read_training_videos(init_files)
+        trained_on[INIT_STAGE], segments[INIT_STAGE] = trained.read_training_videos(init_files)
     stages_from_files = []
     for stage, data, stage_clips in zip(job.stages, data_by_stage, clips, strict=True):
         trained_on[stage.name] = _fingerprint_videos(data.training)
+        segments[stage.name] = _describe_segments([*data.training, *data.validation])
         training_sets[stage.name] = account_for_datasets(stage, data, stage_clips)
         missing_datasets[stage.name] = list(data.missing_datasets)
         validated_on[stage.name] = _fingerprint_videos(data.validation)
@@ -78,8 +87,10 @@ def build_provenance(
         **flow_entries,
         "initial_weights": initial_weights,
         "trained_on": trained_on,
+        "segments": segments,
         "training_sets": training_sets,
-        "frames_and_masks": _hash_frames_and_masks(data_by_stage),
+        "frames_and_masks": _hash_datasets(data_by_stage, hash_contents),
+        "mask_readings": _hash_datasets(data_by_stage, hash_mask_reading),
         "stores": describe_stores(clips),
         "has_lanes": True,
         "stages_from_files": stages_from_files,
@@ -156,10 +167,22 @@ def _fingerprint_videos(datasets: Sequence[Dataset]) -> dict[str, VideoHashes]:
     return {dataset.name: dataset.hash_images_per_video() for dataset in datasets}
 
 
-def _hash_frames_and_masks(data_by_stage: Sequence[StageData]) -> dict[str, str]:
-    """Return dataset -> hash of its frames and masks, unless these files are gone."""
+def _describe_segments(datasets: Sequence[Dataset]) -> SegmentExtents:
+    segments: SegmentExtents = {}
+    for dataset in datasets:
+        for video in dataset.videos:
+            if (extent := video.extent).is_segment:
+                fields = asdict(extent) | {"span": list(extent.span or ())}  # as JSON has it
+                segments.setdefault(dataset.name, {})[video.name] = fields
+    return segments
+
+
+def _hash_datasets(
+    data_by_stage: Sequence[StageData], hash_dataset: Callable[[Dataset], str | None]
+) -> dict[str, str]:
+    """Return training dataset -> its hash, unless its files are gone."""
     datasets = {dataset.name: dataset for data in data_by_stage for dataset in data.whole_training}
-    hashes = {name: hash_contents(dataset) for name, dataset in datasets.items()}
+    hashes = {name: hash_dataset(dataset) for name, dataset in datasets.items()}
     return {name: digest for name, digest in hashes.items() if digest is not None}
 
 
@@ -234,15 +257,14 @@ def find_changed_data(
     job: Job, data_by_stage: Sequence[StageData], provenance: TrainingProvenance
 ) -> list[str]:
     """Return the datasets whose frames or masks have changed since the run started."""
-    old = provenance.get("frames_and_masks", {})
-    new = _hash_frames_and_masks(data_by_stage)
-    return [name for name, digest in new.items() if old.get(name, digest) != digest]
+    datasets = {dataset.name: dataset for data in data_by_stage for dataset in data.whole_training}
+    return [name for name, dataset in datasets.items() if has_changed(dataset, provenance)]
 
 
 def identify_data(job: Job, data_by_stage: Sequence[StageData]) -> dict[str, str]:
     """Return the names and hashes of a run's data, without paths, for comparison between nodes."""
     names = {name for data in data_by_stage for name in data.datasets}
-    content_hashes = _hash_frames_and_masks(data_by_stage)
+    content_hashes = _hash_datasets(data_by_stage, hash_contents)
     return {
         "datasets": ", ".join(sorted(names)),
         **hash_manifest_entries(job.source, job.stages),

@@ -5,20 +5,24 @@ the loss.
 """
 
 import json
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import replace
 
 import numpy as np
 import torch
 
 from vsodpipe import models
+from vsodpipe.curate import hold_out
 from vsodpipe.errors import DataError, shell
 from vsodpipe.manifest.layouts.table import ALIASES
 from vsodpipe.manifest.schema import Source, Split
 from vsodpipe.models.checkpoint import Checkpoint
 from vsodpipe.models.data_hooks import NO_HOOKS, DataHooks
 from vsodpipe.models.recipe import Stage
+from vsodpipe.provenance.video_search import SilentReporter
 from vsodpipe.resolve.dataset import Dataset, list_datasets
+from vsodpipe.stats.leaks import RelatedVideos
+from vsodpipe.stats.recordings import name_recording
 from vsodpipe.store import view
 from vsodpipe.store.reader import Store
 from vsodpipe.stream import loader
@@ -28,9 +32,14 @@ from vsodpipe.stream.reading.store_reader import StoreReader
 from vsodpipe.train.checks import check_inputs, check_stored_maps
 from vsodpipe.train.settings import Job, StageData
 
+HeldOut = Mapping[str, Collection[str]]
+"""Dataset -> the names of its validation videos."""
 
-def select_data(stage: Stage, source: Source, *, strict: bool = False) -> StageData:
-    """Return the data of `stage` in a manifest.
+
+def select_data(
+    stage: Stage, source: Source, *, strict: bool = False, held_out: HeldOut | None = None
+) -> StageData:
+    """Return the data of `stage` in a manifest. A run that has begun passes its `held_out`.
 
     Raises DataError if the manifest has none of the recipe's datasets, or with `strict` not all of
     them, and if flow is missing.
@@ -44,7 +53,7 @@ def select_data(stage: Stage, source: Source, *, strict: bool = False) -> StageD
             f"{source.file}: stage {stage.name} needs {needs}; the manifest has "
             f"{', '.join(source.names())}. To train on these: {_propose_datasets(stage, source)}"
         )
-    training, validation = split_off_validation(stage, source, datasets)
+    training, validation = split_off_validation(stage, source, datasets, held_out)
     check_inputs(stage, datasets, validation)
     used_names = {dataset.name for dataset in (*datasets, *validation)}
     left_out = tuple(
@@ -164,12 +173,12 @@ def _is_usable(stage: Stage, split: Split) -> bool:
 
 
 def split_off_validation(
-    stage: Stage, source: Source, datasets: list[Dataset]
+    stage: Stage, source: Source, datasets: list[Dataset], held_out: HeldOut | None = None
 ) -> tuple[list[Dataset], list[Dataset]]:
     """Return the datasets to train on, and those to validate on.
 
     The recipe key `validate.split` decides: "none", "val" (the val splits of the manifest), "train"
-    (random videos of `datasets` are held out), or the name of a dataset.
+    (random recordings of `datasets`, or else the videos `held_out`), or the name of a dataset.
     """
     choice = stage.validate.split
     if choice == "none":
@@ -178,10 +187,11 @@ def split_off_validation(
         return datasets, [other for other in list_datasets(source) if other.split.split == "val"]
     if choice != "train":  # the name of a dataset
         return datasets, [Dataset.from_name(source, choice)]
+    held_out = held_out or _sample_held_out(datasets, stage)
     training = []
     validation = {}  # by name, since a recipe may name a dataset twice
     for dataset in datasets:
-        names = _sample_held_out(dataset.split, stage)
+        names = set(held_out.get(dataset.name, ()))
         kept_videos = [video for video in dataset.videos if video.name not in names]
         held_out_videos = [video for video in dataset.videos if video.name in names]
         training.append(dataset.select_videos(kept_videos))
@@ -205,8 +215,20 @@ def format_datasets_option(names: Iterable[str]) -> str:
     return shell("--set", f"data.datasets={json.dumps(list(names), ensure_ascii=False)}")
 
 
-def _sample_held_out(split: Split, stage: Stage) -> set[str]:
-    """Return the names of randomly held-out videos."""
+def _sample_held_out(datasets: Sequence[Dataset], stage: Stage) -> HeldOut:
+    """Draw the validation videos. As with `--hold-out`, a recording stays on one side."""
+    splits = list({dataset.name: dataset.split for dataset in datasets}.values())
+    splitter = hold_out.Splitter(splits, RelatedVideos([], [], []))
+    drawn = {split.dataset: _draw_whole_videos(split, stage) for split in splits}
+    settings = hold_out.HoldOut(stage.validate.held_out, stage.seed)
+    try:  # the search for leaks warns of a recording that has to be divided
+        return splitter.choose_all(settings, SilentReporter(), drawn)
+    except DataError as error:
+        raise DataError(f"{str(error).removesuffix('.')}: --set validate.split=none") from error
+
+
+def _draw_whole_videos(split: Split, stage: Stage) -> hold_out.Sides:
+    """Return a random side for each whole video. Later pieces of a recording follow the first."""
     names = sorted(video.name for video in split.videos)
     if len(names) < 2:
         raise DataError(
@@ -215,4 +237,8 @@ def _sample_held_out(split: Split, stage: Stage) -> set[str]:
         )
     count = max(1, round(stage.validate.held_out * len(names)))
     order = np.random.default_rng(stage.seed).permutation(len(names))
-    return {names[i] for i in order[: min(count, len(names) - 1)]}
+    chosen = {names[i] for i in order[: min(count, len(names) - 1)]}
+    whole_names = sorted(video.name for video in split.videos if not video.extent.is_segment)
+    firsts = {name_recording(split.original_name, name): name for name in reversed(whole_names)}
+    deciding_names = firsts.values() if len(firsts) > 1 else whole_names
+    return hold_out.Sides({name: name in chosen for name in deciding_names})

@@ -11,6 +11,7 @@ from helpers import write_video
 from vsodpipe import VideoDataset
 from vsodpipe.curate import hold_out
 from vsodpipe.errors import DataError, UsageError
+from vsodpipe.manifest.extent import Extent
 from vsodpipe.manifest.schema import read_manifest
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.train import options as train_options
@@ -32,9 +33,12 @@ SHORT = ("--set", "epochs=1", "--set", "batch=1", "--set", "data.size=[16,16]")
 
 
 def choose_videos(names, seed=0, dataset="lab", groups=(), earlier=None):
-    settings = hold_out.HoldOut(0.2, seed, {dataset: earlier or {}})
+    settings = hold_out.HoldOut(0.2, seed, {dataset: hold_out.Sides(earlier or {})})
     has_masks = {name: not name.startswith("bare") for name in names}
-    return hold_out.choose_videos(dataset, has_masks, settings, groups, Reporter(quiet=True))
+    extents = {name: Extent(name) for name in names}
+    return hold_out.choose_videos(
+        dataset, has_masks, settings, groups, Reporter(quiet=True), extents=extents
+    )
 
 
 def test_a_video_stays_on_its_side_when_others_are_added():

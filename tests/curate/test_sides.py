@@ -6,6 +6,7 @@ import pytest
 
 from helpers.moving_discs import KeptLines
 from vsodpipe.curate import hold_out
+from vsodpipe.manifest.extent import Extent
 from vsodpipe.manifest.schema import Frame, Manifest, Source, Split, Video
 from vsodpipe.stats.leaks import RelatedVideos
 
@@ -22,8 +23,9 @@ NONE, ALL = 1e-9, 1 - 1e-9
 
 
 def choose(videos, fraction, bare=(), groups=(), earlier=None, **options):
-    settings = hold_out.HoldOut(fraction, SEED, {"lab": earlier or {}})
+    settings = hold_out.HoldOut(fraction, SEED, {"lab": hold_out.Sides(earlier or {})})
     has_masks = {video: video not in bare for video in videos}
+    options.setdefault("extents", {video: Extent(video) for video in videos})
     return hold_out.choose_videos("lab", has_masks, settings, groups, KeptLines(), **options)
 
 
@@ -75,7 +77,7 @@ def test_copies_and_pieces_follow_their_relatives_in_other_datasets(monkeypatch)
     monkeypatch.setattr(hold_out, "find_related", lambda *_: RelatedVideos(copies, pieces, []))
     source = Source(Manifest(name="m", root="/", datasets=splits), "m.json", "/")
     settings = hold_out.HoldOut(
-        NONE, SEED, {"lab_train": dict.fromkeys(["a", "b", "run_shot1"], True)}
+        NONE, SEED, {"lab_train": hold_out.Sides(dict.fromkeys(["a", "b", "run_shot1"], True))}
     )
     manifest = hold_out.split_source(source, settings, KeptLines(), str).manifest
     assert [
@@ -88,6 +90,28 @@ def test_copies_and_pieces_follow_their_relatives_in_other_datasets(monkeypatch)
         ("web_val", "val", "web", None, False, ["copy", "next", "run_shot2"]),
         ("lab_test", "test", None, None, False, ["e"]),
     ]
-    assert hold_out.read_sides(manifest)["web"] == dict(
+    assert hold_out.read_sides(manifest)["web"].videos == dict(
         a=False, copy=True, next=True, run_shot2=True
     )
+
+
+def make_segments(*rows):
+    return {name: Extent(recording, (start, stop)) for name, recording, start, stop in rows}
+
+
+def test_a_segment_has_the_side_of_its_recording_whatever_its_name():
+    extents = make_segments((D, A, 0, 2), ("late", A, 5, 9), (A, D, 0, 2), (B, C, 0, 2))
+    assert choose(extents, NONE, extents=extents) == {D, "late"}
+    earlier = hold_out.Sides({D: True, B: True}, {D: True, A: False})
+    settings = hold_out.HoldOut(NONE, SEED, {"lab": earlier})
+    has_masks = dict.fromkeys(extents, True)
+    assert hold_out.choose_videos("lab", has_masks, settings, (), KeptLines(), extents=extents) == {
+        A
+    }
+
+
+def test_only_a_single_recording_is_divided_and_never_where_segments_overlap():
+    extents = make_segments((A, "walk", 0, 5), (D, "walk", 4, 7), (B, "walk", 7, 9))
+    assert choose(extents, NONE, extents=extents) in ({A, D}, {B})
+    extents = make_segments((A, "x_part1", 0, 2), (D, "x_part1", 4, 7), (B, "x_part2", 0, 9))
+    assert choose(extents, NONE, extents=extents) in ({A, D}, {B})

@@ -85,7 +85,7 @@ def render_labels(video: Video, frame: int) -> np.ndarray:
     """Return the annotation of a frame, uint8 (H, W): 0, the IDs of the objects, and VOID."""
     if frame in video.empty_masks:
         return np.zeros(video.size, np.uint8)
-    labels = _render_layers(video, frame)
+    labels = _render_layers(video, frame) * np.uint8(not video.is_only_void)
     labels[-1, :8] = VOID
     return labels
 

@@ -157,6 +157,8 @@ class Journey:
         """The whole videos that each dataset is made of."""
         if self.choices.selection not in WITH_DUPLICATE and not self.choices.hold_out:
             del self.originals[MAIN]["dog_twin"]
+        if choices.get("without_object"):
+            self.originals[MAIN]["eel_none"] = replace(SHORT, recording=14, is_only_void=True)
         self.is_mixed_first = self.choices.mixture == "before the selection"
         if not self.is_mixed_first:
             del self.originals[OTHER]["cow_walk"]
@@ -580,6 +582,8 @@ class Journey:
         for name in list(self.names) if self.choices.hold_out else ():
             frames = self.list_frames(name)
             videos = {title: self.originals[name][title] for title in frames}
+            if self.segment_ends:  # a segment follows its own file, even if that is a duplicate
+                videos = {title: Video(number) for number, title in enumerate(videos)}
             held_out = reference.hold_out_videos(videos, HELD_OUT_SHARE, SEED)
             self.names.append(name.replace("train", "val"))
             self.keep_frames(name, {title: frames.pop(title) for title in held_out}, self.names[-1])
@@ -812,6 +816,8 @@ class Journey:
                     predicted = predicted * (frame.arrays["ignore"][..., 0] == 0)
                 if is_assigned or self.is_inside(title, frame):
                     pairs.append((predicted, ids))
+            if self.originals[name][title].is_only_void:
+                continue
             rows = metrics.measure_objects(pairs, [1, 2], [1, 2, 3] if is_assigned else [])
             expected |= {f"{title}_{number}": row for number, row in enumerate(rows, 1)}
         place = Path(f"by_{protocol}/{name}")

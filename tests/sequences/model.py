@@ -50,6 +50,8 @@ class Video:
     """The frames that nobody has annotated."""
     empty_masks: tuple[int, ...] = ()
     """The frames in which no object is marked."""
+    is_only_void: bool = False
+    """Whether its masks mark void pixels, but never an object."""
 
     @property
     def annotated(self) -> tuple[int, ...]:

@@ -12,7 +12,7 @@ from sequences import reference_metrics
 from sequences.combinations import Choice, Table
 from sequences.covering import read_combinations, shrink_cover
 from sequences.journey import ENGINE, SERVED_ENGINE, travel
-from sequences.table import IMPORTED, TABLE
+from sequences.table import IMPORTED, TABLE, WITH_OBJECTS
 from vsodpipe.io.files import write_bytes
 from vsodpipe.score.metrics.table import METRICS
 
@@ -38,6 +38,23 @@ def test_from_imported_flow_to_metrics(row):
 def test_from_segments_to_metrics(row):
     # The given flow of the reference would lead out of the segments at their ends.
     travel(row | {"segments": True, "origin": "engine"})
+
+
+ENCODINGS = [value for name, value in TABLE.values if name == "masks"]
+WITHOUT_OBJECT = list(product(ENCODINGS, ("video files", "imported frames", "segments")))
+
+
+@pytest.mark.parametrize(
+    ("masks", "form"),
+    slow_except([("palette", "video files")], WITHOUT_OBJECT),
+)
+def test_a_video_without_an_object(masks, form):
+    changes = {"masks": masks, "without_object": True, "origin": "engine", "interruption": "none"}
+    if form == "segments":
+        form, changes = "video files", changes | {"segments": True}
+    row = next(r for r in COMBINATIONS if r["form"] == form and r["selection"] == "none")
+    arrays = "objects" if masks in WITH_OBJECTS else "none"
+    travel(row | changes | {"arrays": arrays, "copy": "none"})
 
 
 @pytest.mark.slow

@@ -12,6 +12,7 @@ from helpers import small_job
 from helpers.made_frames import Made
 from vsodpipe import models
 from vsodpipe.errors import DataError
+from vsodpipe.manifest.extent import Extent
 from vsodpipe.models import checkpoint
 from vsodpipe.resolve.dataset import list_datasets
 from vsodpipe.stream.loader import Clips
@@ -48,6 +49,27 @@ def test_a_share_of_the_videos_is_held_out(source, share, count):
     assert len(validation.videos) == count and sorted(names) == [*"abcdefghij"]
     with pytest.raises(DataError, match="only one video"):
         train_data.split_off_validation(stage, data, list_datasets(data, ["one"]))
+
+
+def test_whole_videos_keep_their_draw_and_a_recording_stays_together(source):
+    video = source.split("TINY_train").videos[0]
+    (stage,) = small_job.stages("validate.split=train", "validate.held_out=0.3")
+
+    def hold_out(videos, earlier=None):
+        data = copy_split(source, some={"videos": tuple(videos)})
+        _, (part,) = train_data.split_off_validation(stage, data, list_datasets(data), earlier)
+        return [video.name for video in part.videos]
+
+    whole = [video.model_copy(update={"name": name}) for name in "abcdefghij"]
+    drawn = np.random.default_rng(stage.seed).permutation([*"abcdefghij"])[:3]
+    assert hold_out(whole) == sorted(drawn)
+    segments = [
+        video.model_copy(update=Extent(f"r{n % 5}", (n, n + 1)).as_fields())
+        for n, video in enumerate(whole)
+    ]
+    held_out = hold_out(segments)
+    assert [name in held_out for name in "abcde"] == [name in held_out for name in "fghij"]
+    assert hold_out(segments, {"some": ["c"]}) == ["c"]
 
 
 def test_data_is_selected_by_its_split(source):

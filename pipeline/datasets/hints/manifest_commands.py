@@ -12,12 +12,13 @@ from datasets instead of a manifest, and `format_conversion` from txt lists.
 
 import json
 import os
+import re
 import shlex
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from contextlib import suppress
 from itertools import groupby, takewhile
 from pathlib import Path
-from typing import TypedDict
+from typing import Any, BinaryIO, TypedDict, cast, get_origin, get_type_hints
 
 from vsodpipe.datasets import catalogue
 from vsodpipe.errors import shell
@@ -26,29 +27,62 @@ from vsodpipe.io.files import shorten_path
 MANIFESTS = Path("manifests")
 """The default folder of manifests."""
 _HEAD_BYTES = 2**15
-"""Bytes that are read of a manifest: enough for all fields before `datasets`."""
+"""Bytes that are read first of a manifest: usually enough for all fields before `datasets`."""
+_TAIL_BYTES = 64
 _MANIFEST_COMMAND = ["vsodpipe", "manifest"]
+_FIELD_START = re.compile(r'\s*[{,]\s*("(?:[^"\\]|\\.)*")\s*:\s*')
+"""Matches a JSON object up to the value of its next field. Group 1 is the key."""
 
 
 class ManifestHead(TypedDict, total=False):
-    """The fields of a manifest before `datasets`, not validated; see `manifest.schema`."""
+    """The fields of a manifest besides `datasets`; see `manifest.schema`."""
 
     version: int
     name: str
     root: str
     store: str
     made_by: str
+    made_with: dict[str, Any]
     converted_by: str
 
 
+_HEAD_TYPES = {key: get_origin(kind) or kind for key, kind in get_type_hints(ManifestHead).items()}
+
+
 def read_head(file: Path) -> ManifestHead:
-    """Return the fields of a manifest before `datasets`; empty if `file` is not a manifest."""
+    """Return the fields of a manifest besides `datasets`; empty if `file` is not a manifest."""
     with suppress(OSError, ValueError, RecursionError), open(file, "rb") as stream:
-        # `datasets` is the last field and can take hundreds of MB: cut it off and close the object.
-        start = stream.read(_HEAD_BYTES).partition(b'"datasets":')[0]
-        head: ManifestHead = json.loads(start.rstrip(b", \r\n") + b"}")
-        return head if isinstance(head.get("root"), str) else {}
+        values = _read_leading_fields(stream)
+        if values is None:
+            stream.seek(0)
+            values = json.load(stream)
+        if isinstance(values, dict) and isinstance(values.get("root"), str):
+            keys = (key for key, kind in _HEAD_TYPES.items() if isinstance(values.get(key), kind))
+            return cast(ManifestHead, {key: values[key] for key in keys})
     return {}
+
+
+def _read_leading_fields(stream: BinaryIO) -> dict[str, Any] | None:
+    """Return the fields before `datasets`, which can take hundreds of MB and is not parsed.
+
+    Returns None if there may be further fields, as after a formatter has sorted the keys.
+    """
+    start = stream.read(_HEAD_BYTES)
+    text = start.decode(json.detect_encoding(start), errors="replace")
+    values: dict[str, Any] = {}
+    position = 0
+    while field := _FIELD_START.match(text, position):
+        key = json.loads(field[1])
+        if key == "datasets":  # the only list in a manifest, and so the last if a list ends it
+            stream.seek(max(0, stream.seek(0, os.SEEK_END) - _TAIL_BYTES))
+            return values if b"".join(stream.read().split()).endswith(b"]}") else None
+        if key not in _HEAD_TYPES:  # some other JSON file, which may be large too
+            return {}
+        try:
+            values[key], position = json.JSONDecoder().raw_decode(text, field.end())
+        except ValueError:  # the value goes on behind `start`
+            return None
+    return None if values else {}
 
 
 def list_out_option(folder: Path) -> tuple[object, ...]:
@@ -118,7 +152,8 @@ def _walk_commands(file: Path, visited: set[str]) -> Iterator[str]:
     out_option = list_out_option(file.parent)
     if "made_by" in head:  # a selection
         for words in split_commands(head["made_by"]):
-            for input_file in list_input_manifests(words):
+            names = takewhile(lambda word: not word.startswith("--"), words[2:])
+            for input_file in find_manifests(names):
                 yield from _walk_commands(input_file, visited)
             yield shell(*words, *out_option)
     elif conversions := split_commands(head.get("converted_by")):  # made from txt lists
@@ -131,9 +166,8 @@ def _walk_commands(file: Path, visited: set[str]) -> Iterator[str]:
         yield shell(*_MANIFEST_COMMAND, head.get("name"), *out_option, *data_option)
 
 
-def list_input_manifests(words: Sequence[str]) -> list[Path]:
+def find_manifests(names: Iterable[str]) -> list[Path]:
     """Return the manifests among the arguments of a `vsodpipe manifest` command."""
-    names = takewhile(lambda word: not word.startswith("--"), words[len(_MANIFEST_COMMAND) :])
     return list(filter(None, map(_find_manifest, names)))
 
 

@@ -122,6 +122,8 @@ def _detect_level_encoding(
     merged = merge_histograms(histograms)
     low, high = int(merged.codes[0]), int(merged.codes[-1])
     if low == high:  # all empty, or all full
+        if choice == "black" and low:
+            return MaskEncoding(by, low, 0), 0
         return MaskEncoding(by, 0, low or 255), 0
     if choice in (None, DARK_BACKGROUND) and (photo := _find_natural_image(stats, histograms)):
         raise DataError(

@@ -170,7 +170,7 @@ class MappedSource:
         keys = {name.key for name in self._paths_by_map}
         videos = [MappedVideo(video, maps_by_video[video.name], keys) for video in listing.videos]
         is_stored = listing.is_stored and self._new_record == self._stored_maps
-        return Listing(videos, listing.skipped, is_stored, listing.unlisted_count)
+        return Listing(videos, listing.skipped, is_stored, listing.unlisted_count, listing.removed)
 
     def _fingerprint_map(
         self, array: Array, paths: Sequence[str], folders: Sequence[MapFolder]

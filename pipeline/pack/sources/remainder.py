@@ -5,8 +5,11 @@ store itself, and the original files are not needed.
 """
 
 from collections.abc import Collection, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field, replace
+from pathlib import Path
 
+from vsodpipe.datasets import catalogue
 from vsodpipe.errors import DataError, UsageError
 from vsodpipe.io import derived
 from vsodpipe.manifest import inheritance
@@ -14,6 +17,8 @@ from vsodpipe.pack.source import BadVideo, ListContext, Listing, Provenance, Sou
 from vsodpipe.pack.sources.dataset import file_source
 from vsodpipe.pack.sources.dataset.file_source import FileVideo
 from vsodpipe.pack.writer.rows import ReadContext, RowReader
+from vsodpipe.provenance.origin_changes import locate_origin
+from vsodpipe.provenance.records.removed_videos import RemovedVideo
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.store import schema
 from vsodpipe.store.reader import Store
@@ -43,7 +48,20 @@ class RemainderSource:
             BadVideo(entry["video"], entry["reason"])
             for entry in context.attributes.get("skipped", ())
         ]
-        return Listing(videos, skipped, is_stored=len(videos) == len(context.stored))
+        names = [video.name for video in context.stored if context.is_removed(video.name)]
+        removed = {*context.removed_earlier, *map(RemovedVideo, self._drop_deleted(names))}
+        return Listing(videos, skipped, is_stored=not names, removed=removed)
+
+    def _drop_deleted(self, names: list[str]) -> list[str]:
+        """Return `names` without those that their dataset has lost, and may so get anew."""
+        if not names or locate_origin(self.store) is not None:
+            return names
+        roots = [] if "://" in self.store.url else [Path(self.store.url).parent]
+        for root in (*roots, catalogue.data_root(None)):
+            with suppress(DataError, UsageError):  # the dataset is not there
+                present = {video.name for video in catalogue.find(self.dataset, root).videos}
+                return [name for name in names if name in present]
+        return names
 
     def list_whole_video(self, video: FileVideo) -> Sequence[str] | None:
         """Return the names of all frames of the original video; None if only a part is known."""
@@ -69,7 +87,6 @@ class RemainderSource:
         attributes = self.store.attributes
         record = derived.parse_record(attributes["packed_from"], self.store.url, schema.REPACK)
         part = inheritance.read_part(attributes, self.store.url)
-        ends = {v.name: part.ends[v.name] for v in listing.videos if v.name in part.ends}
         return Provenance(
             dataset=self.dataset,
             split=attributes.get("split"),
@@ -77,7 +94,7 @@ class RemainderSource:
             vectors=attributes["flow_vectors"]["record"],
             flow_error=attributes["flow_vectors"]["max_error"],
             is_colored_first=file_source.is_colored_first(self.store),
-            part=part.model_copy(update={"ends": ends}).as_attribute(),
+            part=part.keep_videos([video.name for video in listing.videos]).as_attribute(),
             record=replace(record, inputs=file_source.collect_input_hashes(listing.videos)),
             skipped=listing.skipped or None,
             has_lossy_source=attributes["has_lossy_source"],

@@ -5,7 +5,7 @@ The journal, a hidden folder in the store, lets an interrupted job resume.
 
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
-from dataclasses import replace
+from dataclasses import asdict, replace
 from typing import Any, Generic
 
 from vsodpipe.datasets.left_out import report_losses
@@ -25,7 +25,9 @@ from vsodpipe.pack.writer import review
 from vsodpipe.pack.writer.layout import ShardLayout, StoredState, describe_stored
 from vsodpipe.pack.writer.request import PackRequest, PackResult
 from vsodpipe.pack.writer.shard_writer import ShardWriter, TaskPlanner
-from vsodpipe.provenance.records import store_record
+from vsodpipe.provenance.records import removed_videos, store_record
+from vsodpipe.provenance.records.relocation import Relocator
+from vsodpipe.provenance.records.removed_videos import RemovedVideo
 from vsodpipe.provenance.records.store_record import check_settings
 from vsodpipe.runtime.cluster import Cluster, split_tasks
 from vsodpipe.runtime.progress import Reporter
@@ -150,13 +152,18 @@ class _StoreUpdate(Generic[V]):
     def list_videos(self, stored_videos: Sequence[V], is_rebuilt: bool) -> Listing[V]:
         removal = Removal(self._request.remove)
         stored_names = store_record.list_stored_names(self.attributes)
-        for name in stored_names:  # a pattern that matches a stored video counts as used
+        removed = self._read_removed()
+        # A pattern counts as used if it matches a stored video, or one that it has removed before.
+        for name in (*stored_names, *(video.name for video in removed)):
             removal.is_removed(name)
         context = ListContext(
             attributes=self.attributes,
             stored=stored_videos,
             is_rebuilt=is_rebuilt,
             is_removed=removal.is_removed,
+            # The store of a training has to have all videos of its dataset.
+            removed_earlier=set() if self._request.is_disposable else removed,
+            is_forced=self._request.force,
             journal=self._journal,
             files=self._files,
             cluster=self._cluster,
@@ -164,7 +171,13 @@ class _StoreUpdate(Generic[V]):
         )
         listing = self.source.list_videos(context)
         removal.check_used(self._target.name, stored_names)
-        return listing
+        return replace(listing, is_stored=listing.is_stored and set(listing.removed) == removed)
+
+    def _read_removed(self) -> set[RemovedVideo]:
+        """Return the videos that earlier commands have removed, with their current paths."""
+        locate = Relocator(self._target.name).locate
+        videos = removed_videos.read_removed(self.attributes)
+        return {replace(video, url=video.url and locate(video.url)) for video in videos}
 
     def find_damage(self, stored: StoredState[V], compare_sizes: bool) -> StoredState[V]:
         """Return `stored` with its damaged shards marked, and tell the user about them.
@@ -197,6 +210,11 @@ class _StoreUpdate(Generic[V]):
     def describe_source(self, listing: Listing[V], stored: StoredState[V]) -> Provenance:
         """Return what the store records of its source, and say which inputs have changed."""
         provenance = self.source.describe(listing)
+        details = dict(provenance.record.made)
+        details.pop(removed_videos.RECORD_KEY, None)
+        if listing.removed:
+            details[removed_videos.RECORD_KEY] = list(map(asdict, sorted(listing.removed)))
+        provenance = replace(provenance, record=replace(provenance.record, made=details))
         if "gt" in stored.layout.arrays and not self.attributes.get("keeps_soft_masks"):
             # Masks are copied from an older store, which may have lost their grey levels.
             provenance = replace(provenance, keeps_soft_masks=False)

@@ -12,7 +12,7 @@ import base64
 import json
 import zlib
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from itertools import accumulate, pairwise
 from typing import Any
 
@@ -23,6 +23,8 @@ from vsodpipe.datasets.masks.class_values import recall_reading
 from vsodpipe.datasets.masks.mask_options import MaskReading
 from vsodpipe.datasets.segments import Segment
 from vsodpipe.io.video.video_index import SeekPoint
+from vsodpipe.manifest.extent import Extent, measure_span
+from vsodpipe.manifest.inheritance import FolderRecord
 from vsodpipe.provenance.records.store_record import DecodeSettings
 from vsodpipe.store.settings import PackSettings, Size
 
@@ -67,16 +69,23 @@ class Frames:
     files: str = ""
     """For a folder of images: (name, file) of each stored frame, compressed. Else empty."""
     record: str = ""
-    """If the folder is a selection of a dataset: the JSON of its `inheritance.FolderRecord`."""
+    """If the folder is a part of a dataset: the JSON of its `inheritance.FolderRecord`."""
     span: tuple[int, int] | None = None
     """For a segment: its start and stop in its recording, to which `total` and `numbers` refer."""
     dropped: int = 0
     """The number of frames that a constant frame rate would add to a video file."""
+    first_image: str = ""
+    """For a segment of a folder: a hash of that folder's first image, which outlasts its growth."""
 
     @property
     def candidates(self) -> range:
         """The numbers of the frames among which `--stride` or `--fps` selects."""
         return range(*self.span) if self.span else range(self.total)
+
+    @property
+    def inherited(self) -> FolderRecord:
+        """What `unpack` or `export` has recorded in the folder of the frames."""
+        return FolderRecord.model_validate_json(self.record or "{}")
 
     def list_numbers(self) -> list[int]:
         """Return the number of each stored frame in its video."""
@@ -192,6 +201,19 @@ class ScannedVideo:
     def cuts(self) -> tuple[int, ...]:
         """The stored frames that begin a new shot."""
         return self.frames.cuts
+
+    @property
+    def extent(self) -> Extent:
+        """Its recording and its range of frames there."""
+        frames = self.frames
+        inherited = frames.inherited.extent
+        if self.segment is None or frames.span is None:
+            return inherited or Extent(self.name)
+        span = measure_span(frames.list_names(), default=frames.span)
+        if inherited:  # the folder is itself a segment, which was unpacked
+            return replace(inherited, span=span)
+        checksum = frames.first_image if frames.files else frames.content
+        return Extent(self.segment.recording, span, checksum or None)
 
     def hash_arrays(self, settings: PackSettings) -> Mapping[str, str]:
         """Return array name -> a hash of its inputs, by which `pack` notices outdated arrays."""

@@ -23,6 +23,8 @@ class SegmentTable(BaseModel):
     """The arguments of `pack` that have named its recordings."""
     masks: str | None = None
     """The value of `--masks`, from which further rows get their masks."""
+    recordings: list[str] | None = None
+    """The paths or URLs of the recordings whose segments it has. None in earlier releases."""
 
     def is_edited(self) -> bool:
         return os.path.isfile(self.file) and hash_file(self.file) != self.content
@@ -39,5 +41,6 @@ def read_tables(url: str, attributes: Mapping[str, Any]) -> list[SegmentTable]:
     for table in tables:
         table.file = locate(table.file)
         table.sources = list(map(locate, table.sources))
+        table.recordings = table.recordings and list(map(locate, table.recordings))
         table.masks = table.masks and locate(table.masks)
     return tables

@@ -34,7 +34,7 @@ _FILE_END = b"]}}"
 """What follows the last entry in the output of `encode_videos`."""
 _RARE_KEYS = {
     *("pattern", "object_ids", "is_filled", "has_overlap", "doubt", "odd_file", "shares"),
-    *("options", "void_frames", "filling_values", "segment", "span", "dropped"),
+    *("options", "void_frames", "filling_values", "segment", "span", "dropped", "first_image"),
 }
 """Fields that are written only if they are set, since every check reads the whole list."""
 

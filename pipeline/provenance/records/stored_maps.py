@@ -56,8 +56,10 @@ def find_changed_folders(store: Store) -> list[str]:
 
     if not (stored_maps := read_stored_maps(store.attributes)):
         return []
-    recordings = read_part(store.attributes, store.url).recordings  # whose names the files have
+    # The files have the names of the recordings, or in a copy of the store those of the segments.
+    recordings = read_part(store.attributes, store.url).recordings
     numbers = {recordings.get(video, video): n for n, video in enumerate(store.videos)}
+    numbers = store.video_numbers | numbers
 
     def list_frames(video: str) -> Sequence[str]:
         return store.frames(numbers[video])

@@ -108,7 +108,7 @@ def test_a_run_resumes_exactly_after_an_update(train, url, setting, is_rewritten
     if is_rewritten:
         select()
     err = train("parts", "--set", setting)
-    assert ("continues on its own videos" if is_rewritten else "mine.json lacks: v8, v7") in err
+    assert ("continues on its own videos" if is_rewritten else "mine.json was selected") in err
     assert_same_weights("whole", "parts")
 
 

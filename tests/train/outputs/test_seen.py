@@ -39,16 +39,19 @@ def test_videos_are_known_by_name_and_as_copies(source: Source, tmp_path: Path) 
     run = tmp_path / "run"
     train_job.train(job(source, run, "steps_per_epoch=1"), QUIET)
     saved = read(run)
-    assert find_seen_videos(saved, Dataset.from_name(source, "TINY_train")) == ["ball", "cube"]
-    assert find_seen_videos(saved, Dataset.from_name(source, "TINY_test")) == []
+    assert find_seen_videos(saved, Dataset.from_name(source, "TINY_train")).trained == [
+        "ball",
+        "cube",
+    ]
+    assert find_seen_videos(saved, Dataset.from_name(source, "TINY_test")).trained == []
     root = tmp_path / "datasets"
     shutil.copytree(root / "TINY_train" / "cube", root / "mine" / "first")
     shutil.copytree(root / "TINY_test" / "dice", root / "mine" / "second")
     mine = written(root, tmp_path / "other", "mine")
-    assert find_seen_videos(saved, Dataset.from_name(mine, "mine")) == ["first"]
+    assert find_seen_videos(saved, Dataset.from_name(mine, "mine")).trained == ["first"]
     later = job(source, tmp_path / "b", "steps_per_epoch=1", 'data.datasets=["TINY_test"]')
     train_job.train(replace(later, init=(run,)), QUIET)
-    assert find_seen_videos(read(tmp_path / "b"), Dataset.from_name(mine, "mine")) == [
+    assert find_seen_videos(read(tmp_path / "b"), Dataset.from_name(mine, "mine")).trained == [
         "first",
         "second",
     ]
@@ -60,7 +63,7 @@ def test_held_out_videos_are_not_seen(source: Source, tmp_path: Path) -> None:
     train_job.train(job(source, run, "steps_per_epoch=1", "validate.split=train"), QUIET)
     note = json.loads((run / "run.json").read_text())
     (held,) = note["best_chosen_on"]["debug"]["TINY_train"]
-    (known,) = find_seen_videos(read(run), Dataset.from_name(source, "TINY_train"))
+    (known,) = find_seen_videos(read(run), Dataset.from_name(source, "TINY_train")).trained
     assert {held, known} == {"ball", "cube"}
 
 

@@ -26,8 +26,10 @@ from vsodpipe.manifest import inheritance, maps
 from vsodpipe.manifest.schema import Frame, Video
 from vsodpipe.pack.source import BadVideo, ListContext, Listing, Provenance, SourceSample
 from vsodpipe.pack.sources.dataset.file_rows import plan_file_rows
+from vsodpipe.pack.sources.kept_out import keep_out
 from vsodpipe.pack.writer.rows import ReadContext, RowReader
 from vsodpipe.provenance import flow_at_cuts
+from vsodpipe.provenance.records.removed_videos import RemovedVideo
 from vsodpipe.provenance.records.store_record import ORIGIN
 from vsodpipe.provenance.source_checksums import FrameFile
 from vsodpipe.resolve.dataset import Dataset
@@ -226,7 +228,11 @@ class FileSource:
 
         A stored video whose files have gone bad stays as it is.
         """
-        videos = [video for video in self.videos if not context.is_removed(video.name)]
+        offered = {RemovedVideo(video.name) for video in self.videos}
+        removed = {video for video in offered if context.is_removed(video.name)}
+        earlier = offered.intersection(context.removed_earlier) - removed
+        removed |= keep_out(earlier, context, "add --force")
+        videos = [video for video in self.videos if RemovedVideo(video.name) not in removed]
         stored = {} if context.is_rebuilt else {video.name: video for video in context.stored}
         skipped = self._find_bad_videos(videos, stored, context) if self.skip_bad else {}
         # A bad video keeps its stored version, if it has one.
@@ -247,7 +253,7 @@ class FileSource:
                 or self._reading.reads_like(read_mask_reading(context.attributes))
             )
         )
-        return Listing(videos, list(skipped.values()), is_stored)
+        return Listing(videos, list(skipped.values()), is_stored, removed=removed)
 
     @cached_property
     def _reading(self) -> MaskReading:

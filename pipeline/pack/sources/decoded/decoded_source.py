@@ -7,11 +7,13 @@ the interface.
 """
 
 import math
+import os
 from collections import defaultdict
 from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import closing
 from dataclasses import dataclass, field, replace
 from functools import cached_property, lru_cache
+from typing import NamedTuple
 
 from vsodpipe import record_files
 from vsodpipe.arrays import get_array
@@ -30,6 +32,7 @@ from vsodpipe.manifest.schema import Selection
 from vsodpipe.pack.source import BadVideo, ListContext, Listing, Provenance, SourceSample
 from vsodpipe.pack.sources.dataset.file_rows import plan_file_rows
 from vsodpipe.pack.sources.decoded import (
+    blank_videos,
     checks,
     decode,
     label_arrays,
@@ -40,8 +43,10 @@ from vsodpipe.pack.sources.decoded import (
 )
 from vsodpipe.pack.sources.decoded.credentials import Credentials, redact_video
 from vsodpipe.pack.sources.decoded.label_reading import MaskSettings
+from vsodpipe.pack.sources.kept_out import keep_out
 from vsodpipe.pack.writer.rows import ReadContext, RowReader
 from vsodpipe.provenance.records import source_list
+from vsodpipe.provenance.records.removed_videos import RemovedVideo
 from vsodpipe.provenance.records.scanned import Labels, ScannedVideo, compress
 from vsodpipe.provenance.records.store_record import DecodeSettings
 from vsodpipe.redaction import redact
@@ -54,6 +59,14 @@ MAX_VIDEOS_PER_TASK = 64
 """Maximum videos that one task scans."""
 MEASURED_VIDEOS = 16
 """Videos whose headers an estimate reads."""
+
+
+class CollectedVideos(NamedTuple):
+    """All videos that the store is to have, the bad ones, and those that `--remove` keeps out."""
+
+    videos: list[ScannedVideo]
+    skipped: list[BadVideo]
+    removed: set[RemovedVideo]
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -102,8 +115,9 @@ class DecodedSource:
             context, stored=list(map(self._credentials.restore_video, context.stored))
         )
 
-        videos, skipped = self._collect_videos(context)
+        videos, skipped, removed = self._collect_videos(context)
         check_video_count(len(videos))
+        videos = blank_videos.adopt_store_encodings(videos, context.stored, context.reporter)
         videos = label_arrays.complete_arrays(videos)
 
         if not self.videos and not self.unreadable:  # `pack STORE --remove` keeps the old list
@@ -128,19 +142,39 @@ class DecodedSource:
             context.journal.save_order([redact(video.url) for video in videos])
         listed_urls = {video.url for video in self.videos}
         unlisted_count = sum(video.url not in listed_urls for video in videos)
-        return Listing(videos, skipped, is_stored, unlisted_count if self.videos else 0)
+        return Listing(videos, skipped, is_stored, unlisted_count if self.videos else 0, removed)
 
-    def _collect_videos(
-        self, context: ListContext[ScannedVideo]
-    ) -> tuple[list[ScannedVideo], list[BadVideo]]:
-        """Scan the videos of the command. Return all videos of the store, and the bad ones."""
-        removed_urls = {video.url for video in context.stored if context.is_removed(video.name)}
-        named_videos = [video for video in self.videos if video.url not in removed_urls]
+    def _collect_videos(self, context: ListContext[ScannedVideo]) -> CollectedVideos:
+        """Scan the videos of the command, and merge them with those of the store."""
+        removed = self._list_removed(context)
+        removed_urls = {video.url for video in removed}
+        named_videos = [video for video in self.videos if redact(video.url) not in removed_urls]
         scanned_videos, skipped = self._scan_videos(named_videos, context, self.skip_bad)
         skipped += self.unreadable.values()
         if self.default_url is not None:
             checks.check_related(self.default_url, scanned_videos, context.stored)
-        return self._merge_with_stored(scanned_videos, skipped, context), skipped
+        videos = self._merge_with_stored(scanned_videos, skipped, context)
+        # Only now do the new videos have their names.
+        removed |= {
+            RemovedVideo(v.name, redact(v.url)) for v in videos if context.is_removed(v.name)
+        }
+        videos = [video for video in videos if not context.is_removed(video.name)]
+        if context.is_rebuilt:
+            videos = self._rescan_unlisted(videos, context)
+        # A new file at the path of a deleted one is another video.
+        removed = {video for video in removed if "://" in video.url or os.path.exists(video.url)}
+        return CollectedVideos(videos, skipped, removed)
+
+    def _list_removed(self, context: ListContext[ScannedVideo]) -> set[RemovedVideo]:
+        """Return the videos that this command removes from the store, and those that stay out."""
+        stored = (RemovedVideo(video.name, redact(video.url)) for video in context.stored)
+        removed = {v for v in (*stored, *context.removed_earlier) if context.is_removed(v.name)}
+        named_urls = {redact(video.url) for video in self.videos}
+        named = {video for video in context.removed_earlier if video.url in named_urls} - removed
+        is_alone = named_urls <= {video.url for video in named}
+        remedy = "pack that video alone into the store, or add --force"
+        staying_out = keep_out(named, context, remedy, is_alone=is_alone)
+        return removed | staying_out | (set(context.removed_earlier) - named)
 
     def _merge_with_stored(
         self,
@@ -154,8 +188,7 @@ class DecodedSource:
             # A video that has gone bad was not scanned, but keeps its stored version.
             bad_urls = {bad.url for bad in skipped}
             videos += [v for v in context.stored if v.url in bad_urls or v.name in self.unreadable]
-        videos = [video for video in videos if not context.is_removed(video.name)]
-        return self._rescan_unlisted(videos, context) if context.is_rebuilt else videos
+        return videos
 
     def _scan_videos(
         self, videos: Sequence[FoundVideo], context: ListContext[ScannedVideo], skip_bad: bool
@@ -415,7 +448,7 @@ def _describe_selection(
     selections: tuple[Selection, ...] = ()
     ends = {}
     for video in videos:
-        record = inheritance.FolderRecord.model_validate_json(video.frames.record or "{}")
+        record = video.frames.inherited
         selections = selections or record.selections or ()
         if record.ends is not None:
             ends[video.name] = tuple(name for name in video.list_names() if name in record.ends)
@@ -426,8 +459,8 @@ def _describe_selection(
         selections += tuple(
             Selection(option=flag, of_frames=total) for flag in settings.frame_flags
         )
-    recordings = {video.name: video.segment.recording for video in videos if video.segment}
-    return inheritance.StoredPart(selections=selections or None, ends=ends, recordings=recordings)
+    part = inheritance.StoredPart(selections=selections or None, ends=ends)
+    return part.add_extents({video.name: video.extent for video in videos})
 
 
 # The tasks of a video follow each other, so one cached video is enough.

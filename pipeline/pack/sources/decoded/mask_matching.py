@@ -25,9 +25,11 @@ from vsodpipe.datasets.discovery.locations import get_folder
 from vsodpipe.datasets.discovery.matching import FrameMatch, Matcher
 from vsodpipe.datasets.frame_selection import ANY_FRAME_FLAG
 from vsodpipe.datasets.importing.mask_rules import LOSSLESS
-from vsodpipe.datasets.masks import class_values, mask_survey
+from vsodpipe.datasets.masks import blank_masks, class_values, mask_survey
+from vsodpipe.datasets.masks.mask_decoding import MaskEncoding
 from vsodpipe.datasets.masks.mask_options import MaskReading, are_values
 from vsodpipe.errors import DataError, counted, shell
+from vsodpipe.pack.sources.decoded import blank_videos
 from vsodpipe.pack.sources.decoded.label_arrays import assign_object_ids, to_file_list
 from vsodpipe.pack.sources.decoded.label_reading import (
     MaskSettings,
@@ -146,6 +148,7 @@ class RecordingLabels:
         self._masks = masks = source.masks or FileSet()
         self._stamps = masks.read_stamps()
         self._match = FrameMatch({})
+        self._encodings: dict[MaskReading | None, MaskEncoding | None] = {}
         if self._stamps:
             listed = masks if masks.placed else replace(masks, folder=None, files=(*self._stamps,))
             self._match = _match_masks(source, frames, listed)
@@ -154,10 +157,18 @@ class RecordingLabels:
             sorted({(f.object, f.object_id) for f in masks.placed if f.object})
         )
 
+    def _detect_encoding(self, settings: MaskSettings) -> MaskEncoding | None:
+        """Return the encoding of all masks of the recording; None if they show none."""
+        reading = settings.reading
+        if reading not in self._encodings:
+            files = [url for urls in self._files["gt"].values() for url in to_file_list(urls)]
+            self._encodings[reading] = blank_masks.detect_recording_encoding(files, reading)
+        return self._encodings[reading]
+
     def scan_segment(
         self, frames: Frames, stored_video: ScannedVideo | None, is_rebuilt: bool
     ) -> Labels:
-        """Return the labels of one segment. Only its own files are decoded."""
+        """Return the labels of one segment. Of other masks, only a sample is decoded."""
         source = self._source
         stored = stored_video.labels if stored_video else Labels()
         stored = replace(stored, stamp="") if is_rebuilt else stored
@@ -195,6 +206,8 @@ class RecordingLabels:
             labels = read_labels(files, video, settings, has_layout_masks=not self._stamps)
             if "gt" in labels.arrays:
                 labels = add_mask_details(labels, frames, self._match.object_ids, is_filled)
+                if labels.foreground and (encoding := self._detect_encoding(settings)):
+                    labels = blank_videos.adopt_recording_encoding(labels, encoding)
         own_masks = [to_file_list(f) for f in labels.list_files().get("gt", ()) if f]
         return replace(
             labels,

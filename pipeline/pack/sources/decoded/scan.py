@@ -181,9 +181,10 @@ def index_frame_folder(source: FoundVideo, settings: DecodeSettings) -> Frames:
     # A folder from `vsodpipe unpack` may hold a selection of frames. Its gaps count as cuts.
     record = inheritance.read_folder_record(source.frames[0].img.parent)
     gaps = [n for n, frame in enumerate(source.frames) if n and frame.img.stem in record.cuts]
-    selection_record = inheritance.FolderRecord(selections=record.selections, ends=record.ends)
+    extent = record.find_extent([frame.img.stem for frame in source.frames])
+    kept = inheritance.FolderRecord(selections=record.selections, ends=record.ends, extent=extent)
     scanned = describe_frames(content, index, numbers, gaps)
-    return replace(scanned, files=compress(files), record=selection_record.dump())
+    return replace(scanned, files=compress(files), record=kept.dump())
 
 
 def describe_frames(

@@ -128,9 +128,10 @@ class RecordingScanner:
     def _index_folder(
         self, source: FoundVideo, rows: Sequence[SegmentRow], notes: list[str]
     ) -> Iterator[Frames]:
+        first_image = hash_file(str(source.frames[0].img))
         for span in locate_in_folder(source, rows, notes):
             part = replace(source, frames=source.frames[span.start : span.stop])
-            frames = scan.index_frame_folder(part, self.settings)
+            frames = replace(scan.index_frame_folder(part, self.settings), first_image=first_image)
             yield _place_in_recording(frames, span, len(source.frames))
 
 

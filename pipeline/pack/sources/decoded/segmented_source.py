@@ -1,14 +1,16 @@
 """`SegmentedSource`: recordings of which each row of a table becomes a video of the store.
 
-The table describes the recordings of the command completely. So a stored segment of one of them is
-dropped once its row is gone, while the store's other videos stay.
+A table speaks only for the recordings that it names, or has named before. A stored segment of one
+of these is dropped once its row is gone, while the store's other videos stay. Each recording has
+one table: the last that was given with `--segments` and names it.
 """
 
 import os
 from collections import Counter, defaultdict
-from collections.abc import Iterator, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import closing
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
+from typing import NamedTuple
 
 import numpy as np
 
@@ -16,47 +18,151 @@ from vsodpipe.datasets.discovery import locations, video_lists
 from vsodpipe.datasets.segments import SegmentRow
 from vsodpipe.errors import DataError, counted, few, similar
 from vsodpipe.io import video as video_files
+from vsodpipe.io.files import shorten_location
 from vsodpipe.io.text import make_name_key
-from vsodpipe.pack.source import BadVideo, ListContext, SourceSample
+from vsodpipe.pack.source import BadVideo, ListContext, Listing, SourceSample
 from vsodpipe.pack.sources.decoded import listing, scan, segment_scan
+from vsodpipe.pack.sources.decoded.decoded_source import CollectedVideos
 from vsodpipe.pack.sources.decoded.naming import clean_name
 from vsodpipe.pack.sources.decoded.segment_scan import RecordingRequest, RecordingScanner
 from vsodpipe.pack.sources.decoded.watched_source import WatchedSource
+from vsodpipe.pack.sources.kept_out import keep_out
+from vsodpipe.provenance.records.mask_choices import contains
+from vsodpipe.provenance.records.removed_videos import RemovedVideo
 from vsodpipe.provenance.records.scanned import ScannedVideo
+from vsodpipe.provenance.records.segment_tables import SegmentTable
+from vsodpipe.redaction import redact
 from vsodpipe.runtime.cores import choose_threads
+from vsodpipe.runtime.progress import Reporter
 
 MAX_NOTES = 10
 """Notes on single rows and recordings that are shown."""
 
 
-@dataclass(frozen=True, kw_only=True)
-class SegmentedSource(WatchedSource):
-    """`videos` are the recordings, and `rows` those of the file `table`."""
+class OpenTable(NamedTuple):
+    """A table that this command reads."""
 
-    table: str
+    file: str
+    record: SegmentTable
     rows: Sequence[SegmentRow]
 
-    def _collect_videos(
-        self, context: ListContext[ScannedVideo]
-    ) -> tuple[list[ScannedVideo], list[BadVideo]]:
-        assigned = list(self._assign_rows(context.stored))
-        requests = self._plan_requests(
-            [pair for pair in assigned if not context.is_removed(pair[1].name)], context
-        )
-        scanned, skipped = self._scan_recordings(requests, context)
-        used_urls = {url for url, _ in assigned}
-        if without_row := [video.name for video in self.videos if video.url not in used_urls]:
-            context.reporter.say(
-                f"note: {self.table} has no row for {counted(len(without_row), 'recording')}, left "
-                f"out: {few(without_row)}"
-            )
 
-        described_urls = self._by_url.keys() - {bad.url for bad in skipped}
-        rows = {row.name: row for _, row in assigned}
+class AssignedRow(NamedTuple):
+    """A row with its final names, the URL of its recording, and the absolute path of its table."""
+
+    url: str
+    row: SegmentRow
+    table: str
+
+
+@dataclass(frozen=True, kw_only=True)
+class SegmentedSource(WatchedSource):
+    """`videos` are the recordings, of which the `opened` tables name the segments."""
+
+    opened: Sequence[OpenTable]
+    is_table_named: bool
+    """Whether the command has `--segments`, whose table may take recordings from other tables."""
+    _new_tables: list[SegmentTable] = field(default_factory=list, init=False, compare=False)
+    """What `describe` records in place of `tables`."""
+
+    def list_videos(self, context: ListContext[ScannedVideo]) -> Listing[ScannedVideo]:
+        listing = super().list_videos(context)
+        has_same_tables = self._new_tables == self._complete_old_tables(context.stored)
+        return replace(listing, is_stored=listing.is_stored and has_same_tables)
+
+    def _list_tables(self) -> Sequence[SegmentTable]:
+        return self._new_tables
+
+    def _collect_videos(self, context: ListContext[ScannedVideo]) -> CollectedVideos:
+        tables = self._complete_old_tables(context.stored)
+        table_by_url = {url: table.file for table in tables for url in table.recordings or ()}
+        assigned = list(self._assign_rows(context.stored, table_by_url))
+        opened_files = {table.record.file for table in self.opened}
+        described_urls = {entry.url for entry in assigned} | {
+            url for url in self._by_url if table_by_url.get(redact(url)) in opened_files
+        }
+        described_urls &= self._by_url.keys()
+
+        removed = self._list_removed_rows(assigned, described_urls, context)
+        wanted = [e for e in assigned if RemovedVideo(e.row.name, redact(e.url)) not in removed]
+        requests = self._plan_requests(wanted, described_urls, context)
+        scanned, skipped = self._scan_recordings(requests, context)
+        described_urls -= {bad.url for bad in skipped}
+        videos = self._merge_segments(scanned, wanted, described_urls, context)
+
+        self._report_unused(videos, assigned, context.reporter)
+        self._report_takeovers(videos, table_by_url, context)
+        table_by_url |= {redact(entry.url): entry.table for entry in assigned}
+        used_urls = [*(video.url for video in videos if video.segment), *(e.url for e in assigned)]
+        self._new_tables[:] = self._update_tables(tables, table_by_url, map(redact, used_urls))
+        if context.is_rebuilt:
+            videos = self._rescan_unlisted(videos, context)
+        return CollectedVideos(videos, skipped, removed)
+
+    def _complete_old_tables(self, stored: Sequence[ScannedVideo]) -> list[SegmentTable]:
+        """Return the stored tables. Those of earlier releases get recordings by their sources."""
+        urls = {redact(video.url) for video in stored if video.segment}
+        urls -= {url for table in self.tables for url in table.recordings or ()}
+        opened_files = {table.record.file for table in self.opened}
+        tables = []
+        for table in reversed(self.tables):
+            if table.recordings is None:
+                own = {url for url in urls if any(contains(s, url) for s in table.sources)}
+                if not own and table.file in opened_files:  # its sources are lists or patterns
+                    own = urls.intersection(map(redact, self._by_url))
+                urls -= own
+                table = table.model_copy(update={"recordings": sorted(own) or None})
+            tables.append(table)
+        return tables[::-1]
+
+    def _update_tables(
+        self, tables: Sequence[SegmentTable], table_by_url: Mapping[str, str], urls: Iterable[str]
+    ) -> list[SegmentTable]:
+        """Return the tables to record, each with its recordings among `urls`, if it has any."""
+        recordings = defaultdict(list)
+        for url in sorted(table_by_url.keys() & urls):
+            recordings[table_by_url[url]].append(url)
+        by_file = {table.file: table for table in (*tables, *(t.record for t in self.opened))}
+        updated = []
+        for file, table in by_file.items():
+            if recordings[file]:
+                updated.append(table.model_copy(update={"recordings": recordings[file]}))
+            elif table.recordings is None:
+                updated.append(table)
+        return updated
+
+    def _list_removed_rows(
+        self,
+        assigned: Sequence[AssignedRow],
+        described_urls: Collection[str],
+        context: ListContext[ScannedVideo],
+    ) -> set[RemovedVideo]:
+        """Return the videos that stay out. A segment is forgotten once its row is gone."""
+        rows = {RemovedVideo(entry.row.name, redact(entry.url)) for entry in assigned}
+        stored = {RemovedVideo(video.name, redact(video.url)) for video in context.stored}
+        removed = {video for video in rows | stored if context.is_removed(video.name)}
+        earlier = rows.intersection(context.removed_earlier) - removed
+        remedy = "give the row another name, or add --force"
+        removed |= keep_out(earlier, context, remedy)
+        described = set(map(redact, described_urls))
+        removed |= {v for v in context.removed_earlier if v not in rows and v.url not in described}
+        return {video for video in removed if video in rows or video.url not in described}
+
+    def _merge_segments(
+        self,
+        scanned: dict[str, ScannedVideo],
+        assigned: Sequence[AssignedRow],
+        described_urls: Collection[str],
+        context: ListContext[ScannedVideo],
+    ) -> list[ScannedVideo]:
+        """Return the stored videos that stay or were scanned again, and then the new segments."""
+        rows = {entry.row.name: entry.row for entry in assigned}
         videos = []
         for stored in (video for video in context.stored if not context.is_removed(video.name)):
             if new := scanned.pop(stored.name, None):
-                is_same = stored.url in self._by_url or stored.frames.content == new.frames.content
+                is_same = (
+                    stored.url in described_urls or stored.frames.content == new.frames.content
+                )
                 if not (is_same and stored.segment) and stored.url != new.url:
                     raise DataError(
                         f"{rows[new.name].place}: the store has another video {new.name}, of "
@@ -65,15 +171,49 @@ class SegmentedSource(WatchedSource):
                 videos.append(new)
             elif not (stored.segment and (stored.url in described_urls or context.is_rebuilt)):
                 videos.append(stored)
-        videos += [scanned[name] for name in rows if name in scanned]
+        return videos + [scanned[name] for name in rows if name in scanned]
+
+    def _report_unused(
+        self, videos: Sequence[ScannedVideo], assigned: Sequence[AssignedRow], reporter: Reporter
+    ) -> None:
+        """Name the recordings that no table has, and those that the store also has as a whole."""
+        used_urls = {entry.url for entry in assigned} | {v.url for v in videos if v.segment}
+        if without_row := [video.name for video in self.videos if video.url not in used_urls]:
+            files = [table.file for table in self.opened]
+            reporter.say(
+                f"note: {few(files)} {'has' if len(files) == 1 else 'have'} no row for "
+                f"{counted(len(without_row), 'recording')}, left out: {few(without_row)}"
+            )
         if whole := [v.name for v in videos if not v.segment and v.url in self._by_url]:
-            context.reporter.warn(
+            reporter.warn(
                 f"the store also keeps {few(whole)} as a whole. To take a video out, add --remove."
             )
-        return self._rescan_unlisted(videos, context) if context.is_rebuilt else videos, skipped
 
-    def _assign_rows(self, stored: Sequence[ScannedVideo]) -> Iterator[tuple[str, SegmentRow]]:
-        """Yield the URL of each row's recording, and the row with its names. Raises DataError."""
+    def _report_takeovers(
+        self,
+        videos: Sequence[ScannedVideo],
+        table_by_url: Mapping[str, str],
+        context: ListContext[ScannedVideo],
+    ) -> None:
+        """Warn of segments that are dropped because another table now names their recording."""
+        names = {video.name for video in videos}
+        dropped = defaultdict(list)
+        for video in context.stored:
+            if video.segment and video.name not in names and not context.is_removed(video.name):
+                dropped[table_by_url.get(redact(video.url))].append(video.name)
+        opened_files = {table.record.file for table in self.opened}
+        for file, lost in dropped.items():
+            if file is not None and file not in opened_files:
+                context.reporter.warn(
+                    f"{self.opened[-1].file} replaces the segments {few(lost)} of "
+                    f"{shorten_location(file)}, as it names their recording too. To have both, put "
+                    "the rows of one recording into one table."
+                )
+
+    def _assign_rows(
+        self, stored: Sequence[ScannedVideo], table_by_url: Mapping[str, str]
+    ) -> Iterator[AssignedRow]:
+        """Yield the rows that count, with their recordings and names. Raises DataError."""
         # A recording may be deleted once its segments are packed.
         recordings = {v.url: v.segment.recording for v in stored if v.segment}
         name_counts = Counter(video.name for video in self.videos)
@@ -89,9 +229,11 @@ class SegmentedSource(WatchedSource):
 
         stored_rows = {(video.name, video.segment) for video in stored}
         places: dict[str, str] = {}
-        for row in self.rows:
+        table_by_url = {} if self.is_table_named else dict(table_by_url)
+        table_rows = [(table, row) for table in self.opened for row in table.rows]
+        for table, row in table_rows:
             written = row.segment.recording
-            beside_table = video_lists.locate_entry(self.table, written)
+            beside_table = video_lists.locate_entry(table.file, written)
             urls = urls_by_alias[
                 make_name_key(written.replace("\\", "/").removeprefix("./").rstrip("/"))
             ]
@@ -108,22 +250,27 @@ class SegmentedSource(WatchedSource):
                     f"{row.place}: {written} is not among the recordings. {hint.strip()}"
                 )
             (url,) = urls
+            if table_by_url.setdefault(redact(url), table.record.file) != table.record.file:
+                continue  # a later table has taken this recording over
             segment = replace(row.segment, recording=recordings[url])
             name = clean_name(row.name or segment.default_name)
             if url not in self._by_url and (name, segment) not in stored_rows:
                 raise DataError(f"{row.place}: {url} is gone or not named. Restore or name it.")
             if (first := places.setdefault(name, row.place)) != row.place:
-                line = first.rpartition(", ")[2]
+                line = first.removeprefix(f"{table.file}, ")
                 raise DataError(
                     f"{row.place}: has the name {name} of {line}. Name each segment once."
                 )
-            yield url, SegmentRow(row.place, name, segment)
+            yield AssignedRow(url, SegmentRow(row.place, name, segment), table.record.file)
 
     def _plan_requests(
-        self, assigned: Sequence[tuple[str, SegmentRow]], context: ListContext[ScannedVideo]
+        self,
+        assigned: Sequence[AssignedRow],
+        described_urls: Collection[str],
+        context: ListContext[ScannedVideo],
     ) -> list[RecordingRequest]:
         rows, stored = defaultdict(list), defaultdict(list)
-        for url, row in assigned:
+        for url, row, _ in assigned:
             rows[url].append(row)
         for video in context.stored:
             if video.segment and not context.is_removed(video.name):
@@ -132,7 +279,7 @@ class SegmentedSource(WatchedSource):
             RecordingRequest(v, rows[v.url], stored[v.url]) for v in self.videos if rows[v.url]
         ]
         if context.is_rebuilt:  # the segments of other tables get the new settings too
-            others = [videos[0] for url, videos in stored.items() if url not in self._by_url]
+            others = [videos[0] for url, videos in stored.items() if url not in described_urls]
             for source in listing.to_found_videos(others):
                 videos = stored[source.url]
                 own_rows = [SegmentRow(v.name, v.name, v.segment) for v in videos if v.segment]
@@ -164,7 +311,12 @@ class SegmentedSource(WatchedSource):
                             f"{result.bad.reason} To go on without bad videos: --skip-bad."
                         )
                     skipped += [result.bad] if result.bad else []
-                    videos |= {video.name: video for video in result.videos}
+                    for video in result.videos:
+                        if (other := videos.setdefault(video.name, video)) is not video:
+                            raise DataError(
+                                f"{video.name}: names segments of both {other.url} and "
+                                f"{video.url}. Choose another name in one table."
+                            )
                     notes += result.notes
         for note in notes[:MAX_NOTES]:
             context.reporter.say(f"note: {note}")
@@ -175,7 +327,8 @@ class SegmentedSource(WatchedSource):
     def take_sample(self, frames: int) -> SourceSample:
         """Return the sample of a dry run. The headers of the recordings give the frame counts."""
         rows_by_url = defaultdict(list)
-        for url, row in self._assign_rows(()):
+        table_by_url = {url: t.file for t in self.tables for url in t.recordings or ()}
+        for url, row, _ in self._assign_rows((), table_by_url):
             rows_by_url[url].append(row)
         counts: dict[tuple[int, int], float] = defaultdict(float)
         for url, rows in rows_by_url.items():
@@ -190,4 +343,5 @@ class SegmentedSource(WatchedSource):
                 times = numbers / video_files.rate(location)
                 spans = [r.segment.locate(times if r.segment.is_timed else numbers) for r in rows]
             counts[size] += whole_count * sum(map(len, spans)) / max(1, length)
-        return SourceSample(len(self.rows), counts, self.settings.computed_arrays, size, [reader])
+        row_count = sum(map(len, rows_by_url.values()))
+        return SourceSample(row_count, counts, self.settings.computed_arrays, size, [reader])

@@ -1,0 +1,30 @@
+"""What a store remembers of `pack --remove`: the videos that stay out of later updates."""
+
+from collections.abc import Mapping
+from dataclasses import dataclass
+from typing import Any
+
+from pydantic import TypeAdapter, ValidationError
+
+RECORD_KEY = "removed"
+"""The key of the videos in `packed_from.made`, the store attribute with details of its packing."""
+
+
+@dataclass(frozen=True, order=True)
+class RemovedVideo:
+    name: str
+    url: str = ""
+    """The file or folder of a decoded video, or of a segment's recording; without passwords."""
+
+
+def read_removed(attributes: Mapping[str, Any]) -> list[RemovedVideo]:
+    """Return the removed videos in the `attributes` of a store; empty without a record."""
+    try:
+        entries = attributes["packed_from"]["made"][RECORD_KEY]
+        return TypeAdapter(list[RemovedVideo]).validate_python(entries)
+    except (KeyError, TypeError, ValidationError):
+        return []
+
+
+def list_removed_names(attributes: Mapping[str, Any]) -> list[str]:
+    return [video.name for video in read_removed(attributes)]
