@@ -14,6 +14,7 @@ import cv2
 import numpy as np
 from numpy.typing import NDArray
 
+from vsodpipe.arrays import STEPS as STEPS
 from vsodpipe.errors import DataError
 from vsodpipe.flows import Flow
 from vsodpipe.io.files import write_bytes
@@ -26,8 +27,6 @@ _MAX_SIDE = 99_999
 
 _REMEDY = "Replace the file, or delete it and run vsodpipe flow again."
 
-STEPS = 64
-"""Steps per pixel of flow stored in 16 bits; the range is -512 px to just below 512 px."""
 _KITTI_ZERO = 2**15
 """Zero flow in KITTI's unsigned numbers."""
 

@@ -23,6 +23,7 @@ if TYPE_CHECKING:  # for editors and type checkers; keep it in step with _MODULE
     from vsodpipe.predict.outputs.regions import detections as detections
     from vsodpipe.predict.predictor import Predictor as Predictor
     from vsodpipe.score.memory import Scores as Scores
+    from vsodpipe.store.reader import Store as Store
     from vsodpipe.stream.dataset import VideoDataset as VideoDataset
     from vsodpipe.stream.transforms.tensor_types import Flow as Flow
     from vsodpipe.stream.video_loader import VideoLoader as VideoLoader
@@ -37,6 +38,7 @@ _MODULES = {
     "VideoDataset": "vsodpipe.stream.dataset",
     "VideoLoader": "vsodpipe.stream.video_loader",
     "write_store": "vsodpipe.cli.write_store",
+    "Store": "vsodpipe.store.reader",
     "Flow": "vsodpipe.stream.transforms.tensor_types",
     "warp": "vsodpipe.stream.warping",
     "fit": "vsodpipe.train.own",

@@ -20,6 +20,8 @@ from vsodpipe.errors import UsageError
 
 Origin = Literal["frames", "masks", "engine", "objects", "files"]
 """Where an array comes from. `objects`: from masks that tell objects apart, or from files."""
+STEPS = 64
+"""Steps per pixel of flow stored in 16 bits; the range is -512 px to just below 512 px."""
 
 
 @dataclass(frozen=True)

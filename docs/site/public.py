@@ -18,7 +18,7 @@ METHODS = {
     "VideoLoader": ("state_dict", "load_state_dict", "set_epoch"),
     "Predictor": ("__call__",),
     "Scores": ("update", "compute", "per_video", "per_object", "reset"),
-    "Store": ("read", "read_clip", "read_into"),
+    "Store": ("read", "read_clip", "read_into", "frames"),
 }
 """The public methods of the classes; their other methods serve the package itself."""
 

@@ -5,23 +5,19 @@ for texts, paths and names: each returns its argument, or raises ValueError.
 """
 
 import json
-import re
 from collections import Counter
 from typing import Any
 
 from pydantic import AfterValidator
 
-from vsodpipe.errors import has_drive
 from vsodpipe.io.text import shown
+from vsodpipe.io.validation import MAX_NAME as MAX_NAME
+from vsodpipe.io.validation import MAX_PATH as MAX_PATH
+from vsodpipe.io.validation import check_plain_text as check_plain_text
+from vsodpipe.io.validation import check_single_name as check_single_name
 
 MAX_KEYS = 1000
 """Maximum keys per object; flow metadata has about twenty."""
-
-MAX_NAME = 255
-"""Maximum length of a name, as in file systems."""
-
-MAX_PATH = 4096
-"""Maximum length of a path or any other text."""
 
 _MIN_CHARS_PER_VALUE = 6
 """Minimum characters per JSON value: `[[],[],...` would take forty times its size in memory."""
@@ -59,20 +55,6 @@ def _reject_constant(text: str) -> Any:
     raise ValueError(f"{text} is not a valid number")
 
 
-def check_plain_text(text: str) -> str:
-    """Return `text` if it is a short line of valid UTF-8, else raise ValueError."""
-    if len(text) > MAX_PATH:
-        raise ValueError(f"{shown(text)} has {len(text)} characters, the limit is {MAX_PATH}")
-    if not text.isprintable():
-        # file names in other encodings have surrogates, which JSON does not allow
-        if re.search("[\0\ud800-\udfff]", text):
-            raise ValueError(f"{shown(text)} is not UTF-8 text")
-        # control codes, line separators, and marks that change the direction of text
-        if re.search("[\x01-\x1f\x7f-\x9f\u2028-\u202e\u2066-\u2069]", text):
-            raise ValueError(f"{shown(text)} has control characters")
-    return text
-
-
 def check_inside_root(path: str) -> str:
     """Return `path` if it stays inside its root, else raise ValueError."""
     parts = path.split("/")
@@ -80,15 +62,6 @@ def check_inside_root(path: str) -> str:
     if is_absolute_or_empty or ".." in parts or ":" in parts[0] or "\\" in path:
         raise ValueError(f"path {shown(path)} leaves the manifest's root")
     return path
-
-
-def check_single_name(name: str) -> str:
-    """Return `name` if it has no path separators, else raise ValueError."""
-    if name in ("", ".", "..") or "/" in name or "\\" in name or has_drive(name):
-        raise ValueError(f"name {shown(name)} is not one part of a path")
-    if len(name) > MAX_NAME:
-        raise ValueError(f"name {shown(name)} has {len(name)} characters, the limit is {MAX_NAME}")
-    return name
 
 
 def require_unique(key: str) -> AfterValidator:

@@ -18,7 +18,7 @@ import numcodecs.blosc
 import numpy as np
 from numpy.typing import NDArray
 
-from vsodpipe.flows.files import STEPS
+from vsodpipe.arrays import STEPS
 from vsodpipe.store import h264
 
 DEFAULT_ERROR = 0.25

@@ -13,9 +13,10 @@ An open store keeps its videos and frame numbers. If it is updated meanwhile, fr
 their new places, and only those of a changed or removed video raise an error.
 """
 
+import operator
+import os
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
-from functools import cache
 from pathlib import Path
 from typing import Any, NamedTuple, TypeVar
 
@@ -23,9 +24,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from vsodpipe.arrays import find_array, get_array
-from vsodpipe.errors import DataError, RemoteError, counted, unknown
-from vsodpipe.flows import colour
-from vsodpipe.flows.flow_options import FlowOptions
+from vsodpipe.errors import DataError, RemoteError, UsageError, counted, unknown
 from vsodpipe.io import remote
 from vsodpipe.io.files import summarise_error
 from vsodpipe.io.text import make_name_key
@@ -113,16 +112,12 @@ class Successor:
         )
 
 
-@cache
-def _parse_radius(rule: str) -> float | None:
-    return FlowOptions(colour=rule).parse_radius()
-
-
 class Store(StoreTables):
     """An open store. Frames are numbered over all videos, from 0.
 
-    In the methods, `video` is an index into `videos`, `frame` counts within a video, `index` counts
-    over all videos, and `key` is one of `arrays`, or `flow_picture` if they include `flow`.
+    In the methods, `video` is one of `videos` or its position there, `frame` counts within a video,
+    `index` counts over all videos, and `key` is one of `arrays`, or `flow_picture` if they include
+    `flow`.
 
     Args:
         url: The path or fsspec URL of a zarr folder, a zip of one, or an HDF5 file, under any name.
@@ -135,26 +130,26 @@ class Store(StoreTables):
         DataError: If `url` is not a store, or is damaged or incomplete.
 
     Examples:
-        >>> from vsodpipe.store.reader import Store
-        >>> store = Store("datasets/DEMO_train.zarr")
+        >>> import vsodpipe as vp
+        >>> store = vp.Store("datasets/DEMO_train.zarr")
         >>> len(store.videos), "gt" in store.arrays
         (10, True)
     """
 
     def __init__(
         self,
-        url: str,
-        cache: Path | None = None,
+        url: str | os.PathLike[str],
+        cache: str | os.PathLike[str] | None = None,
         cache_bytes: int = CACHE_BYTES,
         *,
         allow_damage: bool = False,
     ) -> None:
-        self.url = url.rstrip("/")
+        self.url = os.fspath(url).rstrip("/")
         self.container = containers.detect_container(self.url) or "zarr"
         """zarr, zip or hdf5."""
         self._root = containers.name_root(self.container)
         self._files, parts = containers.open_container(
-            self.url, self.container, cache, cache_bytes, allow_damage
+            self.url, self.container, Path(cache) if cache else None, cache_bytes, allow_damage
         )
         super().__init__(self.url, parts.about, parts.tables)
         self._pixels = parts.pixels
@@ -205,56 +200,114 @@ class Store(StoreTables):
         role = get_array("flow_picture" if key == schema.BACKWARD_IMAGES else key).role
         return role.shape(self.stored_size(index)), role.dtype
 
-    def read(self, video: int, frame: int, key: str) -> NDArray[Any]:
+    def read(self, video: int | str, frame: int, key: str) -> NDArray[Any]:
         """Return one frame of a video, with the type and shape in the schema.
 
         Args:
-            video: The position of the video in `videos`.
-            frame: The position of the frame in the video.
+            video: The name of the video, or its position in `videos`.
+            frame: The position of the frame in the video; a negative one counts from the end.
             key: The name of an array.
 
         Returns:
-            The frame, such as uint8 (H, W, 3) for `img`.
+            The frame: uint8 (H, W, 3) for `img`, uint8 (H, W) for `gt`, and int16 (2, H, W) in
+            1/64 px for `flow`.
 
         Raises:
+            UsageError: If there is no video of this name.
+            IndexError: If there is no such position.
             DataError: If the frame has no `key`, or if the store is damaged.
 
         Examples:
-            >>> from vsodpipe.store.reader import Store
-            >>> store = Store("datasets/DEMO_train.zarr")
-            >>> store.read(0, 0, "img").dtype
+            >>> import vsodpipe as vp
+            >>> store = vp.Store("datasets/DEMO_train.zarr")
+            >>> store.read(store.videos[0], -1, "img").dtype
             dtype('uint8')
         """
+        if np.ndim(frame) or isinstance(frame, slice | str):
+            raise UsageError(
+                f"frame: expected one position, got {frame!r}. For several frames, call read_clip."
+            )
         return self.read_clip(video, [frame], key)[0]
 
-    def read_clip(self, video: int, frames: Sequence[int], key: str) -> NDArray[Any]:
+    def read_clip(self, video: int | str, frames: Sequence[int] | slice, key: str) -> NDArray[Any]:
         """Return several frames of a video.
 
         Args:
-            video: The position of the video in `videos`.
-            frames: The positions of the frames in the video.
+            video: The name of the video, or its position in `videos`.
+            frames: The positions of the frames in the video, or a slice. Negative positions count
+                from the end.
             key: The name of an array.
 
         Returns:
-            The frames, stacked along a new first axis.
+            The frames as `read` returns them, stacked along a new first axis.
 
         Raises:
+            UsageError: If there is no video of this name.
+            IndexError: If there is no such position.
             DataError: If a frame has no `key`, or if the store is damaged.
 
         Examples:
-            >>> from vsodpipe.store.reader import Store
-            >>> store = Store("datasets/DEMO_train.zarr")
-            >>> len(store.read_clip(0, [0, 2, 4], "gt"))
+            >>> import vsodpipe as vp
+            >>> store = vp.Store("datasets/DEMO_train.zarr")
+            >>> len(store.read_clip(0, slice(0, 6, 2), "gt"))
             3
         """
         key = self.maps[key].name if key in self.maps else key
-        indices = self.rows(video, frames)
+        video = self._resolve_video(video)
+        indices = self.rows(video, self._resolve_frames(video, frames))
         start = int(self.offsets[video])
         self.require(indices, key)
         shape, dtype = self.frame_shape(key, start)
         out = np.empty((len(indices), *shape), dtype)
         self.read_into(indices, key, out)
         return out
+
+    def frames(self, video: int | str) -> list[str]:
+        """Return the names of a video's frames.
+
+        Args:
+            video: The name of the video, or its position in `videos`.
+
+        Returns:
+            A name for each stored frame.
+
+        Raises:
+            UsageError: If there is no video of this name.
+
+        Examples:
+            >>> import vsodpipe as vp
+            >>> store = vp.Store("datasets/DEMO_train.zarr")
+            >>> store.frames(store.videos[0])[:2]
+            ['00000', '00001']
+        """
+        return super().frames(self._resolve_video(video))
+
+    def _resolve_video(self, video: int | str) -> int:
+        """Return the position of a video from 0. Raises UsageError or IndexError."""
+        if isinstance(video, str):
+            name = make_name_key(video).removeprefix(f"{self.dataset}/")  # as in a sample
+            if name not in self.video_numbers:
+                raise unknown("video", video, self.videos)
+            return self.video_numbers[name]
+        if not -len(self.videos) <= video < len(self.videos):
+            raise IndexError(f"{self.url}: has {counted(len(self.videos), 'video')}.")
+        return operator.index(video) % len(self.videos)
+
+    def _resolve_frames(self, video: int, frames: Sequence[int] | slice) -> Sequence[int]:
+        """Return the positions of a video's frames from 0. Raises UsageError."""
+        length = int(self.offsets[video + 1] - self.offsets[video])
+        if isinstance(frames, slice):
+            return range(length)[frames]
+        positions = np.asarray(frames)
+        is_whole = positions.dtype.kind in "iu" or (
+            positions.dtype.kind == "f" and (positions % 1 == 0).all()
+        )
+        if positions.ndim != 1 or not is_whole:
+            raise UsageError(
+                f"frames: expected whole positions or a slice, as in [0, 2] or slice(None), got "
+                f"{positions.dtype} {positions.shape}."
+            )
+        return [position + length if position < 0 else position for position in positions.tolist()]
 
     def require(self, indices: Indices, key: str) -> None:
         """Raise DataError if one of these frames has no `key`."""
@@ -396,25 +449,23 @@ class Store(StoreTables):
         self, chunk: shards.Data, codec: shards.Codec, index: int, out: NDArray[Any]
     ) -> None:
         """Write the flow image of frame `index`, by the colour rule of the store's flow."""
+        from vsodpipe.store import flow_images
+
         video = self._find_video(index)
-        motion = shards.decode_motion(chunk, codec, self.stored_size(index), self.size(video))
+        motion = flow_images.decode_motion(chunk, codec, self.stored_size(index), self.size(video))
         rule = str((self.attributes.get("flow") or {}).get("colour", "frame"))
-        if rule == "video":  # without motion, any radius gives white
-            radius: float | None = self._measure_motion(video) or 1.0
-        else:
-            radius = _parse_radius(rule)
-        colour.render_components(motion, radius, out=out)
+        flow_images.render_motion(motion, rule, lambda: self._measure_motion(video), out)
 
     def _measure_motion(self, video: int) -> float:
         """Return the longest vector of a video in native pixels; reads its flow the first time."""
+        from vsodpipe.store import flow_images
+
         if video not in self._longest_motions:
             indices = range(self.offsets[video], self.offsets[video + 1])
             sizes = self.stored_size(indices[0]), self.size(video)
             chunks = (c for index in indices for c in self._read_chunks({"flow": [index]}).values())
-            self._longest_motions[video] = max(
-                colour.measure_longest(shards.decode_motion(chunk, self.codec("flow"), *sizes))
-                for chunk in chunks
-            )
+            longest = flow_images.measure_longest(chunks, self.codec("flow"), *sizes)
+            self._longest_motions[video] = longest
         return self._longest_motions[video]
 
     def _plan_reads(self, wanted: Sequence[_Chunk], most: int) -> list[_Run]:

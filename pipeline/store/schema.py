@@ -12,12 +12,11 @@ from numpy.typing import NDArray
 from pydantic import BaseModel, ConfigDict, Field
 
 from vsodpipe import arrays
+from vsodpipe.arrays import STEPS
 from vsodpipe.errors import DataError
-from vsodpipe.flows.files import STEPS
 from vsodpipe.io.images import MAX_PIXELS
 from vsodpipe.io.text import read_toml
-from vsodpipe.manifest.schema import valid
-from vsodpipe.manifest.validation import check_plain_text, check_single_name
+from vsodpipe.io.validation import check_plain_text, check_single_name, valid
 from vsodpipe.store.shards import Codec
 
 SCHEMA = "vsodpipe-store"

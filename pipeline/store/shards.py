@@ -16,8 +16,6 @@ from numcodecs import Blosc, Zlib
 from numpy.typing import NDArray
 
 from vsodpipe.errors import DataError
-from vsodpipe.flows.colour import Components
-from vsodpipe.flows.files import STEPS
 from vsodpipe.io.remote import is_web_url
 from vsodpipe.store import bounded_flow, h264
 
@@ -83,25 +81,6 @@ def decode_into(chunk: Data, codec: Codec, out: NDArray[Any]) -> None:
             numcodecs.blosc.decompress(chunk, out)
         except RuntimeError as error:
             raise ValueError(str(error)) from error
-
-
-def decode_motion(
-    chunk: Data, codec: Codec, size: tuple[int, int], native: tuple[int, int]
-) -> Components:
-    """Return u and v of flow stored at `size`; their unit is in pixels of the `native` size.
-
-    Stretching a frame turns its vectors; these have their original directions, and all the
-    precision of the chunk. Raises ValueError if decoding fails.
-    """
-    units = np.empty((2, *size), np.int16)
-    units_per_pixel = STEPS
-    if codec == "bounded-flow":
-        units_per_pixel = bounded_flow.decode_units(bytes(chunk), units)
-    else:
-        decode_into(chunk, codec, units)
-    unit_u = native[1] / size[1] / units_per_pixel
-    unit_v = native[0] / size[0] / units_per_pixel
-    return Components(units, (unit_u, unit_v))
 
 
 def is_plausible_length(length: int, codec: Codec, frame_bytes: int) -> bool:

@@ -14,7 +14,7 @@ from numpy.typing import NDArray
 
 from vsodpipe.arrays import get_array
 from vsodpipe.io.text import make_name_key
-from vsodpipe.manifest.validation import MAX_NAME, check_plain_text, check_single_name
+from vsodpipe.io.validation import MAX_NAME, check_plain_text, check_single_name
 from vsodpipe.store import schema, shards
 
 _USUAL = bytes([0, *range(ord(" "), ord("~") + 1)]).translate(None, b"/\\")

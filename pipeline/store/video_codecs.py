@@ -12,7 +12,7 @@ from zarr.abc.buffer import Buffer, NDBuffer
 from zarr.abc.codec import ArrayBytesCodec
 from zarr.registry import register_codec
 
-from vsodpipe.flows.files import STEPS
+from vsodpipe.arrays import STEPS
 from vsodpipe.store import bounded_flow, h264
 
 if TYPE_CHECKING:

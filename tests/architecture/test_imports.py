@@ -188,6 +188,14 @@ def test_reading_a_store_imports_nothing_of_the_writer(tmp_path, monkeypatch) ->
     )
     done = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True)
     assert done.stdout == "2 []\n"
+    code = (
+        "import sys, vsodpipe as vp\n"
+        "frames = vp.Store('cats.zarr').read_clip('cat', slice(None), 'img')\n"
+        "heavy = ('torch', 'vsodpipe.flows', 'vsodpipe.manifest', 'vsodpipe.datasets')\n"
+        "print(len(frames), [m for m in heavy if m in sys.modules])"
+    )
+    done = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True)
+    assert done.stdout == "2 []\n"
 
 
 def test_help_imports_nothing_heavy() -> None:

@@ -6,7 +6,7 @@ import numpy as np
 import pytest
 from PIL import Image, JpegImagePlugin
 
-from vsodpipe.store import bounded_flow, shards
+from vsodpipe.store import bounded_flow, flow_images, shards
 
 STEPS = np.random.default_rng(0).integers(-60, 60, (2, 6, 10), np.int16)
 
@@ -34,7 +34,7 @@ def test_jpeg_has_its_quality_and_subsampling(codec, quality, sampling):
 def test_motion_is_in_pixels_of_the_native_size(codec):
     flow = np.float32(STEPS / 64)
     chunk = STEPS.tobytes() if codec == "raw" else bounded_flow.encode_flow(flow, 0.02)
-    values, unit = shards.decode_motion(chunk, codec, (6, 10), (12, 30))
+    values, unit = flow_images.decode_motion(chunk, codec, (6, 10), (12, 30))
     np.testing.assert_allclose(values.T * unit, flow.T * (3, 2), atol=0.06)
 
 

@@ -7,7 +7,7 @@ import numpy as np
 import pytest
 
 from vsodpipe.flows.colour import flow_to_picture, render_components
-from vsodpipe.store import bounded_flow, h264, shards
+from vsodpipe.store import bounded_flow, flow_images, h264, shards
 
 
 def make_texture(shape, seed=0):
@@ -95,7 +95,7 @@ def test_a_larger_bound_takes_fewer_bytes():
 def test_flow_images_keep_their_colours_however_slow_the_motion(longest):
     flow = make_flow(longest)
     chunk = bounded_flow.encode_flow(flow, bounded_flow.DEFAULT_ERROR)
-    image = render_components(shards.decode_motion(chunk, "bounded-flow", (48, 64), (48, 64)))
+    image = render_components(flow_images.decode_motion(chunk, "bounded-flow", (48, 64), (48, 64)))
     assert cv2.absdiff(image, flow_to_picture(flow.transpose(1, 2, 0))).mean() < 3
 
 
