@@ -1,7 +1,6 @@
 """`vsodpipe.write_store`: the command `pack`, with Python arrays in place of files."""
 
 import os
-from collections.abc import Mapping
 from dataclasses import fields
 from functools import partial
 from pathlib import Path
@@ -12,6 +11,8 @@ from vsodpipe.datasets.engine_options import EngineOptions
 from vsodpipe.errors import UsageError, unknown
 from vsodpipe.pack import job
 from vsodpipe.pack.options import PackOptions
+from vsodpipe.pack.sources.memory.columns import Videos
+from vsodpipe.pack.sources.memory.iterators import NamedVideos
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.store import hdf5_format
 
@@ -25,36 +26,55 @@ _KEYWORDS = (
 
 
 def write_store(
-    out: str | os.PathLike[str], videos: Mapping[str, Mapping[str, Any]], **options: Any
+    out: str | os.PathLike[str],
+    videos: Videos | NamedVideos,
+    *,
+    size: int | str | tuple[int, int] | None = None,
+    compression: str | None = None,
+    engine: str | None = None,
+    flow: str | None = None,
+    force: bool = False,
+    quiet: bool = False,
+    **options: Any,
 ) -> dict[str, Any]:
-    """Write arrays to a store, or add and update videos in a store that this function wrote.
+    """Write frames to a store, or add and update videos in a store that this function wrote.
 
     All frames are checked before anything is written. They are read in the calling thread, and a
-    second time if the store lacks them. Arrays of zarr, HDF5 and dask are read by chunk, with at
-    most 256 MB for each key. An interrupted call resumes. A key replaces all its stored frames of
-    that video.
+    second time if the store lacks them. So the frames of iterators wait uncompressed in a temporary
+    file: beside a local store, or else in TMPDIR. Arrays of zarr, HDF5 and dask are read by chunk,
+    with at most 256 MB for each key. An interrupted call resumes. A key replaces all its stored
+    frames of that video.
 
     Args:
         out: The path or URL of a `.zarr` store, or the path of an `.h5` file.
         videos: A mapping, such as a dict or an open HDF5 file, from the name of each video to a
-            mapping with `img` and any of the other keys below. A value is anything with a length
-            and an index. For masks and maps, it can be a dict from frame number to array.
+            mapping with `img` and any of the other keys below; or an iterable of (name, mapping).
+            A value is an iterator of frames, or anything with a length and an index. For masks and
+            maps, it can be a dict from frame number to array. A tensor may have its channels
+            first, as in (T, C, H, W).
 
-            - `img`: uint8 RGB (H, W, 3).
+            - `img`: RGB (H, W, 3), as uint8 or as floats in 0..1.
             - `gt`, `ignore`: bool, or 0 and 1, (H, W). By default, `gt` is `object_ids > 0`.
               Pixels of `ignore` are background in both.
             - `object_ids`: integers (H, W), with 0 as the background. If some videos have them,
               the foreground of a video with only `gt` gets the ID 1.
-            - `flow`: (u, v) to the next frame in pixels, (H, W, 2), for every frame.
-            - `flow_backward`, to the previous frame, and `occlusion`, like `gt`: for every frame,
-              and only with `flow`.
+            - `flow`: (u, v) to the next frame in pixels, (H, W, 2), for every frame. Of N frames,
+              N - 1 flows are enough; the last frame then repeats the flow before it.
+            - `flow_backward`, to the previous frame, and `occlusion`, like `gt`: only with `flow`.
+              With N - 1 backward flows, the first frame repeats that of the second.
             - `depth`: uint8 (H, W). `thermal`: uint8 (H, W, 3).
             - `KEY:ROLE`, such as `edge:mask`: a map of your own. The role `image` is like `img`,
               `mask` like `gt`, `labels` like `object_ids`, `scalar` like `depth`. `float`
               takes real numbers (H, W), and `float3` (H, W, 3).
-        **options: The options of `vsodpipe.commands.pack` that are not about files, such as
-            `size` (default: 384), `compression`, `engine`, `remove` and `force`. `cluster` needs
-            values that can be pickled.
+        size: The stored size: a side, (height, width), "short:480", or "native" to keep that of
+            the frames. By default, a new store has 384x384.
+        compression: raw, lossless, jpeg, small or video; by default as in `pack`.
+        engine: A flow engine, such as "dis", for videos without the key `flow`.
+        flow: Whether flow is stored as "images", "vectors" or "both"; by default as in `pack`.
+        force: Write the store anew, with only these videos.
+        quiet: Print no progress.
+        **options: The other options of `vsodpipe.commands.pack` that are not about files, such as
+            `direction`, `weights` and `remove`. `cluster` needs lazy readers that can be pickled.
 
     Returns:
         The result of `vsodpipe.commands.pack`.
@@ -75,6 +95,9 @@ def write_store(
         raise UsageError("out: expected the path or URL of a store, such as lab_train.zarr.")
     for keyword in sorted(options.keys() - set(_KEYWORDS)):
         raise unknown("keyword", keyword, _KEYWORDS)
+    named = {"size": size, "compression": compression, "engine": engine, "flow": flow}
+    options |= {keyword: value for keyword, value in named.items() if value is not None}
+    options |= {"force": force, "quiet": quiet}
     if os.fspath(out).endswith(hdf5_format.SUFFIXES):
         options.setdefault("format", "hdf5")
     # the source is a name that no dataset has

@@ -65,9 +65,7 @@ _REMEDY_BY_ARGUMENT = {
     "sampler": _SAMPLER_REMEDY,
     "batch_sampler": _SAMPLER_REMEDY,
     "collate_fn": "Use VideoDataset(as_tuple=...) or its transform, or torch's DataLoader.",
-    "pin_memory": _PINNING_REMEDY,
     "pin_memory_device": _PINNING_REMEDY,
-    "persistent_workers": "Remove it: workers always last across epochs.",
     "prefetch_factor": "Raise num_workers or threads; each works two batches ahead.",
     "worker_init_fn": "Use seed, which seeds torch, numpy and random for every sample.",
     "generator": "Use seed.",
@@ -83,6 +81,19 @@ def refuse_loader_arguments(names: Iterable[str]) -> None:
         if name not in _REMEDY_BY_ARGUMENT:
             raise TypeError(f"VideoLoader() got an unexpected keyword argument {name!r}")
         raise UsageError(f"{name}: VideoLoader has no such argument. {_REMEDY_BY_ARGUMENT[name]}")
+
+
+def check_loader_habits(
+    pin_memory: bool | None, persistent_workers: bool | None, num_workers: int
+) -> None:
+    """Raise UsageError if an argument of DataLoader asks VideoLoader for what it never does."""
+    check_optional_flags(pin_memory=pin_memory, persistent_workers=persistent_workers)
+    if pin_memory is not None and not pin_memory and torch.cuda.is_available():
+        raise UsageError(f"pin_memory: cannot be False with a GPU. {_PINNING_REMEDY}")
+    if persistent_workers is not None and not persistent_workers and num_workers:
+        raise UsageError(
+            "persistent_workers: cannot be False. Remove it: workers always last across epochs."
+        )
 
 
 def check_workers(count: int, context: object) -> None:

@@ -305,6 +305,11 @@ class VideoDataset(Dataset[Any]):
         return self._planner.length
 
     def __getitem__(self, index: int) -> Any:
+        if isinstance(index, str):
+            raise UsageError(
+                f"index: expected the number of a sample, got {index!r}. For the frames of a "
+                f"video, call dataset.read({index!r}) or dataset.read({index!r}, slice(0, 8, 2))."
+            )
         if isinstance(index, SampleIndex) and index.read_ahead is not None:
             # A thread of VideoLoader has already read this sample for a subclass.
             batches = index.read_ahead

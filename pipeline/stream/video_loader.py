@@ -55,6 +55,10 @@ class VideoLoader(EpochSampler):
         clips_per_video: Take so many samples of each video in each epoch, evenly spaced over its
             distinct clips; with `shuffle`, from a random start. By default, all samples, or as in
             the recipe of `VideoDataset.from_recipe`.
+        pin_memory: As in DataLoader, but batches are always pinned for CUDA. So False is refused
+            on a machine that has it.
+        persistent_workers: As in DataLoader, but workers always last. So False is refused if there
+            are any.
         **unsupported: Other arguments of torch's DataLoader raise a UsageError with what to use.
 
     Raises:
@@ -93,6 +97,8 @@ class VideoLoader(EpochSampler):
         num_workers: int = 0,
         multiprocessing_context: str | BaseContext | None = None,
         clips_per_video: int | None = None,
+        pin_memory: bool | None = None,
+        persistent_workers: bool | None = None,
         **unsupported: Never,
     ) -> None:
         arguments.refuse_loader_arguments(unsupported)
@@ -109,6 +115,7 @@ class VideoLoader(EpochSampler):
         arguments.check_flag("shuffle", shuffle)
         arguments.check_flag("drop_last", drop_last)
         arguments.check_workers(num_workers, multiprocessing_context)
+        arguments.check_loader_habits(pin_memory, persistent_workers, num_workers)
         check_whole("clips_per_video", 1 if clips_per_video is None else clips_per_video, 1)
         if clips_per_video is None:
             recipe_data, _ = dataset.describe_samples()

@@ -1,21 +1,27 @@
 """Warping tensors along the flow."""
 
-from typing import Literal
+from collections.abc import Sequence
+from typing import Any, Literal, TypeVar
 
+import numpy as np
 import torch
 import torch.nn.functional as F
+from numpy.typing import NDArray
 from torch import Tensor
 
+from vsodpipe.arrays import STEPS
 from vsodpipe.errors import UsageError
+
+Images = TypeVar("Images", Tensor, NDArray[Any])
 
 
 def warp(
-    tensor: Tensor,
-    flow: Tensor,
+    tensor: Images,
+    flow: Tensor | NDArray[Any] | Sequence[NDArray[Any]],
     *,
     mode: Literal["bilinear", "nearest"] | None = None,
     padding_mode: Literal["border", "zeros"] = "border",
-) -> Tensor:
+) -> Images:
     """Return `tensor`, sampled where `flow` leads: pixel p gets the value at p + flow(p).
 
         vp.warp(img[:, 1:], flow[:, :-1])  # looks like img[:, :-1]
@@ -24,13 +30,15 @@ def warp(
     Bilinear sampling of floats is differentiable in both arguments.
 
     Args:
-        tensor: Images, masks or features of the frames that the flow leads to, (..., C, H, W).
-        flow: Vectors (u, v) in pixels, (..., 2, H, W), as from `VideoDataset(flow="vectors")`.
+        tensor: Images, masks or features of the frames that the flow leads to: a tensor
+            (..., C, H, W), or a NumPy array (..., H, W, C) or (..., H, W).
+        flow: Vectors (u, v) in pixels: (..., 2, H, W), as from `FlowEstimator` and
+            `VideoDataset(flow="vectors")`, or (..., H, W, 2), as from `optical_flow`.
         mode: The interpolation; by default bilinear for floats, and nearest for integers and bool.
         padding_mode: What lies outside the frame: its repeated border, or zeros.
 
     Returns:
-        A tensor with the shape, dtype and device of `tensor`.
+        A tensor or an array, with the shape, dtype and device of `tensor`.
 
     Raises:
         UsageError: If `flow` is a flow image, or if the shapes or devices differ.
@@ -43,11 +51,62 @@ def warp(
         >>> vp.warp(following, flow, padding_mode="zeros").tolist()
         [[[0, 7, 0]]]
     """
-    _check_tensors(tensor, flow)
     if mode not in (None, "bilinear", "nearest"):
         raise UsageError(f"mode: expected 'bilinear' or 'nearest', got {mode!r}.")
     if padding_mode not in ("border", "zeros"):
         raise UsageError(f"padding_mode: expected 'border' or 'zeros', got {padding_mode!r}.")
+    vectors = _convert_flow(flow)
+    if isinstance(tensor, np.ndarray):
+        return _warp_array(tensor, vectors.detach().cpu(), mode, padding_mode)
+    if isinstance(tensor, Tensor) and not isinstance(flow, Tensor):
+        vectors = vectors.to(tensor.device)
+        if vectors.ndim == 3:  # `optical_flow` has no batches
+            vectors = vectors.expand(*tensor.shape[:-3], -1, -1, -1)
+    return _warp_tensor(tensor, vectors, mode, padding_mode)
+
+
+def _convert_flow(flow: Any) -> Tensor:
+    """Return vectors in either layout as a tensor (..., 2, H, W). Raises UsageError."""
+    is_array = isinstance(flow, np.ndarray) or (
+        isinstance(flow, list) and bool(flow) and isinstance(flow[0], np.ndarray)
+    )
+    vectors = torch.from_numpy(np.array(flow, order="C")) if is_array else flow
+    if not isinstance(vectors, Tensor) or vectors.ndim < 3:
+        got = tuple(vectors.shape) if isinstance(vectors, Tensor) else type(flow).__name__
+        raise UsageError(
+            f"flow: expected a tensor (..., 2, H, W) or an array (..., H, W, 2), got {got}. Of "
+            "optical_flow, pass one result or list(flows); of both directions, pass one."
+        )
+    shape = tuple(vectors.shape)
+    if shape[-1] == 2 and (is_array or shape[-3] != 2):
+        vectors = vectors.movedim(-1, -3)
+    if vectors.shape[-3] != 2 or not vectors.is_floating_point():
+        remedy = "VideoDataset(flow='vectors') gives them."
+        if vectors.dtype == torch.int16:
+            remedy = f"For the vectors of a Store, pass flow / {STEPS}."
+        raise UsageError(
+            f"flow: expected float vectors (..., 2, H, W), got {vectors.dtype} {shape}. {remedy}"
+        )
+    return vectors
+
+
+def _warp_array(
+    array: NDArray[Any], flow: Tensor, mode: str | None, padding_mode: str
+) -> NDArray[Any]:
+    """Warp an array with its channels last, or without any."""
+    pixels = (*flow.shape[:-3], *flow.shape[-2:])
+    if pixels not in (array.shape, array.shape[:-1]):
+        raise UsageError(
+            f"tensor: expected an array of the flow's shape, {pixels}, with any channels last, got "
+            f"{array.shape}."
+        )
+    tensor = torch.from_numpy(np.array(array, order="C")).reshape(*pixels, -1).movedim(-1, -3)
+    warped = _warp_tensor(tensor, flow, mode, padding_mode)
+    return warped.movedim(-3, -1).contiguous().numpy().reshape(array.shape)
+
+
+def _warp_tensor(tensor: Tensor, flow: Tensor, mode: str | None, padding_mode: str) -> Tensor:
+    _check_tensors(tensor, flow)
     is_float = tensor.is_floating_point()
     dtype = torch.promote_types(tensor.dtype, torch.float32)  # 16 bits cannot hold positions
     channels, height, width = tensor.shape[-3:]
@@ -67,14 +126,11 @@ def warp(
 
 
 def _check_tensors(tensor: Tensor, flow: Tensor) -> None:
-    for name, value in {"tensor": tensor, "flow": flow}.items():
-        if not isinstance(value, Tensor) or value.ndim < 3:
-            got = tuple(value.shape) if isinstance(value, Tensor) else type(value).__name__
-            raise UsageError(f"{name}: expected a torch tensor (..., C, H, W), got {got}.")
-    if flow.shape[-3] != 2 or not flow.is_floating_point():
+    if not isinstance(tensor, Tensor) or tensor.ndim < 3:
+        got = tuple(tensor.shape) if isinstance(tensor, Tensor) else type(tensor).__name__
         raise UsageError(
-            f"flow: expected float vectors (..., 2, H, W), got {flow.dtype} {tuple(flow.shape)}. "
-            "VideoDataset(flow='vectors') gives them."
+            f"tensor: expected a torch tensor (..., C, H, W) or a NumPy array, got {got}. Pass a "
+            "mask (H, W) as mask[None], and a list or a PIL image as np.array(images)."
         )
     if tensor.shape[:-3] != flow.shape[:-3] or tensor.shape[-2:] != flow.shape[-2:]:
         raise UsageError(

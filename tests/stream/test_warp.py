@@ -1,5 +1,6 @@
 """`vp.warp` on tensors; tests/pack/sources/test_backward_flow.py has it on samples."""
 
+import numpy as np
 import pytest
 import torch
 
@@ -15,6 +16,31 @@ def test_whole_pixels_move_exactly(dtype):
     expected = tensor[..., [0, 0, 1, 2, 3], :][..., [*range(2, 600), 599, 599]]
     torch.testing.assert_close(vp.warp(tensor, flow), expected, atol=1e-3, rtol=0)
     assert vp.warp(tensor, flow, padding_mode="zeros")[..., 0, :].float().max() < 1e-3
+
+
+@pytest.mark.parametrize("shape", [(5, 7), (5, 7, 3), (2, 5, 7), (2, 5, 7, 1)])
+def test_arrays_come_back_as_arrays(shape):
+    images = np.random.default_rng(0).integers(255, size=shape, dtype=np.uint8)[::-1]
+    leading = shape[: shape.index(5)]
+    flow = np.broadcast_to(np.float32([2, -1]), (*leading, 5, 7, 2))
+    expected = images.take([0, 0, 1, 2, 3], len(leading))
+    expected = expected.take([2, 3, 4, 5, 6, 6, 6], len(leading) + 1)
+    for form in (flow, torch.tensor(flow), torch.tensor(flow).movedim(-1, -3), list(flow)):
+        warped = vp.warp(images, form)
+        assert warped.dtype == np.uint8 and np.array_equal(warped, expected)
+    with pytest.raises(UsageError, match="with any channels last"):
+        vp.warp(np.zeros((3, 5, 7)), flow)
+
+
+def test_tensors_take_the_flow_of_optical_flow():
+    tensors = torch.rand(3, 1, 5, 7, requires_grad=True)
+    flow = np.random.default_rng(0).normal(size=(5, 7, 2)).astype(np.float32)
+    vectors = torch.from_numpy(flow).permute(2, 0, 1)
+    warped = vp.warp(tensors, flow)
+    assert warped.requires_grad and warped.equal(vp.warp(tensors, vectors.expand(3, -1, -1, -1)))
+    for form in (flow, flow.astype(float), torch.from_numpy(flow), vectors):
+        typed = vp.Flow(form)
+        assert type(typed) is vp.Flow and typed.dtype == torch.float32 and typed.equal(vectors)
 
 
 def test_labels_are_not_mixed_unless_asked():
@@ -41,7 +67,8 @@ def test_it_stays_on_the_device():
     [
         (torch.zeros(3, 4, 4), "flow='vectors'"),
         (torch.zeros(2, 4, 5), "the shape of flow"),
-        (torch.zeros(2, 4, 4).numpy(), "got ndarray"),
+        (np.zeros((2, 4, 4), np.int16), "flow / 64"),
+        (iter([np.zeros((4, 4, 2))]), r"list\(flows\)"),
         (torch.zeros(2, 4, 4, device="meta"), "Move it to cpu"),
     ],
 )

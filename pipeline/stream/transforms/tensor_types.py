@@ -12,7 +12,7 @@ read the dataset's settings from `current_state`, which is None outside of a dat
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from inspect import signature
-from typing import Any
+from typing import Any, Self
 
 import numpy as np
 import torch
@@ -49,6 +49,8 @@ class Flow(AuxiliaryImage):
     Padding is white in a flow image, and zero in vectors. Affine, perspective and elastic
     transforms warp flow images, and reject vectors.
 
+    `Flow(data)` also takes the channels last, as `optical_flow` yields them, and moves them first.
+
     Examples:
         >>> import torch
         >>> from torchvision.transforms import v2
@@ -60,6 +62,11 @@ class Flow(AuxiliaryImage):
 
     is_flow = True  # a released name
 
+    def __new__(cls, *arguments: Any, **keywords: Any) -> Self:
+        if len(arguments) == 1:
+            arguments = (_move_channels_first(arguments[0]),)
+        return super().__new__(cls, *arguments, **keywords)
+
     @classmethod
     def __torch_function__(
         cls, func: Any, types: Any, args: Sequence[Any] = (), kwargs: Any = None
@@ -69,6 +76,19 @@ class Flow(AuxiliaryImage):
         if state is None or not state.turn_colours:
             return result
         return _adapt_tensor_method(getattr(func, "__name__", ""), args, kwargs or {}, result)
+
+
+def _move_channels_first(data: Any) -> Any:
+    """Return flow (..., H, W, C) as a tensor (..., C, H, W), and anything else as it is."""
+    if isinstance(data, list) and data and isinstance(data[0], np.ndarray):
+        data = np.stack(data)
+    shape: Sequence[int] = getattr(data, "shape", ())
+    if len(shape) < 3 or shape[-3] in (2, 3) or shape[-1] not in (2, 3):
+        return data
+    if isinstance(data, Tensor):
+        return data.movedim(-1, -3)
+    dtype = np.uint8 if data.dtype == np.uint8 else np.float32
+    return torch.from_numpy(np.array(np.moveaxis(data, -1, -3), dtype, order="C"))
 
 
 def _adapt_tensor_method(

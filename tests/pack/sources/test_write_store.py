@@ -1,5 +1,6 @@
 """`write_store`: arrays become an ordinary store, and nothing about them is guessed."""
 
+import errno
 import pickle
 import subprocess
 import sys
@@ -123,10 +124,13 @@ def test_the_ids_of_binary_masks_do_not_depend_on_the_order_of_calls(url):
 
 
 BAD_VALUES = [
-    ("img", lambda v: v["img"] / 255, "key img, frame 0: expected uint8 RGB"),
+    ("img", lambda v: v["img"] / 100, "key img, frame 0: expected uint8 RGB"),
     ("img", lambda v: v["img"].transpose(0, 3, 1, 2), r"shape \(H, W, 3\), got uint8 \(3, 32, 40"),
     ("img", lambda v: [*v["img"][:5], v["img"][5, 1:]], r"frame 5: .* \(32, 40, 3\)"),
-    ("img", lambda v: iter(v["img"]), "key img: expected all frames in something with a length"),
+    ("img", lambda v: "cat.mp4", "key img: expected all frames in .*vp.read_frames"),
+    ("img", lambda v: (v["img"][n] for n in range(7)), "frame 6: cannot be read .IndexError"),
+    ("img", lambda v: iter([]), "got 0. An iterator can be read only once"),
+    ("caption", lambda v: "a cat", "key 'caption': .* in a table beside it"),
     ("img", lambda v: [], "key img: expected 1 to"),
     ("gt", lambda v: {3: np.full(SIZE, 255, np.uint8)}, "key gt, frame 3: expected bool.* 255"),
     ("gt", lambda v: {3: np.full(SIZE, 0.5)}, "key gt, frame 3: expected bool"),
@@ -150,6 +154,101 @@ def test_a_bad_value_is_named_and_changes_nothing():
         assert have_same_files(Path(URL), Path("before", URL))
 
 
+@pytest.mark.parametrize(
+    "form", ["iterators", *(pytest.param(f, marks=pytest.mark.slow) for f in ("tensors", "pairs"))]
+)
+def test_tensors_and_iterators_with_the_flow_of_each_pair_give_the_same_store(form):
+    rng = np.random.default_rng(0)
+    video = make_video(count=4) | {"occlusion": rng.random((3, *SIZE)) < 0.5}
+    video |= {key: rng.normal(size=(3, *SIZE, 2)) for key in ("flow", "flow_backward")}
+    ends = {"flow": [0, 1, 2, 2], "occlusion": [0, 1, 2, 2], "flow_backward": [0, 0, 1, 2]}
+    complete = video | {key: video[key][order] for key, order in ends.items()}
+    sparse = {"depth": {2: video["img"][2, ..., 0]}}
+    write({"cat": complete | sparse, "dog": complete}, f"expected/{URL}")
+
+    def convert(frames):
+        if form == "iterators":
+            return iter(frames)
+        tensor = torch.from_numpy(frames).reshape(*frames.shape[:3], -1).movedim(-1, 1)
+        return (tensor / 255).requires_grad_() if frames.dtype == np.uint8 else tensor.clone()
+
+    def yield_videos():
+        for name, more in (("cat", sparse), ("dog", {})):
+            values = {key: convert(frames) for key, frames in video.items()}
+            yield name, values | more
+            if form == "pairs":  # a simulator reuses its buffers
+                values["flow"].zero_()
+
+    write(dict(yield_videos()) if form == "tensors" else yield_videos())
+    assert Store(URL).fingerprint == Store(f"expected/{URL}").fingerprint
+
+
+def test_two_keys_cannot_share_an_iterator():
+    frames = iter(make_video()["img"])
+    with pytest.raises(vp.VsodpipeError, match="key flow: .* got 0. An iterator can be read only"):
+        write({"cat": {"flow": vp.optical_flow(frames, "dis"), "img": frames}})
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("container", [dict, iter])
+def test_an_iterator_that_fails_gives_no_short_video(container):
+    frames = make_video()["img"]
+    videos = [("cat", {"img": (frames[n] for n in range(7))}), ("dog", {"img": iter(frames)})]
+    result = write(container(videos), skip_bad=True)
+    assert Store(URL).videos == ["dog"] and "frame 6: cannot be read" in str(result["skipped"])
+
+
+@pytest.mark.slow
+def test_iterators_are_not_held_in_memory(monkeypatch):
+    use_small_shards(monkeypatch, 8)
+    write({"ant": make_video()}, f"warm/{URL}")
+    videos = (
+        (f"v{n}", {"img": (np.full((256, 256, 3), n, np.uint8) for _ in range(100))})
+        for n in range(3)
+    )
+    tracemalloc.start()
+    try:
+        assert write(videos, compression="lossless")["frames"] == 300
+        _, peak = tracemalloc.get_traced_memory()
+    finally:
+        tracemalloc.stop()
+    assert peak < 50 * 256 * 256 * 3
+
+
+@pytest.mark.slow
+def test_the_working_folder_may_be_read_only(monkeypatch):
+    mkdir = Path.mkdir
+
+    def refuse_manifests(folder, *arguments, **options):
+        if folder.name == "manifests":
+            raise OSError(errno.EROFS, "Read-only file system")
+        mkdir(folder, *arguments, **options)
+
+    monkeypatch.setattr(Path, "mkdir", refuse_manifests)
+    assert write({"cat": make_video()})["manifest"] is None
+    assert len(vp.VideoDataset(URL)) == 6
+
+
+def test_a_store_is_read_by_names_slices_and_negative_positions():
+    frames = make_video()["img"]
+    write([("ant", {"img": frames[:2] // 2}), ("cat", {"img": frames})])
+    store = vp.Store(Path(URL))
+    for video in ("cat", "lab_train/cat", 1, -1):
+        for chosen in (slice(1, 99, 2), slice(None, None, -1), slice(3, 3), [-1, 0, -6]):
+            assert np.array_equal(store.read_clip(video, chosen, "img"), frames[chosen])
+    assert np.array_equal(store.read("ant", -1, "img"), frames[1] // 2)
+    assert store.frames("ant") == ["00000", "00001"]
+    for video, frame in (("cat", -7), ("ant", 2), (2, 0), (-3, 0)):
+        with pytest.raises(IndexError):
+            store.read(video, frame, "img")
+    with pytest.raises(vp.VsodpipeError, match="Did you mean cat"):
+        store.read("cats", 0, "img")
+    with pytest.raises(vp.VsodpipeError, match="expected whole positions"):
+        store.read_clip("cat", [True, False], "img")
+    with pytest.raises(vp.VsodpipeError, match=r"dataset.read\('cat'\)"):
+        vp.VideoDataset(URL)["cat"]
+
+
 def test_bad_calls_leave_no_files():
     video = make_video()
     flow = np.zeros((6, *SIZE, 2))
@@ -157,7 +256,11 @@ def test_bad_calls_leave_no_files():
         ({"cat": {**video, "flow": flow}}, DIS, "key flow: is given, but an engine"),
         ({"cat": {**video, "flow": flow}}, {"stride": 2}, "frames that are left out"),
         ({"cat": {**video, "flow": flow * np.nan}}, {}, "key flow, frame 0: expected finite"),
-        ({"cat": {**video, "flow": flow[1:]}}, {}, "The last frame needs flow too"),
+        ({"cat": {**video, "flow": flow[2:]}}, {}, "expected 6 frames like img, got 4"),
+        ({"cat": {**video, "flow": zip(flow, flow, strict=True)}}, {}, "flow_backward apart"),
+        ({"cat": {**video, "flow": np.zeros((6, 2, *SIZE), np.int16)}}, {}, r"1, -1\) / 64"),
+        (iter([("cat", video), ("cat", video)]), {}, "given twice"),
+        (iter([("bee", video), ("cat", {"img": [0]})]), {}, "video cat, key img, frame 0"),
         ({"cat": {**video, "a:mask": flow[..., 0], "a:float": flow[..., 0]}}, {}, "the role mask"),
         ({"a/b": video}, {}, "such as 'a_b'"),
         (video, {}, "video img: expected a mapping with the key img"),

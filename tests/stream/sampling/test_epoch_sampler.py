@@ -142,12 +142,24 @@ def test_the_recipe_key_gives_the_same_clips(window):
         ({"multiprocessing_context": "thread"}, "expected one of .*spawn"),
         ({"sampler": [0]}, "sampler: .*clips_per_video"),
         ({"collate_fn": list}, "collate_fn: .*as_tuple"),
-        ({"pin_memory": True}, "pin_memory: .*Remove it"),
+        ({"persistent_workers": False, "num_workers": 1}, "persistent_workers: .*Remove it"),
     ],
 )
 def test_wrong_arguments_say_what_to_use(options, words):
     with pytest.raises(UsageError, match=words):
         VideoLoader(make_dataset(Made((5,))), **options)
+
+
+def test_arguments_of_dataloader_pass_where_they_change_nothing(monkeypatch):
+    dataset = make_dataset(Made((5,)))
+    monkeypatch.setattr("torch.cuda.is_available", lambda: False)
+    assert len(VideoLoader(dataset, 2, pin_memory=False, persistent_workers=False)) == 3
+    monkeypatch.setattr("torch.cuda.is_available", lambda: True)
+    assert (
+        len(VideoLoader(dataset, 2, num_workers=1, pin_memory=True, persistent_workers=True)) == 3
+    )
+    with pytest.raises(UsageError, match="pin_memory: .*Remove it"):
+        VideoLoader(dataset, pin_memory=False)
 
 
 def test_shards_are_numbered_across_datasets():

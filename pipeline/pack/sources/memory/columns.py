@@ -6,9 +6,10 @@ as image or mask, decides which shapes and values are valid.
 """
 
 import math
+import os
 import pickle
 import threading
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from numbers import Integral
 from typing import Any, NamedTuple, Self
@@ -22,9 +23,11 @@ from vsodpipe import arrays
 from vsodpipe.arrays import Array
 from vsodpipe.datasets import given_flow
 from vsodpipe.datasets.masks.objects import MAX_ID
-from vsodpipe.errors import DataError, UsageError
+from vsodpipe.errors import DataError, UsageError, VsodpipeError
 from vsodpipe.io.files import summarise_error
+from vsodpipe.io.image_arrays import RANGE_TOLERANCE, to_array, to_rgb
 from vsodpipe.io.images import natural_key
+from vsodpipe.pack.sources.memory.spool import SparseFrames, SpooledFrames
 from vsodpipe.store.settings import Size
 
 Videos = Mapping[str, Mapping[str, Any]]
@@ -32,7 +35,7 @@ Videos = Mapping[str, Mapping[str, Any]]
 
 BUILT_IN_KEYS = ("img", "gt", *given_flow.KEYS, *arrays.MAP_KINDS)
 _EXPECTED = {
-    "image": "uint8 RGB",
+    "image": "uint8 RGB, or floats in 0..1,",
     "mask": "bool, or 0 and 1,",
     "labels": f"integers from 0 to {MAX_ID}",
     "scalar": "uint8",
@@ -41,6 +44,8 @@ _EXPECTED = {
     "vectors": "finite (u, v) in pixels",
 }
 """The values that each role accepts, for error messages."""
+USED_ITERATOR = "An iterator can be read only once, so give each key and each call a new one."
+"""The likely remedy for a value without frames."""
 MAX_BLOCK_BYTES = 2**28
 """Memory for the frames of one key that are read together from a chunked array."""
 _user_code_lock = threading.RLock()
@@ -66,7 +71,9 @@ def parse_key(video: str, key: object) -> Array:
     if not arrays.is_own_key(name) or role not in arrays.OWN_ROLES:
         raise UsageError(
             f"video {video}, key {key!r}: expected one of {', '.join(BUILT_IN_KEYS)}, or a map of "
-            f"your own as in 'edge:mask', with one of the roles {', '.join(arrays.OWN_ROLES)}."
+            f"your own as in 'edge:mask', with one of the roles {', '.join(arrays.OWN_ROLES)}. "
+            "A store holds only images and maps: keep captions or actions in a table beside it, "
+            "and look them up as table[sample['video']][int(sample['frame'])]."
         )
     return arrays.get_array(arrays.name_own_map(name, role))
 
@@ -95,11 +102,23 @@ class Column:
     """The latest block of each key. All columns of a call share it, which bounds its memory."""
     void: "Column | None" = None
     """For `gt` and `object_ids`: the column `ignore`, whose pixels become background."""
+    lacks_end: bool = False
+    """Whether it is flow with an item for each pair of frames; see `fit_length`."""
 
     def describe(self, frame: int | None = None) -> str:
         """Return the start of an error message about the column, or about one of its frames."""
         suffix = "" if frame is None else f", frame {frame}"
         return f"video {self.video}, key {self.key}{suffix}"
+
+    def fit_length(self, length: int) -> Self:
+        """Return the column for a video of `length` frames.
+
+        Given flow may have one item less, as from `optical_flow`. The frame at which no vectors
+        start then reuses those of its neighbour, as in `given_flow.complete_files`.
+        """
+        if self.key not in given_flow.KEYS:
+            return self
+        return replace(self, lacks_end=0 < self._count_frames(self._look_up()) == length - 1)
 
     def list_frames(self, length: int | None = None) -> Sequence[int]:
         """Return the numbers of the frames that the column has.
@@ -115,13 +134,13 @@ class Column:
                 if not 0 <= number < length:
                     raise DataError(f"{self.describe(number)}: expected a frame 0 to {length - 1}.")
             return numbers
-        count = self._count_frames(value)
+        count = self._count_frames(value) + self.lacks_end
         if length is not None and count != length:
             remedy = "For some of the frames, pass a dict from frame number to array."
-            if self.key in given_flow.KEYS[1:]:
-                remedy = "The first and the last frame need it too, if only as zeros."
+            if count == 0:
+                remedy = USED_ITERATOR if length > 1 else "Pass zeros for a single frame."
             elif not may_be_sparse:
-                remedy = "The last frame needs flow too, such as its flow to the previous frame."
+                remedy = "Pass one for each frame, or one for each pair of consecutive frames."
             raise DataError(
                 f"{self.describe()}: expected {length} frames like img, got {count}. {remedy}"
             )
@@ -136,6 +155,10 @@ class Column:
         """
         value = self._look_up()
         indices = self._index_sparse_frames(value) if is_mapping(value) else {}
+        if self.lacks_end:
+            count = self._count_frames(value)
+            shift = int(self.key == "flow_backward")
+            indices = {number: min(max(number - shift, 0), count - 1) for number in numbers}
         # A lazy reader may reuse its buffer, so always copy. For NumPy, None is "only if needed".
         copy = None if _is_in_memory(value) else True
         block_length = _choose_block_length(value)
@@ -144,22 +167,46 @@ class Column:
         for number in numbers:
             try:
                 with _user_code_lock:
+                    index = indices.get(number, number)
                     if block_length > 1:
-                        item = self._read_from_block(value, number, block_length)
+                        item = self._read_from_block(value, index, block_length)
                     else:
-                        item = value[indices.get(number, number)]
-                    frame = np.array(np.asarray(item), order="C", copy=copy)
+                        item = value[index]
+                    frame = np.array(self._to_array(item), order="C", copy=copy)
             except Exception as error:  # the user's reader may raise anything
-                reason = f"{type(error).__name__}: {summarise_error(error)}"
-                raise DataError(f"{self.describe(number)}: cannot be read ({reason}).") from error
-            if frame.ndim == 0 and frame.dtype == object:
-                raise DataError(
-                    f"{self.describe(number)}: expected an array, got {type(item).__name__}, which "
-                    "NumPy cannot convert. Pass a reader that returns NumPy arrays or tensors."
-                )
+                raise self._make_read_error(number, error) from error
             frame = self._convert_frame(frame, number, size)
             size = frame.shape[0], frame.shape[1]
             yield frame * (next(voids) == 0) if number in with_void else frame
+
+    def drain_frames(self, items: Iterable[Any]) -> Iterator[NDArray[Any]]:
+        """Yield `items`, which can be read only once, as `read_frames` would yield them."""
+        size = None
+        number = 0
+        try:
+            for item in items:
+                frame = self._convert_frame(self._to_array(item), number, size)
+                size = frame.shape[0], frame.shape[1]
+                yield frame
+                number += 1
+        except VsodpipeError:
+            raise
+        except Exception as error:  # the user's iterator may raise anything
+            raise self._make_read_error(number, error) from error
+
+    def _make_read_error(self, number: int, error: Exception) -> DataError:
+        reason = f"{type(error).__name__}: {summarise_error(error)}"
+        return DataError(f"{self.describe(number)}: cannot be read ({reason}).")
+
+    def _to_array(self, item: Any) -> NDArray[Any]:
+        """Return a frame as an array; a tensor (C, H, W) as (H, W, C), or as (H, W) if C is 1."""
+        frame = to_array(item)
+        channels = self.array.role.channels
+        if not hasattr(item, "detach") or frame.ndim != 3 or len(frame) != channels:
+            return frame
+        if channels == 1:
+            return frame[0]
+        return frame if frame.shape[2] == channels else frame.transpose(1, 2, 0)
 
     def _read_from_block(self, value: Any, number: int, length: int) -> Any:
         """Return a frame of a chunked array, without decompressing its chunks for each frame."""
@@ -184,10 +231,13 @@ class Column:
         Of data in memory, it holds only the frames `numbers`. A lazy reader is passed on whole.
         """
         value = self._look_up()
+        lacks_end = self.lacks_end
         if _is_in_memory(value):
             value = dict(zip(numbers, self.read_frames(numbers, None), strict=True))
+            lacks_end = False
         void = self.void and self.void.select_frames([*self.void.select_present(numbers)])
-        return replace(self, videos={self.video: {self.key: value}}, blocks={}, void=void)
+        videos = {self.video: {self.key: value}}
+        return replace(self, videos=videos, blocks={}, void=void, lacks_end=lacks_end)
 
     def check_picklable(self) -> None:
         """Raise UsageError unless the column can be sent to the workers of a cluster."""
@@ -212,9 +262,10 @@ class Column:
                 return len(value)
             if shape:  # a zarr array has no len()
                 return int(shape[0])
+        remedy = " For a file, pass vp.read_frames(path)." * isinstance(value, str | os.PathLike)
         raise DataError(
-            f"{self.describe()}: expected all frames in something with a length and an index, "
-            f"such as an array or a list, got {type(value).__name__}."
+            f"{self.describe()}: expected all frames in an array, a list, an iterator, or anything "
+            f"with a length and an index, got {type(value).__name__}.{remedy}"
         )
 
     def _index_sparse_frames(self, value: Any) -> dict[int, Any]:
@@ -231,10 +282,17 @@ class Column:
 
     def _convert_frame(self, frame: NDArray[Any], number: int, size: Size | None) -> NDArray[Any]:
         """Cast a frame to its stored dtype. Raises DataError for a wrong shape or wrong values."""
+        if frame.ndim == 0 and frame.dtype == object:
+            raise DataError(
+                f"{self.describe(number)}: expected an array, got {type(frame.item()).__name__}, "
+                "which NumPy cannot convert. Pass a reader that returns NumPy arrays or tensors."
+            )
         role = self.array.role
         channels = () if role.channels == 1 else (role.channels,)
         has_dimensions = frame.ndim >= 2 and frame.size > 0 and frame.shape[2:] == channels
         has_shape = has_dimensions and size in (None, frame.shape[:2])
+        if has_shape and role.name == "image" and _is_in_unit_range(frame):
+            return to_rgb(frame)
         if has_shape and _has_valid_values(frame, role.name):
             return frame.astype(np.float32 if self.array.is_vectors else role.dtype, copy=False)
         expected_shape = ", ".join(map(str, (*(size or ("H", "W")), *channels)))
@@ -243,8 +301,20 @@ class Column:
             actual += f" with values from {frame.min():g} to {frame.max():g}"
         raise DataError(
             f"{self.describe(number)}: expected {_EXPECTED[role.name]} of shape "
-            f"({expected_shape}), got {actual}."
+            f"({expected_shape}), got {actual}.{self._propose_layout(frame)}"
         )
+
+    def _propose_layout(self, frame: NDArray[Any]) -> str:
+        """Return a sentence on how to pass a frame with other axes, if they are usual ones."""
+        channels = self.array.role.channels
+        if self.array.is_vectors and frame.ndim == 4 and len(frame) == 2:
+            return " Of both directions, pass flow and flow_backward apart: zip(*flows) gives them."
+        if frame.ndim != 3 or len(frame) != channels or frame.shape[2] == channels:
+            return ""
+        if channels == 1:
+            return " Pass frames[:, 0]."
+        is_stored_flow = self.array.is_vectors and frame.dtype == np.int16
+        return f" Pass np.moveaxis(frames, 1, -1){f' / {arrays.STEPS}' if is_stored_flow else ''}."
 
 
 def _choose_block_length(value: Any) -> int:
@@ -260,7 +330,14 @@ def _choose_block_length(value: Any) -> int:
 
 def _is_in_memory(value: Any) -> bool:
     """Return whether a value holds its frames, unlike a lazy reader. Tensors have `__dlpack__`."""
-    return type(value) in (list, tuple, dict) or hasattr(value, "__dlpack__")
+    holders = (list, tuple, dict, SpooledFrames, SparseFrames)
+    return type(value) in holders or hasattr(value, "__dlpack__")
+
+
+def _is_in_unit_range(frame: NDArray[Any]) -> bool:
+    if frame.dtype.kind != "f":
+        return False
+    return bool(frame.min() >= -RANGE_TOLERANCE and frame.max() <= 1 + RANGE_TOLERANCE)
 
 
 def _has_valid_values(frame: NDArray[Any], role: str) -> bool:

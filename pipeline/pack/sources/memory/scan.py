@@ -19,7 +19,14 @@ from vsodpipe.flows import shots
 from vsodpipe.io import images
 from vsodpipe.io.video.thumbnails import Change
 from vsodpipe.pack.sources.decoded.naming import clean_name
-from vsodpipe.pack.sources.memory.columns import Block, Column, Videos, is_mapping, parse_key
+from vsodpipe.pack.sources.memory.columns import (
+    USED_ITERATOR,
+    Block,
+    Column,
+    Videos,
+    is_mapping,
+    parse_key,
+)
 from vsodpipe.pack.writer.rows import StoredRows
 from vsodpipe.provenance.records.store_record import MemorySettings
 from vsodpipe.store import shards
@@ -114,6 +121,7 @@ def measure_video(image_column: Column) -> tuple[int, Size]:
     if not 0 < length <= MAX_VIDEO_FRAMES:
         raise DataError(
             f"{image_column.describe()}: expected 1 to {MAX_VIDEO_FRAMES} frames, got {length}."
+            + (f" {USED_ITERATOR}" if length == 0 else "")
         )
     height, width, _ = next(image_column.read_frames([0], size=None)).shape
     images.check_pixels(image_column.describe(0), height, width)
@@ -148,9 +156,10 @@ def scan_video(
 
     counts = []
     may_have_void = False
-    for array, column in columns.items():
+    for array in columns:
         if array == "img":
             continue
+        column = columns[array].fit_length(length)
         given_numbers = column.list_frames(length)
         stored_numbers = [number for number in given_numbers if number in numbers]
         if column.array.origin != "engine":
