@@ -206,15 +206,20 @@ def pad_frame(frame: Image, least: int, multiple: int) -> tuple[Image, tuple[sli
 
     Borders are replicated until each side has `least` pixels and divides by `multiple`.
     """
-    borders = []
-    window = []
-    for side in frame.shape[:2]:
-        rounded_up = side + -side % multiple
-        extra = max(least, rounded_up) - side
-        borders.append((extra // 2, extra - extra // 2))
-        window.append(slice(extra // 2, extra // 2 + side))
+    size, window = locate_in_padding((frame.shape[0], frame.shape[1]), least, multiple)
+    borders = [(part.start, side - part.stop) for side, part in zip(size, window, strict=True)]
     # always a copy: the caller may reuse the buffer of a frame
-    return np.pad(frame, (*borders, (0, 0)), mode="edge"), (window[0], window[1])
+    return np.pad(frame, (*borders, (0, 0)), mode="edge"), window
+
+
+def locate_in_padding(
+    size: tuple[int, int], least: int, multiple: int
+) -> tuple[tuple[int, int], tuple[slice, slice]]:
+    """Return the size to which `pad_frame` pads a frame of `size`, and the frame's window."""
+    height, width = (max(least, side + -side % multiple) for side in size)
+    top = (height - size[0]) // 2
+    left = (width - size[1]) // 2
+    return (height, width), (slice(top, top + size[0]), slice(left, left + size[1]))
 
 
 def crop_flow(flow: Flow, window: tuple[slice, slice]) -> Flow:

@@ -24,7 +24,7 @@ class Resized:
     def __init__(self, engine: Engine, max_side: int) -> None:
         check_whole("flow max_side", max_side, MIN_SIDE)
         self.engine = engine
-        self._max_side = max_side
+        self.max_side = max_side
         self.fingerprint: dict[str, object] = {**engine.fingerprint, "max_side": max_side}
 
     @property
@@ -38,7 +38,7 @@ class Resized:
 
     def plan(self, height: int, width: int, direction: str = "forward", gap: int = 1) -> MemoryPlan:
         """See `vsodpipe.flows.Engine.plan`."""
-        return self.engine.plan(*fit_size(height, width, self._max_side), direction, gap)
+        return self.engine.plan(*fit_size(height, width, self.max_side), direction, gap)
 
     def clip(
         self, frames: Iterable[Image], direction: str = "forward", gap: int = 1
@@ -61,7 +61,7 @@ class Resized:
         """Yield the frames as `engine` gets them."""
         for frame in validate_frames(frames):
             height, width = frame.shape[:2]
-            yield _resize(frame, fit_size(height, width, self._max_side), cv2.INTER_AREA)
+            yield _resize(frame, fit_size(height, width, self.max_side), cv2.INTER_AREA)
 
 
 def unwrap_engine(engine: Engine) -> Engine:

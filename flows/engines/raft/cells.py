@@ -15,6 +15,8 @@ import torch
 import torch.nn.functional as F
 from torch import Tensor
 
+from vsodpipe.runtime.devices import copy_to_device
+
 _CPU_CELL_SIDE = 4
 """Pixels. Smaller cells waste fewer products, but more patches have to be copied."""
 _GPU_CELL_SIDE = 8
@@ -25,6 +27,16 @@ _CPU_BLOCK_BYTES = 2**21
 """Patches that a CPU copies at once, so that they are still in its cache for the product."""
 GPU_BLOCK_BYTES = 2**28
 """Patches that a GPU copies at once. Each block takes three kernel launches."""
+
+
+def multiply_into(out: Tensor, left: Tensor, right: Tensor) -> None:
+    """Write the product of two matrices, or of two batches of them, into `out`."""
+    multiply = torch.mm if out.ndim == 2 else torch.bmm
+    # On macOS 14, torch before 2.14 does not write a product into a slice (pytorch issue 193385).
+    if out.device.type == "mps":
+        out.copy_(multiply(left, right))
+    else:
+        multiply(left, right, out=out)
 
 
 class CellGrid:
@@ -53,7 +65,7 @@ class CellGrid:
         """The rows of the target's features in each cell's patch, (cells, patch_side ** 2)."""
         self._patch_weights = (pixels >= 0).float()
         """0 where a patch is outside its level, and else 1."""
-        layout = torch.tensor(layouts, device=device)  # one copy, as each waits for the device
+        layout = copy_to_device(torch.tensor(layouts), device)
         self._first_cells = layout[:, 0]
         self._cells_per_row = layout[:, 1]
         self._limits = layout[:, 2:].float()
@@ -122,5 +134,5 @@ class CellGrid:
         for rows, columns, out in zip(
             members.split(block), patch_pixels.split(block), products.split(block), strict=True
         ):
-            torch.bmm(F.embedding(rows, source), F.embedding(columns, target).mT, out=out)
+            multiply_into(out, F.embedding(rows, source), F.embedding(columns, target).mT)
         return products.mul_(self._patch_weights.index_select(0, cells)[:, None])

@@ -9,7 +9,7 @@ network up to rounding; see `stream` for the optimisations and `memory` for larg
 
 import gc
 from collections import deque
-from collections.abc import Callable, Generator, Iterable, Iterator
+from collections.abc import Callable, Generator, Iterable, Iterator, Sequence
 from contextlib import AbstractContextManager, closing
 from copy import copy
 from functools import partial
@@ -19,14 +19,23 @@ from numbers import Real
 from typing import Any
 
 import torch
+from torch import Tensor
 
 from vsodpipe.errors import UsageError, check_whole, unknown
 from vsodpipe.flows import Image, IterationTally, MemoryPlan, check_clip, pad_frame, validate_frames
-from vsodpipe.flows.engines.raft.clip import PairProcessor, process_in_batches, process_per_thread
+from vsodpipe.flows.engines.raft.clip import (
+    Frames,
+    PairProcessor,
+    forget_pair,
+    process_in_batches,
+    process_per_thread,
+)
 from vsodpipe.flows.engines.raft.memory import OutOfMemoryError
-from vsodpipe.flows.engines.raft.plan import MemoryPlanner
+from vsodpipe.flows.engines.raft.plan import UNRELATED_PAIRS, MemoryPlanner
 from vsodpipe.flows.engines.raft.stream import SCALE, StreamingRaft
+from vsodpipe.flows.engines.raft.transfer import ArrayTransfer, TensorTransfer, Transfer
 from vsodpipe.flows.engines.raft.weights import RANDOM_SOURCE, Weights, build_network, load_weights
+from vsodpipe.flows.interface import locate_in_padding
 from vsodpipe.runtime.devices import (
     convolution_precision,
     free_cache,
@@ -60,7 +69,7 @@ class Raft:
         tolerance: A pair stops after the iteration that moves its flow by less than this many
             pixels on average, but not before the third.
         batch: Batch size in frame pairs. The default is 4 on a GPU; on a CPU it is one pair per
-            thread, or 1 if memory is short.
+            thread, up to 8 for small frames, or 1 if memory is short.
         precision: That of the convolutions: `fp32`, `tf32` (NVIDIA since Ampere), `bf16`, `fp16`.
         memory: Limit of the working memory in GiB; by default a share of the free memory.
         compile: Use torch.compile for the iterations. It takes tens of seconds per frame size, so
@@ -90,7 +99,7 @@ class Raft:
         self.device = device
         self.is_trained = source != RANDOM_SOURCE
         self._build_network = partial(build_network, name, state, source)
-        self._make_planner = partial(MemoryPlanner, name, device, batch, memory)
+        self._make_planner = partial(MemoryPlanner, name, batch=batch, memory=memory)
         self._set_up_network(precision, compile)
         self._iterations = updates
         self._tolerance = None if tolerance is None else float(tolerance)
@@ -114,7 +123,9 @@ class Raft:
         self._network = StreamingRaft(self._build_network().to(self.device), dtype, use_winograd)
         if compile:
             self._network.compile()
-        self._planner = self._make_planner(dtype.itemsize, use_winograd)
+        self._planner = self._make_planner(
+            self.device, item_bytes=dtype.itemsize, prefers_threads=use_winograd
+        )
         self._precision = precision
         self.is_compiled = compile
 
@@ -126,6 +137,14 @@ class Raft:
         other._set_up_network(precision or self._precision, compile=False)
         if tolerance is not None:
             other.fingerprint["tolerance"] = other._tolerance = tolerance
+        return other
+
+    def copy_to(self, device: str) -> "Raft":
+        """Return an engine with the same weights and settings on another device."""
+        _check_precision(self._precision, device)
+        other = copy(self)
+        other.device = device
+        other._set_up_network(self._precision, self.is_compiled)
         return other
 
     def list_fast_precisions(self) -> list[str]:
@@ -143,8 +162,8 @@ class Raft:
     def plan(self, height: int, width: int, direction: str = "forward", gap: int = 1) -> MemoryPlan:
         """See `vsodpipe.flows.Engine.plan`. Depends on the free memory."""
         check_clip(direction, gap)
-        height, width = (max(MIN_SIDE, side + -side % SCALE) for side in (height, width))
-        return self._planner.choose_plan((height, width), gap)
+        size, _ = locate_in_padding((height, width), MIN_SIDE, SCALE)
+        return self._planner.choose_plan(size, gap)
 
     @property
     def say(self) -> Callable[[str], None]:
@@ -160,10 +179,23 @@ class Raft:
     ) -> Iterator[Any]:
         """See `vsodpipe.flows.Engine.clip`. Reads some frames in advance."""
         check_clip(direction, gap)
-        return self._compute_flows(frames, direction, gap)
+        return self._compute_arrays(frames, direction, gap)
 
-    def _compute_flows(self, frames: Iterable[Image], direction: str, gap: int) -> Iterator[Any]:
-        """Yield the flows of a clip. When memory runs out, continue with a smaller plan."""
+    def clip_tensors(
+        self, clips: Sequence[Iterable[Tensor]], size: tuple[int, int], direction: str
+    ) -> Iterator[Any]:
+        """Yield the flows of several clips in turn, as inference tensors (2, H, W) on the device.
+
+        The frames are tensors (3, H, W) of `size`, as uint8 or as floats in 0..1. Nothing but a
+        tolerance waits for the device, so the flow is not checked for NaN.
+        """
+        padded_size, window = locate_in_padding(size, MIN_SIDE, SCALE)
+        images = chain.from_iterable(chain(clip, [None]) for clip in clips)
+        transfer = TensorTransfer(window, padded_size)
+        planned_gap = 1 if len(clips) == 1 else UNRELATED_PAIRS
+        return self._compute_flows(images, transfer, padded_size, direction, 1, planned_gap)
+
+    def _compute_arrays(self, frames: Iterable[Image], direction: str, gap: int) -> Iterator[Any]:
         source = (pad_frame(frame, MIN_SIDE, SCALE) for frame in validate_frames(frames))
         head = next(source, None)
         if head is None:
@@ -171,14 +203,28 @@ class Raft:
         first, window = head
         size = (first.shape[0], first.shape[1])
         images = chain([first], (image for image, _ in source))
-        plan = self._planner.start_plan(size, gap)
+        yield from self._compute_flows(images, ArrayTransfer(window), size, direction, gap, gap)
+
+    def _compute_flows(
+        self,
+        images: Frames,
+        transfer: Transfer,
+        size: tuple[int, int],
+        direction: str,
+        gap: int,
+        planned_gap: int,
+    ) -> Iterator[Any]:
+        """Yield the flows of frames of a padded `size`. If memory runs out, shrink the plan."""
+        plan = self._planner.start_plan(size, planned_gap)
         while True:
-            unfinished: deque[Image] = deque()  # frames of pairs without flow so far
+            unfinished: deque[Any] = deque()  # frames of pairs without flow so far
             tracked = _track_frames(images, unfinished)
             try:
-                with closing(self._run_plan(plan, tracked, direction, gap, window)) as flows:
+                with closing(
+                    self._run_plan(plan, tracked, transfer, size, direction, gap)
+                ) as flows:
                     for flow in flows:
-                        unfinished.popleft()
+                        forget_pair(unfinished, gap)
                         yield flow
                 return
             except OutOfMemoryError as error:
@@ -186,17 +232,18 @@ class Raft:
             images = chain(unfinished, images)
             gc.collect()
             free_cache(self.device)
-            plan = self._planner.reduce_plan(size, gap, plan, failure)
+            plan = self._planner.reduce_plan(size, planned_gap, plan, failure)
 
     def _run_plan(
         self,
         plan: MemoryPlan,
-        images: Iterator[Image],
+        images: Frames,
+        transfer: Transfer,
+        size: tuple[int, int],
         direction: str,
         gap: int,
-        window: tuple[slice, slice],
     ) -> Generator[Any, None, None]:
-        """Yield the flows of padded frames, computed as `plan` says."""
+        """Yield the flows of frames, computed as `plan` says."""
         processor = PairProcessor(
             self._network,
             self.device,
@@ -205,20 +252,21 @@ class Raft:
             self.tally,
             plan.volume,
             direction,
-            window,
+            transfer,
             self._set_precision,
         )
         threads = self._planner.count_threads(plan.batch)
+        batch = self._planner.count_pairs_per_thread(size, plan.batch)
         if threads == 1:
-            return process_in_batches(processor, images, gap, plan.batch)
-        return process_per_thread(processor, images, gap, threads)
+            return process_in_batches(processor, images, gap, batch)
+        return process_per_thread(processor, images, gap, threads, batch)
 
     def _set_precision(self) -> AbstractContextManager[None]:
         """Return a context that sets the precision of convolutions."""
         return convolution_precision(self.device, tf32=self._precision == "tf32")
 
 
-def _track_frames(images: Iterator[Image], seen: deque[Image]) -> Iterator[Image]:
+def _track_frames(images: Frames, seen: deque[Any]) -> Frames:
     """Yield `images`, and append each to `seen`."""
     for image in images:
         seen.append(image)

@@ -1,7 +1,8 @@
 """Choose how many pairs RAFT processes at once, with how many threads and which correlation.
 
 A GPU processes a batch of pairs. A CPU processes one pair per thread if there is enough memory,
-which is faster than sharing convolutions. Otherwise all threads work on one pair.
+which is faster than sharing convolutions, and of small frames several pairs per thread. Otherwise
+all threads work on one pair.
 """
 
 from collections.abc import Callable
@@ -25,6 +26,14 @@ _DEFAULT_CPU_SHARE = 0.5
 """Share of the usable memory that a CPU may take by default for one pair per thread."""
 _MAX_CPU_VOLUME_PIXELS = 300_000
 """Pixels of a frame above which a CPU is faster with correlation on demand than in full."""
+_CPU_BATCH_SIZES = (1, 2, 4, 8)
+"""Pairs that one thread of a CPU may process at once. They divide the pairs between checkpoints."""
+_CPU_BATCH_PIXELS = 2**18
+"""Pixels of these pairs' first frames, at most. Fewer do not outweigh the fixed cost of an
+operation, and more leave the cache."""
+
+UNRELATED_PAIRS = 0
+"""The `gap` of a plan for pairs that may share no frame."""
 
 Size = tuple[int, int]
 """Height and width of the padded frames."""
@@ -75,9 +84,14 @@ class MemoryPlanner:
         )
 
     def count_threads(self, batch: int) -> int:
-        """Return how many pairs run in separate threads; 1 if all threads share the batch."""
+        """Return how many threads have pairs of their own; 1 if all threads share the batch."""
         threads = torch.get_num_threads()
         return threads if self._prefers_threads and batch >= threads else 1
+
+    def count_pairs_per_thread(self, size: Size, batch: int) -> int:
+        """Return how many pairs each of the `count_threads` processes at once."""
+        threads = self.count_threads(batch)
+        return batch if threads == 1 else min(batch // threads, _choose_cpu_batch_size(size))
 
     def start_plan(self, size: Size, gap: int) -> MemoryPlan:
         """Return the plan for a clip; print a message if it is smaller than requested.
@@ -130,18 +144,24 @@ class MemoryPlanner:
         """Return how many pairs to process at once if there is enough memory."""
         if self._batch is not None:
             return self._batch
-        threads = torch.get_num_threads() if self._prefers_threads else 1
+        if not self._prefers_threads:
+            return 1
+        threads = torch.get_num_threads()
         limit = _DEFAULT_CPU_SHARE * get_memory_budget(self._device, self._memory)
-        return threads if self._estimate_bytes(size, gap, threads, volume) <= limit else 1
+        for batch in (threads * _choose_cpu_batch_size(size), threads):
+            if self._estimate_bytes(size, gap, batch, volume) <= limit:
+                return batch
+        return 1
 
     def _estimate_bytes(self, size: Size, gap: int, batch: int, volume: str) -> int:
         threads = self.count_threads(batch)
+        pairs = threads * self.count_pairs_per_thread(size, batch)
         return estimate_peak_bytes(
             self._name,
             *size,
-            batch if threads == 1 else threads,
+            pairs,
             volume,
-            gap=gap,
+            gap=pairs if gap == UNRELATED_PAIRS else gap,
             device=self._device,
             item_bytes=self._item_bytes,
             threads=threads,
@@ -160,6 +180,12 @@ class MemoryPlanner:
         if (size, message) not in self._said:
             self._said.add((size, message))
             self.say(f"{self._name}, {size[1]}x{size[0]}: {message}")
+
+
+def _choose_cpu_batch_size(size: Size) -> int:
+    """Return the fastest number of pairs for one thread."""
+    most = _CPU_BATCH_PIXELS // (size[0] * size[1])
+    return max((batch for batch in _CPU_BATCH_SIZES if batch <= most), default=1)
 
 
 def _describe_plan(plan: MemoryPlan) -> str:

@@ -56,7 +56,7 @@ class EncodedFrame:
     """An encoded frame, from `StreamingRaft.encode`."""
 
     image: Tensor | None
-    """(H, W, 3), uint8; kept until the context is computed."""
+    """(H, W, 3); kept until the context is computed."""
     size: tuple[int, int]
     """h and w."""
     levels: list[Tensor]
@@ -92,7 +92,10 @@ class StreamingRaft:
             replace_convolutions(network)
 
     def encode(self, image: Tensor) -> EncodedFrame:
-        """Return the features of an `image`, (H, W, 3), uint8, RGB; H and W are multiples of 8."""
+        """Return the features of an RGB `image`, (H, W, 3), as uint8 or as floats in 0..1.
+
+        H and W are multiples of 8.
+        """
         features = _run_encoder(self._network.feature_encoder, self._normalise_image(image)).float()
         # the factor 1 / sqrt(C) of the product, split between both sides
         features *= features.shape[1] ** -0.25
@@ -172,8 +175,10 @@ class StreamingRaft:
     def _normalise_image(self, image: Tensor) -> Tensor:
         """Return the `image` in -1..1, as the network expects."""
         _release_memory_if_large(image.shape[0] * image.shape[1], image.device)
-        scaled = image.permute(2, 0, 1)[None].float().div_(255).mul_(2).sub_(1)
-        return self._to_channels_last(scaled.to(self._dtype))
+        scaled = image.permute(2, 0, 1)[None].to(torch.float32, copy=True)
+        if image.dtype == torch.uint8:
+            scaled.div_(255)
+        return self._to_channels_last(scaled.mul_(2).sub_(1).to(self._dtype))
 
     def _encode_context(self, frame: EncodedFrame) -> Context:
         with frame.lock:

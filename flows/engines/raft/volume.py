@@ -15,14 +15,14 @@ See `stream` for the notation of shapes.
 """
 
 from collections.abc import Callable, Sequence
-from itertools import product
 from typing import Protocol
 
 import torch
 import torch.nn.functional as F
 from torch import Tensor
 
-from vsodpipe.flows.engines.raft.cells import CellGrid
+from vsodpipe.flows.engines.raft.cells import CellGrid, multiply_into
+from vsodpipe.runtime.devices import copy_to_device
 
 KINDS = ("full", "on demand")
 
@@ -85,7 +85,7 @@ class _StoredVolume:
         """See `CorrelationVolume`."""
         for number, (source, target) in enumerate(pairs):
             for level, features in zip(self._levels, target.levels, strict=True):
-                torch.mm(source.levels[0], features.t(), out=level[number])
+                multiply_into(level[number], source.levels[0], features.t())
 
     def reverse(self, pairs: Sequence[tuple[Features, Features]]) -> None:
         """See `CorrelationVolume`."""
@@ -95,7 +95,7 @@ class _StoredVolume:
         for number, (source, target) in enumerate(pairs):
             _transpose_in_place(self._levels[0][number])
             for level, features in zip(self._levels[1:], source.levels[1:], strict=True):
-                torch.mm(target.levels[0], features.t(), out=level[number])
+                multiply_into(level[number], target.levels[0], features.t())
 
 
 class FullVolume(_StoredVolume):
@@ -108,9 +108,9 @@ class FullVolume(_StoredVolume):
         steps = torch.arange(-radius, radius + 1, dtype=torch.float32, device=like.device)
         # x varies along the first axis of the window, as in torchvision's index_pyramid.
         offsets = torch.stack(torch.meshgrid(steps, steps, indexing="ij")).flatten(1)
-        # pixel size of each level in the -1..1 range of grid_sample, (2, 1); created once, because
-        # copies to the device would block every lookup
-        self._pixels = [like.new_tensor([[2 / (w - 1)], [2 / (h - 1)]]) for h, w in self._sizes]
+        # pixel size of each level in the -1..1 range of grid_sample, (2, 1)
+        pixels = [[[2 / (w - 1)], [2 / (h - 1)]] for h, w in self._sizes]
+        self._pixels = copy_to_device(torch.tensor(pixels, dtype=like.dtype), like.device).unbind()
         self._offsets = [offsets * pixel for pixel in self._pixels]
         self._window = 2 * radius + 1
         # reused by all lookups: allocating it each time is slow
@@ -163,7 +163,7 @@ class CachedVolume(_StoredVolume):
         """See `CorrelationVolume`."""
         return self._cache.lookup(centres, first_pair, self._read_windows)
 
-    def _read_windows(self, pair: int, level: int, rows: Tensor, pixels: Tensor) -> Tensor:
+    def _read_windows(self, level: int, rows: Tensor, pixels: Tensor) -> Tensor:
         h, w = self._sizes[level]
         radius = self._radius
         # windows far outside only see zeros; clamped so that they fit into integers
@@ -173,7 +173,7 @@ class CachedVolume(_StoredVolume):
         is_inside = ((x >= 0) & (x < w))[:, :, None] & ((y >= 0) & (y < h))[:, None]
         line_starts = (rows[:, None] * h + y.clamp_(0, h - 1)) * w
         index = x.clamp_(0, w - 1)[:, :, None] + line_starts[:, None]
-        values = self._levels[level][pair].view(-1).index_select(0, index.view(-1))
+        values = self._levels[level].view(-1).index_select(0, index.view(-1))
         return torch.where(is_inside, values.view_as(is_inside), 0)
 
 
@@ -182,7 +182,8 @@ class OnDemandVolume:
 
     def __init__(self, size: tuple[int, int], levels: int, radius: int, like: Tensor) -> None:
         self._grid = CellGrid(_list_pyramid_sizes(size, levels), radius, like.device)
-        self._scales = like.new_tensor([[0.5**level] for level in range(levels)])
+        scales = torch.tensor([[0.5**level] for level in range(levels)], dtype=like.dtype)
+        self._scales = copy_to_device(scales, like.device)
         self._features: list[tuple[Tensor, list[Tensor]]] = []
 
     def fill(self, pairs: Sequence[tuple[Features, Features]]) -> None:
@@ -230,14 +231,27 @@ class CachedOnDemandVolume:
         """See `CorrelationVolume`."""
         return self._cache.lookup(centres, first_pair, self._compute_windows)
 
-    def _compute_windows(self, pair: int, level: int, rows: Tensor, pixels: Tensor) -> Tensor:
-        source, target_levels = self._features[pair]
-        source = source.index_select(0, rows)
-        return self._grids[level].correlate(source, target_levels[level], pixels[:, None])
+    def _compute_windows(self, level: int, rows: Tensor, pixels: Tensor) -> Tensor:
+        n = len(self._features[0][0])
+        pairs, counts = (
+            part.tolist() for part in (rows // n).unique_consecutive(return_counts=True)
+        )
+        windows = []
+        for pair, own_rows, own_pixels in zip(
+            pairs, (rows % n).split(counts), pixels.split(counts), strict=True
+        ):
+            source, target_levels = self._features[pair]
+            source = source.index_select(0, own_rows)
+            grid = self._grids[level]
+            windows.append(grid.correlate(source, target_levels[level], own_pixels[:, None]))
+        return windows[0] if len(windows) == 1 else torch.cat(windows)
 
 
-_ReadWindows = Callable[[int, int, Tensor, Tensor], Tensor]
-"""Pair, level, m source pixels and the target pixels (m, 2) -> windows (m, k + 1, k + 1)."""
+_ReadWindows = Callable[[int, Tensor, Tensor], Tensor]
+"""Level, m source pixels and the target pixels (m, 2) -> windows (m, k + 1, k + 1).
+
+The source pixels ascend, and are counted over all pairs.
+"""
 
 
 class _WindowCache:
@@ -252,8 +266,8 @@ class _WindowCache:
         n = size[0] * size[1]
         self._levels = levels
         self._side = 2 * radius + 1
-        self._windows = like.new_empty(pairs, levels, n, self._side + 1, self._side + 1)
-        self._pixels = like.new_empty(pairs, levels, n, 2)
+        self._windows = like.new_empty(levels, pairs * n, self._side + 1, self._side + 1)
+        self._pixels = like.new_empty(levels, pairs * n, 2)
         """The pixel that each window was read around; NaN before the first lookup."""
 
     def clear(self) -> None:
@@ -263,27 +277,26 @@ class _WindowCache:
     def lookup(self, centres: Tensor, first_pair: int, read: _ReadWindows) -> Tensor:
         """See `CorrelationVolume`."""
         batch, _, h, w = centres.shape
-        centres = centres.permute(0, 2, 3, 1).reshape(batch, -1, 2)
-        correlations = centres.new_empty(batch, h * w, self._levels, self._side, self._side)
-        for row, level in product(range(batch), range(self._levels)):
-            points = centres[row] / 2**level
+        centres = centres.permute(0, 2, 3, 1).reshape(-1, 2)
+        correlations = centres.new_empty(len(centres), self._levels, self._side, self._side)
+        for level in range(self._levels):
+            points = centres / 2**level
             pixels = points.floor()
             fractions = points - pixels
-            windows = self._update_windows(first_pair + row, level, pixels, read)
-            for part in _list_blocks(h * w):
-                correlations[row, part, level] = _interpolate_windows(
-                    windows[part], fractions[part]
-                )
+            windows = self._update_windows(first_pair * h * w, level, pixels, read)
+            for part in _list_blocks(len(centres)):
+                correlations[part, level] = _interpolate_windows(windows[part], fractions[part])
         return correlations.view(batch, h, w, -1).permute(0, 3, 1, 2)
 
-    def _update_windows(self, pair: int, level: int, pixels: Tensor, read: _ReadWindows) -> Tensor:
-        """Return the windows around `pixels`, (n, 2)."""
-        windows = self._windows[pair, level]
-        moved = (pixels != self._pixels[pair, level]).any(1).nonzero()[:, 0]
-        self._pixels[pair, level] = pixels
+    def _update_windows(self, first: int, level: int, pixels: Tensor, read: _ReadWindows) -> Tensor:
+        """Return the windows around `pixels`, (m, 2), of the source pixels from `first` on."""
+        span = slice(first, first + len(pixels))
+        windows = self._windows[level, span]
+        moved = (pixels != self._pixels[level, span]).any(1).nonzero()[:, 0]
+        self._pixels[level, span] = pixels
         for part in _list_blocks(len(moved)):
             rows = moved[part]
-            windows.index_copy_(0, rows, read(pair, level, rows, pixels[rows]))
+            windows.index_copy_(0, rows, read(level, first + rows, pixels[rows]))
         return windows
 
 

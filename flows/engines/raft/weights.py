@@ -106,7 +106,7 @@ def load_weights(
     record = _find_pretrained(name, weights)
     if untrained and record is not None and not _get_cache_path(record).exists():
         return (
-            NETWORKS[name]().state_dict(),
+            _initialise_network(name).state_dict(),
             RANDOM_SOURCE,
             record.name,
             _get_hash_prefix(record),
@@ -199,9 +199,15 @@ def download_pretrained(record: Any) -> Path:
     return file
 
 
+def _initialise_network(name: str) -> optical_flow.RAFT:
+    """Return the network `name` with random weights; the caller's generator stays as it is."""
+    with torch.random.fork_rng(devices=[]), torch.device("cpu"):
+        return NETWORKS[name]()
+
+
 def build_network(name: str, state: dict[str, torch.Tensor], source: str) -> optical_flow.RAFT:
     """Return the network `name` with the `state` dict from `source`, in evaluation mode."""
-    network = NETWORKS[name]()
+    network = _initialise_network(name)
     (sibling,) = NETWORKS.keys() - {name}
     remedy = f"Expected the keys of torchvision or Princeton's RAFT ({source})."
     if _list_shapes(sibling).keys() == state.keys():

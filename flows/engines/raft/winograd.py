@@ -52,41 +52,46 @@ class Convolution(nn.Module):
         batch, _, height, width = parts[0].shape
         out = parts[0].new_empty(batch, height, width, self._out_channels).permute(0, 3, 1, 2)
         # rows first, unless the kernel is horizontal
-        order = (2, 1, 0) if self._is_horizontal else (1, 2, 0)
-        for result, *sample in zip(out, *parts, strict=True):
-            self._convolve_image([part.permute(order) for part in sample], result.permute(order))
+        order = (3, 0, 2, 1) if self._is_horizontal else (2, 0, 3, 1)
+        # Small images are laid side by side, since each step has a fixed cost.
+        count = max(1, _BLOCK_VALUES // sum(part[0].numel() for part in parts))
+        for start in range(0, batch, count):
+            result, *images = (part[start : start + count].permute(order) for part in (out, *parts))
+            self._convolve_images(images, result)
         return out
 
-    def _convolve_image(self, parts: list[Tensor], out: Tensor) -> None:
-        """Write the convolution of `parts`, (H, W, C), into `out`, one band of rows at a time."""
-        height, width, _ = out.shape
+    def _convolve_images(self, parts: list[Tensor], out: Tensor) -> None:
+        """Write the convolution of `parts`, (H, B, W, C), into `out`, in bands of rows."""
+        height, count, width, _ = out.shape
         step = self._columns.outputs
         row_values = sum(part[0].numel() for part in parts)
         band_height = step * max(1, _BAND_VALUES // (step * row_values))
         for start in range(0, height, band_height):
             band = out[start : start + band_height]
-            values = self._columns(self._pad_band(parts, start, len(band)))
-            torch.add(values[: len(band), :width], self._bias, out=band)
+            values = self._columns(self._pad_band(parts, start, len(band)).flatten(1, 2))
+            values = values.unflatten(1, (count, -1))
+            torch.add(values[: len(band), :, :width], self._bias, out=band)
 
     def _pad_band(self, parts: list[Tensor], start: int, height: int) -> Tensor:
         """Return some rows of the concatenated `parts` and their neighbours, as whole windows."""
         border = self._border
         step = self._columns.outputs
-        width = parts[0].shape[1]
-        # the left border of a row is also the right border of the row above
+        _, count, width, _ = parts[0].shape
+        # the left border of a row is also the right border of the row before it in memory
         left, right = (border, -(border + width) % step) if self._is_square else (0, 0)
         padded = parts[0].new_empty(
             height + -height % step + 2 * border,
+            count,
             left + width + right,
-            sum(part.shape[2] for part in parts),
+            sum(part.shape[3] for part in parts),
         )
         parts = [part[max(0, start - border) : start + height + border] for part in parts]
         top = max(0, border - start)
         above, rows, below = padded.tensor_split((top, top + len(parts[0])))
-        before, image, after = rows.tensor_split((left, left + width), 1)
+        before, image, after = rows.tensor_split((left, left + width), 2)
         for outside in (above, below, before, after):
             outside.zero_()
-        torch.cat(parts, 2, out=image)
+        torch.cat(parts, 3, out=image)
         return padded
 
 

@@ -91,7 +91,8 @@ def test_directions_agree(engine: flows.Engine) -> None:
     assert not np.array_equal(forward[0], backward[0])
     for t in range(2):
         (swapped,) = engine.clip([clip[t + 1], clip[t]])
-        np.testing.assert_array_equal(backward[t], swapped)
+        # torch may choose another convolution for a single small pair
+        np.testing.assert_allclose(backward[t], swapped, rtol=0, atol=1e-4)
     for t, both in enumerate(engine.clip(clip, "both")):
         # not bit-identical: RAFT derives the backward correlation from the forward one
         np.testing.assert_allclose(both[0], forward[t], rtol=0, atol=1e-3)
@@ -99,19 +100,20 @@ def test_directions_agree(engine: flows.Engine) -> None:
 
 
 def test_frames_are_read_as_needed(engine: flows.Engine) -> None:
+    batch = engine.plan(32, 32).batch
     read = 0
 
     def frames() -> Iterator[NDArray[np.uint8]]:
         nonlocal read
-        for frame in made_clip(5, 32, 32):
+        for frame in made_clip(batch + 3, 32, 32):
             read += 1
             yield frame
 
     found = engine.clip(frames())
     assert read == 0
     for done, _ in enumerate(found, 1):
-        assert read <= done + 2
-    assert read == 5
+        assert read <= done + batch
+    assert read == batch + 3
 
 
 def test_how_the_frames_are_stored_does_not_matter(engine: flows.Engine) -> None:
@@ -153,7 +155,7 @@ def test_wrong_gap_fails_at_the_call(engine: flows.Engine, gap: Any) -> None:
 
 def test_plan_states_batch_and_memory(engine: flows.Engine) -> None:
     small, large = engine.plan(48, 64), engine.plan(480, 640, "both", 2)
-    assert small.batch == large.batch == 1 and small.volume in ("none", "full")
+    assert small.batch >= large.batch == 1 and small.volume in ("none", "full")
     assert 0 < small.bytes < large.bytes
     engine.say("nothing")  # silent, unless its caller sets it
 
@@ -165,9 +167,8 @@ def test_wrong_direction_fails_at_the_call(engine: flows.Engine) -> None:
 
 def test_frames_of_two_sizes_are_refused(engine: flows.Engine) -> None:
     found = engine.clip(made_clip(2, 32, 40) + made_clip(1, 30, 44))
-    next(found)
     with pytest.raises(DataError, match=r"40x32.*44x30 \(frame 2 of the clip\)"):
-        next(found)
+        list(found)
 
 
 @pytest.mark.parametrize(

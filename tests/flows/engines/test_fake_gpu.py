@@ -51,9 +51,7 @@ def test_a_pair_has_one_device_and_no_waiting(
         pictures = [torch.zeros(128, 136, 3, dtype=torch.uint8, device=GPU) for _ in range(2)]
         with watched():
             before, after = map(streaming.encode, pictures)
-        # once per clip, with constants from the host
-        volume = streaming.allocate_volume(2, before, kind)
-        with watched():
+            volume = streaming.allocate_volume(2, before, kind)
             volume.fill([(before, after)])
             flow, _ = streaming.compute_flow([before], volume, iterations=2)
             volume.reverse([(before, after)])

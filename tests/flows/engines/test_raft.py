@@ -141,7 +141,7 @@ def test_one_pair_per_thread(
     expected = list(make(batch=1, updates=1).clip(clip, "both", gap))
     torch.set_num_threads(2)
     engine, before = make(batch=batch, updates=1), set(threading.enumerate())
-    assert engine.plan(130, 138).batch == (batch or 2)
+    assert engine.plan(130, 138).batch == (batch or 2 * 8)
     found = engine.clip(clip, "both", gap)
     first = next(found)
     assert not set(threading.enumerate()) <= before
@@ -163,8 +163,8 @@ def test_threads_end_when_a_clip_is_abandoned(
 def test_large_frames_use_all_threads_for_one_pair(
     make: Callable[..., flows.Engine], two_threads: None
 ) -> None:
-    small, large = (make(memory=0.5).plan(side, 2 * side).batch for side in (128, 480))
-    assert (small, large) == (2, 1)
+    small, large = (make(memory=0.5).plan(*size).batch for size in ((64, 128), (480, 960)))
+    assert (small, large) == (2 * 8, 1)
 
 
 def test_default_batch_is_one_in_one_thread(make: Callable[..., flows.Engine]) -> None:
@@ -243,7 +243,7 @@ def test_threads_read_ahead_within_limits(
             yield frame
 
     count = 0
-    for count, _ in enumerate(make(updates=1).clip(frames(), gap=gap), 1):
+    for count, _ in enumerate(make(updates=1, batch=2).clip(frames(), gap=gap), 1):
         assert read <= count + gap + 6
     assert count == max(0, length - gap) and read == length
 

@@ -73,7 +73,9 @@ def test_large_frames_return_free_memory(
     unit: str, least: int, times: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Before 3 encoders, 2 contexts, 2 refinements and 2 upsamplings, and large layers."""
-    engine = flows.create("raft_large", weights=network("raft_large").state_dict(), updates=1)
+    engine = flows.create(
+        "raft_large", weights=network("raft_large").state_dict(), updates=1, batch=1
+    )
     calls: list[None] = []
     monkeypatch.setattr(stream, f"_MIN_{unit}_TO_RELEASE", least)
     monkeypatch.setattr(stream, "release_freed_memory", lambda: calls.append(None))
@@ -91,7 +93,10 @@ def test_large_frames_return_free_memory(
         ("cuda", (1080, 1920), 14, (2, "full"), "because 4 with a full volume"),
         ("cuda", (1080, 1920), 7, (1, "full"), "because 4 with a full volume"),
         ("cuda", (1080, 1920), 3, (1, "on demand"), "--max-side"),
-        ("cpu", (256, 448), 30, (2, "full"), ""),
+        ("cpu", (128, 160), 30, (16, "full"), ""),
+        ("cpu", (128, 160), 0.2, (2, "full"), ""),
+        ("cpu", (256, 448), 30, (4, "full"), ""),
+        ("cpu", (480, 856), 30, (2, "on demand"), ""),
         ("cpu", (1080, 1920), 90, (2, "on demand"), ""),
         ("cpu", (1080, 1920), 4, (2, "on demand"), ""),
         ("cpu", (1080, 1920), 1.1, (1, "on demand"), ""),
@@ -277,7 +282,7 @@ def test_memory_that_runs_out_in_threads(
         return flow(self, *parts)
 
     monkeypatch.setattr(stream.StreamingRaft, "compute_flow", failing)
-    engine = make(updates=1)
+    engine = make(updates=1, batch=2)
     said: list[str] = []
     engine.say = said.append
     before = set(threading.enumerate())

@@ -101,3 +101,17 @@ def test_transpose_in_place(side):
     expected = square.t().clone()
     volumes._transpose_in_place(square, block=4)
     assert torch.equal(square, expected)
+
+
+@pytest.mark.parametrize("shape", [(3, 4, 4), (3, 2, 4, 4)])
+def test_on_apple_gpus_no_product_is_written_into_a_slice(shape, monkeypatch):
+    class OnApple(torch.Tensor):
+        device = torch.device("mps")
+
+    left, right, _ = torch.randn(shape)
+    expected = left @ right
+    out = torch.zeros(shape)
+    for name in ("mm", "bmm"):  # as on macOS 14
+        monkeypatch.setattr(torch, name, lambda left, right, out=None: left @ right)
+    cells.multiply_into(out[1].as_subclass(OnApple), left, right)
+    assert torch.equal(out[1], expected)
