@@ -1,14 +1,39 @@
 """The flow of any video, frame by frame."""
 
 import warnings
-from collections.abc import Iterator
-from typing import Any
+from collections.abc import Callable, Iterator
+from functools import wraps
+from typing import Any, ParamSpec, TypeVar
+
+from PIL.Image import Image as PilImage
 
 from vsodpipe import flows
 from vsodpipe.datasets.video_frames import Video, read_frames
+from vsodpipe.errors import UsageError
 from vsodpipe.flows.function import Function
 
+P = ParamSpec("P")
+T = TypeVar("T")
 
+
+def _refuse_second_frames(function: Callable[P, T]) -> Callable[P, T]:
+    """Explain `optical_flow(first, second, engine=...)`, which Python itself would refuse."""
+
+    @wraps(function)
+    def call_checked(*arguments: P.args, **keywords: P.kwargs) -> T:
+        second = arguments[1] if len(arguments) > 1 else None
+        if hasattr(second, "shape") or isinstance(second, list | tuple | PilImage):
+            raise UsageError(
+                "optical_flow takes the frames of one video, as in "
+                "vp.optical_flow([first, second], engine). For batches of pairs, call "
+                "vp.FlowEstimator(engine)(first, second)."
+            )
+        return function(*arguments, **keywords)
+
+    return call_checked
+
+
+@_refuse_second_frames
 def optical_flow(
     video: Video,
     engine: str | Function | flows.Engine = "raft_large",
@@ -19,7 +44,7 @@ def optical_flow(
 ) -> Iterator[flows.Flow]:
     """Yield the flow of every pair of frames: float32 (H, W, 2), pixels to the right and down.
 
-    N frames give N - gap flows, computed lazily.
+    N frames give N - gap flows, computed lazily. For batches of tensors, use `FlowEstimator`.
 
     Args:
         video: A video file, a folder of frames, or frames in memory, as `read_frames` takes them.
@@ -47,6 +72,6 @@ def optical_flow(
         warnings.warn(
             f"optical_flow ignores {', '.join(options)}, because the engine is already created. "
             "Pass the options to vsodpipe.flows.create, or pass the engine's name.",
-            stacklevel=2,
+            stacklevel=3,
         )
     return engine.clip(read_frames(video), direction, gap)

@@ -17,6 +17,7 @@ if TYPE_CHECKING:  # for editors and type checkers; keep it in step with _MODULE
     from vsodpipe.cli.write_store import write_store as write_store
     from vsodpipe.datasets.video_frames import read_frames as read_frames
     from vsodpipe.errors import VsodpipeError as VsodpipeError
+    from vsodpipe.flows.estimator import FlowEstimator as FlowEstimator
     from vsodpipe.flows.optical_flow import optical_flow as optical_flow
     from vsodpipe.models import create_model as create_model
     from vsodpipe.predict.outputs.draw import draw as draw
@@ -39,6 +40,7 @@ _MODULES = {
     "VideoLoader": "vsodpipe.stream.video_loader",
     "write_store": "vsodpipe.cli.write_store",
     "Store": "vsodpipe.store.reader",
+    "FlowEstimator": "vsodpipe.flows.estimator",
     "Flow": "vsodpipe.stream.transforms.tensor_types",
     "warp": "vsodpipe.stream.warping",
     "fit": "vsodpipe.train.own",

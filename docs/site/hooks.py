@@ -18,7 +18,7 @@ PACKAGE = tempfile.TemporaryDirectory()
 """Holds the import package as it will be installed: docstrings are read from files."""
 MENU = {
     "Begin": ("installation", "tutorial"),
-    "Data": ("datasets", "objects", "changing", "flow", "manifests", "stores"),
+    "Data": ("datasets", "objects", "changing", "flow", "python_flow", "manifests", "stores"),
     "Train and evaluate": (
         "python",
         "training",

@@ -19,6 +19,7 @@ METHODS = {
     "Predictor": ("__call__",),
     "Scores": ("update", "compute", "per_video", "per_object", "reset"),
     "Store": ("read", "read_clip", "read_into", "frames"),
+    "FlowEstimator": ("__call__",),
 }
 """The public methods of the classes; their other methods serve the package itself."""
 

@@ -1,7 +1,7 @@
 """The public `vsodpipe.read_frames`, which reads a video file, a folder, or images in memory."""
 
 import os
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from typing import Any
 
 import numpy as np
@@ -39,10 +39,22 @@ def read_frames(video: Video) -> Iterator[NDArray[np.uint8]]:
             description = type(video).__name__ if shape is None else f"shape {tuple(shape)}"
             raise UsageError(
                 f"video: expected a file, a folder or several frames, got {description}. "
-                "Pass a single frame as [frame]."
+                f"{_propose_frames(shape or ())}"
             )
         return map(to_rgb, video)
     return find_single_video(video).images()
+
+
+def _propose_frames(shape: Sequence[int]) -> str:
+    """Return how to pass an array of a `shape` that is not that of a video."""
+    if len(shape) > 4:
+        return (
+            "For the flow of a batch of clips (B, T, 3, H, W), call "
+            "vp.FlowEstimator(engine)(clips); else pass one clip at a time."
+        )
+    if len(shape) == 3:
+        return "Pass a grey clip (T, H, W) as list(clip), and a single frame as [frame]."
+    return "Pass a single frame as [frame]."
 
 
 def find_single_video(video: str | os.PathLike[str]) -> file_model.VideoFiles:

@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import Any, Final
 
 import numpy as np
+import torch
 from torch import nn
 
 from vsodpipe import flows, models
@@ -94,7 +95,8 @@ class Predictor(FramePredictor):
         resolved_device = devices.resolve_device(device)
         if model is None:
             model = default.choose_network(Reporter().warn)
-        saved, built = _load_model(model, network)
+        with torch.random.fork_rng(devices=[]):  # a network is initialised before its weights load
+            saved, built = _load_model(model, network)
         if isinstance(model, nn.Module) and device == "auto":  # leave it on its device
             resolved_device = str(next((p.device for p in model.parameters()), resolved_device))
         if size is not None:

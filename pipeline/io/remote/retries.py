@@ -16,6 +16,9 @@ ATTEMPTS = 8
 FIRST_WAIT = 0.1
 """Seconds before the first retry; each further pause is twice as long."""
 
+_JITTER = random.SystemRandom()
+"""Leaves the program's own random numbers alone, and differs between forked workers."""
+
 _MISSING_STATUSES = (404, 410)
 _BUSY_STATUSES = (408, 425, 429)
 """HTTP statuses below 500 after which a request may succeed."""
@@ -47,7 +50,7 @@ def retry(request: Callable[[], T], url: str, action: Action = "read") -> T:
             if failure is not None:  # a traceback would show the URL in the cause
                 raise failure from (None if has_secrets(url) else error)
         # random, so that many workers do not retry at the same moment
-        time.sleep(FIRST_WAIT * 2 ** (attempt - 1) * random.uniform(0.5, 1.5))
+        time.sleep(FIRST_WAIT * 2 ** (attempt - 1) * _JITTER.uniform(0.5, 1.5))
     raise AssertionError("unreachable")
 
 

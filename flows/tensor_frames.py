@@ -1,0 +1,164 @@
+"""Checking and converting the tensors of `FlowEstimator`.
+
+Only `check_range` and `to_image` wait for a device.
+"""
+
+import math
+import warnings
+from collections.abc import Sequence
+from typing import Any
+
+import numpy as np
+import torch
+import torch.nn.functional as F
+from torch import Tensor
+
+from vsodpipe.errors import UsageError
+from vsodpipe.flows.interface import DIRECTIONS, Image
+
+RANGE_MARGIN = 0.25
+"""Share of their range by which values may leave it, as after bicubic resizing or added noise."""
+MIN_USED_RANGE = 0.01
+"""Frames that vary within less than this share of their range probably have another range."""
+USUAL_RANGES = ((0, 1), (-1, 1), (0, 255))
+
+Range = tuple[float, float]
+"""The values of black and of white."""
+
+
+def parse_range(value_range: Any) -> Range:
+    """Return the argument `value_range` as floats. Raises UsageError."""
+    try:
+        black, white = map(float, value_range)
+    except (TypeError, ValueError):
+        black = white = math.nan
+    if not -math.inf < black < white < math.inf:
+        raise UsageError(
+            "value_range: expected the values of black and white, such as (0, 1), (-1, 1) or "
+            f"(0, 255), got {value_range!r}."
+        )
+    return black, white
+
+
+def check_frames(first: Any, second: Any) -> list[Tensor]:
+    """Return the one or two arguments of a call as plain tensors. Raises UsageError."""
+    given = {"clips": first} if second is None else {"first": first, "second": second}
+    for name, frames in given.items():
+        _check_tensor(name, frames)
+    if second is None and first.ndim == 3:
+        raise UsageError(
+            f"clips: expected (..., T, 3, H, W), got the single frame {tuple(first.shape)}. For a "
+            "pair, call estimate(first, second)."
+        )
+    if second is not None and first.shape != second.shape:
+        raise UsageError(
+            f"second: expected the shape of first, {tuple(first.shape)}, got "
+            f"{tuple(second.shape)}. To pair one frame with many, pass frame.expand_as(frames)."
+        )
+    if second is not None and first.device != second.device:
+        raise UsageError(f"second: is on {second.device}. Move it to {first.device}, like first.")
+    return [frames.as_subclass(Tensor).detach() for frames in given.values()]
+
+
+def _check_tensor(name: str, frames: Any) -> None:
+    expected = f"{name}: expected a tensor (..., 3, H, W), got"
+    if not isinstance(frames, Tensor):
+        remedy = "For files, and for frames one by one, use vp.optical_flow(video)."
+        if isinstance(frames, np.ndarray):
+            remedy = f"For an array (..., H, W, 3), pass torch.tensor({name}).movedim(-1, -3)."
+        elif isinstance(frames, str) and frames in DIRECTIONS:
+            remedy = f"Pass direction={frames!r}."
+        elif isinstance(frames, list | tuple) and frames and isinstance(frames[0], Tensor):
+            remedy = f"Pass torch.stack({name})."
+        raise UsageError(f"{expected} {type(frames).__name__}. {remedy}")
+    shape = tuple(frames.shape)
+    if len(shape) < 3 or shape[-3] not in (1, 3) or 0 in shape[-2:]:
+        remedy = f"For grey frames, pass {name}.unsqueeze(-3)."
+        if shape[-1:] == (3,):
+            remedy = f"Pass {name}.movedim(-1, -3)."
+        elif shape[-4:-3] == (3,):
+            remedy = f"For clips (..., 3, T, H, W), pass {name}.transpose(-4, -3)."
+        raise UsageError(f"{expected} {shape}. {remedy}")
+    if frames.dtype != torch.uint8 and not frames.is_floating_point():
+        raise UsageError(
+            f"{name}: expected uint8 or floats, got {frames.dtype}. For levels of 0 to 255, pass "
+            f"{name}.byte()."
+        )
+
+
+def check_range(floats: Sequence[Tensor], value_range: Range) -> None:
+    """Raise UsageError for values far outside `value_range`; warn if they hardly use it."""
+    extremes = torch.stack([value.float() for frames in floats for value in frames.aminmax()])
+    low, high = (float(value) for value in extremes.aminmax())
+    if not math.isfinite(low + high):
+        raise UsageError("frames: expected finite values, got NaN or infinity.")
+    black, white = value_range
+    found = f"frames: expected values in {black:g}..{white:g}, got {low:.3g} to {high:.3g}."
+    fitting = [
+        usual
+        for usual in USUAL_RANGES
+        if _is_within(low, high, usual) and not _is_narrow(low, high, usual)
+    ]
+    if not _is_within(low, high, value_range):
+        if fitting and (fitting[0] != (0, 255) or low >= 0 or high > 10):
+            raise UsageError(f"{found} Create the FlowEstimator with value_range={fitting[0]}.")
+        raise UsageError(
+            f"{found} Undo a normalisation by mean and std with frames * std + mean, or create the "
+            "FlowEstimator with value_range=(black, white)."
+        )
+    if fitting and _is_narrow(low, high, value_range):
+        warnings.warn(
+            f"{found} Unless they are almost uniform, create the FlowEstimator with "
+            f"value_range={fitting[0]}.",
+            stacklevel=4,
+        )
+
+
+def _is_within(low: float, high: float, value_range: Range) -> bool:
+    black, white = value_range
+    margin = RANGE_MARGIN * (white - black)
+    return black - margin <= low and high <= white + margin
+
+
+def _is_narrow(low: float, high: float, value_range: Range) -> bool:
+    black, white = value_range
+    return high - low < MIN_USED_RANGE * (white - black)
+
+
+def to_image(frame: Tensor) -> Image:
+    """Return a frame (3, H, W), uint8 or floats in 0..1, as a new uint8 array (H, W, 3)."""
+    if frame.is_floating_point():
+        frame = (frame.clamp(0, 1) * 255).round().byte()
+    return frame.permute(1, 2, 0).cpu().numpy().copy()
+
+
+def shrink_frame(frame: Tensor, size: tuple[int, int]) -> Tensor:
+    """Return a frame (3, H, W) at `size`, averaged by area as in `Resized`.
+
+    torch's own mode `area` ignores by how much a pixel is covered, which would shift the frame.
+    """
+    if frame.shape[1:] == size:
+        return frame
+    shrunk = _shrink_rows(_shrink_rows(frame, size[0]).mT, size[1]).mT
+    return shrunk.round().byte() if frame.dtype == torch.uint8 else shrunk
+
+
+def _shrink_rows(frame: Tensor, count: int) -> Tensor:
+    ratio = frame.shape[1] / count
+    starts = torch.arange(count, dtype=torch.float32, device=frame.device) * ratio
+    total = starts.new_zeros(len(frame), count, frame.shape[2])
+    for offset in range(math.ceil(ratio) + 1):
+        rows = starts.floor() + offset
+        covered = ((rows + 1).minimum(starts + ratio) - rows.maximum(starts)).clamp(min=0)
+        values = frame.index_select(1, rows.long().clamp(max=frame.shape[1] - 1))
+        total += values * (covered / ratio)[:, None]
+    return total
+
+
+def enlarge_flow(flow: Tensor, size: tuple[int, int]) -> Tensor:
+    """Return `flow`, (2, h, w), resized and rescaled to `size`, as in `Resized`."""
+    _, height, width = flow.shape
+    if (height, width) == size:
+        return flow
+    u, v = F.interpolate(flow[None], size, mode="bilinear", align_corners=False)[0]
+    return torch.stack([u * (size[1] / width), v * (size[0] / height)])
