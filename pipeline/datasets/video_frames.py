@@ -53,7 +53,7 @@ def _propose_frames(shape: Sequence[int]) -> str:
             "vp.FlowEstimator(engine)(clips); else pass one clip at a time."
         )
     if len(shape) == 3:
-        return "Pass a grey clip (T, H, W) as list(clip), and a single frame as [frame]."
+        return "Pass a single frame as [frame], and a grey clip (T, H, W) as list(clip)."
     return "Pass a single frame as [frame]."
 
 
