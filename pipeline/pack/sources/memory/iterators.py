@@ -53,8 +53,10 @@ def _choose_folder(url: str) -> Path:
     if "://" in url:
         return Path(tempfile.gettempdir())
     store = Path(os.path.abspath(url))
-    folders = (folder for folder in (store, *store.parents) if os.path.isdir(folder))
-    return next(folders, store.parent)
+    for folder in (store.parent, store, *store.parents):
+        if os.path.isdir(folder) and os.access(folder, os.W_OK):
+            return folder
+    return store.parent
 
 
 def _check_pairs(pairs: Any) -> Iterator[tuple[str, Any]]:
