@@ -13,10 +13,8 @@ import hashlib
 import json
 import os
 import posixpath
-import re
 from abc import abstractmethod
-from collections.abc import Callable, Iterator, Mapping, Sequence
-from contextlib import contextmanager
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from itertools import compress
 from pathlib import Path
@@ -33,7 +31,6 @@ from pydantic import (
     Field,
     SerializerFunctionWrapHandler,
     TypeAdapter,
-    ValidationError,
     field_serializer,
     model_validator,
 )
@@ -50,6 +47,7 @@ from vsodpipe.io import images
 from vsodpipe.io.files import read_bytes
 from vsodpipe.io.remote import STORE_SCHEME
 from vsodpipe.io.text import LIST_SUFFIXES, make_name_key, read_text, shown
+from vsodpipe.io.validation import valid
 from vsodpipe.manifest import ranges
 from vsodpipe.manifest.arguments import SelectionArguments, parse_old_command
 from vsodpipe.manifest.extent import Extent, Span, measure_span
@@ -594,24 +592,6 @@ def resolve_root(root: str, file: Path | str) -> str:
     host, _, path = folder.partition("/")
     joined = posixpath.normpath(posixpath.join("/", path, root)).strip("/")
     return f"{scheme}://{host}/{joined}".rstrip("/")
-
-
-@contextmanager
-def valid(subject: str, remedy: str) -> Iterator[None]:
-    """Turn a pydantic error into a one-line DataError: `subject`, the first fault, `remedy`."""
-    try:
-        yield
-    except ValidationError as error:
-        first, *further = error.errors(include_url=False, include_input=False)
-        where = ".".join(map(_format_location, first["loc"])) or "the top"
-        rest = f" ({len(further)} more faults)" if further else ""
-        raise DataError(f"{subject}: at {where}: {first['msg']}{rest}. {remedy}") from error
-
-
-def _format_location(step: int | str) -> str:
-    """Format one key or index in the location of a pydantic error; unusual keys are quoted."""
-    is_plain = isinstance(step, int) or re.fullmatch(r"\w{1,40}", step)
-    return str(step) if is_plain else shown(str(step), 40)
 
 
 def dump(manifest: Outline) -> bytes:

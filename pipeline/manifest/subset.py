@@ -21,17 +21,9 @@ from vsodpipe.errors import DataError, UsageError, few, shell, unknown, use_slas
 from vsodpipe.flows.records import record as flow_record
 from vsodpipe.io.files import remove
 from vsodpipe.io.text import make_name_key
+from vsodpipe.io.validation import valid
 from vsodpipe.manifest.saving import locate_txt_lists
-from vsodpipe.manifest.schema import (
-    Frame,
-    Manifest,
-    Selection,
-    Source,
-    Split,
-    Video,
-    read_outline,
-    valid,
-)
+from vsodpipe.manifest.schema import Frame, Manifest, Selection, Source, Split, Video, read_outline
 
 
 def select_split(manifest: Manifest, name: str) -> Manifest:
