@@ -23,8 +23,9 @@ from pydantic import BaseModel, ConfigDict
 
 from vsodpipe import record_files
 from vsodpipe.io.files import read_json
+from vsodpipe.io.validation import valid
 from vsodpipe.manifest.extent import Extent, Span, measure_span
-from vsodpipe.manifest.schema import Name, Selection, Split, Text, Video, valid
+from vsodpipe.manifest.schema import Name, Selection, Split, Text, Video
 
 ATTRIBUTE = "part"
 """The attribute of a store that holds only a part of a dataset."""

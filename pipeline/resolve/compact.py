@@ -12,6 +12,7 @@ from pathlib import Path
 import numpy as np
 
 from vsodpipe.errors import DataError, RemoteError
+from vsodpipe.io.validation import valid
 from vsodpipe.manifest import ranges, schema
 from vsodpipe.manifest.schema import (
     CompactManifest,
@@ -80,7 +81,7 @@ def expand_outline(
     open_url = cache(open_url)
     index_once = cache(index_videos)  # datasets may share a store, as after `--hold-out`
     splits = []
-    with schema.valid(f"{file}: not a valid manifest", schema.REWRITE):
+    with valid(f"{file}: not a valid manifest", schema.REWRITE):
         for split in outline.datasets:
             store = _open_store(outline, split, file, open_url)
             videos = index_once(store, snapshot.select_arrays(store, split)) if store else {}

@@ -21,6 +21,7 @@ from vsodpipe.datasets.naming import folders
 from vsodpipe.errors import DataError
 from vsodpipe.io import images
 from vsodpipe.io.text import make_name_key
+from vsodpipe.io.validation import valid
 from vsodpipe.manifest import inheritance, schema
 from vsodpipe.manifest.schema import Manifest, Source, Split, Video
 from vsodpipe.resolve import store_names
@@ -142,7 +143,7 @@ def describe_store(store: Store, data: Path | None = None) -> Source:
     packed_as = store.attributes["dataset"]
     part = inheritance.read_part(store.attributes, store.url)
     origin = part.origin or packed_as
-    with schema.valid(f"{store.url}: corrupt store", "Pack it again."):
+    with valid(f"{store.url}: corrupt store", "Pack it again."):
         split = Split(
             dataset=store.dataset,
             split=find_split_name(store, catalogue.data_root(data)),

@@ -13,6 +13,7 @@ from typing import Any
 
 from vsodpipe import record_files
 from vsodpipe.errors import DataError, shell
+from vsodpipe.io.validation import valid
 from vsodpipe.manifest import ranges, schema
 from vsodpipe.manifest.schema import CompactSplit, Source, Split
 from vsodpipe.models.provenance import RunRecord
@@ -85,13 +86,13 @@ def restore_videos(run: Path, record: RunRecord, source: Source) -> Source:
             own = _keep_named_videos(dataset, record)
             steps = listed.get("selections", {}).get(dataset.name)
             if steps and is_same_command:  # each step counts the frames from which it selects
-                with schema.valid(f"{run / record_files.RUN}: corrupt", "Start a new run."):
+                with valid(f"{run / record_files.RUN}: corrupt", "Start a new run."):
                     own = own.replace_entry(
                         selections=(*map(schema.Selection.model_validate, steps),)
                     )
             datasets.append(own)
             continue
-        with schema.valid(f"{run / record_files.RUN}: corrupt", "Start a new run."):
+        with valid(f"{run / record_files.RUN}: corrupt", "Start a new run."):
             own = _restore_stored(run, dataset, CompactSplit.model_validate_json(entry))
         datasets.append(own if is_same_command or _is_within(own.split, dataset.split) else dataset)
     manifest = source.manifest.model_copy(update={"datasets": tuple(d.split for d in datasets)})
