@@ -42,7 +42,7 @@ def test_a_folder_of_video_files(tmp_path: Path) -> None:
     clips(tmp_path, "c d [x]/v10.mp4", "c d [x]/v9.avi", "c d [x]/notes.txt")
     videos = found([f"{tmp_path}/c d [x]"], tmp_path)
     assert videos == [("v9", "v9.avi_FLOW"), ("v10", "v10.mp4_FLOW")]
-    clips(tmp_path, "e/1.jpg", "e/v.mp4")
+    clips(tmp_path, "e/1.jpg", "e/2.jpg", "e/v.mp4")
     assert found([f"{tmp_path}/e"], tmp_path) == [("e", "e_FLOW")], "frames come first"
 
 

@@ -4,18 +4,28 @@ The entry point is `find_in_folder`; `find_or_advise` also proposes a path patte
 *clip* here is a video that is a folder of frames.
 """
 
+import re
 from collections.abc import Collection, Sequence
+from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
+
+from PIL import ExifTags, Image
 
 from vsodpipe.datasets import catalogue, scanning, video_layouts
 from vsodpipe.datasets.discovery import advice, mask_siblings, roboflow
 from vsodpipe.datasets.file_model import DatasetFolder
 from vsodpipe.datasets.naming import flat, folders
-from vsodpipe.errors import DataError, few
+from vsodpipe.errors import DataError, counted, few
 from vsodpipe.io import images
 from vsodpipe.io.video import stacks
 from vsodpipe.runtime.progress import Reporter
+
+_CAMERA_NAME = re.compile(r"(IMG|_MG|_?DSC[FN]?|DJI|GOPR|G|PXL|PICT|MVIMG|P)_?[0-9]{4,}")
+"""How cameras begin the names of photos. Programs that extract frames write no capitals."""
+_CAMERA_FOLDER = re.compile(r"[1-9][0-9]{2}[A-Z_][0-9A-Z_]{4}")
+"""A folder in DCIM, such as 100MEDIA."""
+_SAMPLED_IMAGES = 3
 
 
 def find_or_advise(folder: Path, reporter: Reporter) -> list[DatasetFolder]:
@@ -43,6 +53,10 @@ def find_in_folder(folder: Path, name: str, reporter: Reporter) -> list[DatasetF
     masks = select_and_report_masks(entries, reporter)
     entries = [path for path in entries if path not in masks and not _is_sidecar(path)]
     stills = [path for path in entries if is_still_image(path)]
+    photos: list[Path] = []
+    if has_photos_beside_videos(folder):
+        photos, stills = stills, []
+        entries = sorted({*entries} - {*photos}, key=lambda path: images.natural_key(path.name))
     not_videos = {*stills, *folders.find_proxies(entries)}
     suffixes = images.VIDEO_SUFFIXES | images.IMAGE_SUFFIXES
     video_files = [
@@ -51,11 +65,26 @@ def find_in_folder(folder: Path, name: str, reporter: Reporter) -> list[DatasetF
         if path not in not_videos and path.suffix.lower() in suffixes and path.is_file()
     ]
     clips = {
-        path: frame_folder for path in entries if (frame_folder := folders.find_frame_folder(path))
+        path: frame_folder
+        for path in entries
+        if (frame_folder := folders.find_frame_folder(path)) and not has_photos_beside_videos(path)
     }
+    # A camera puts photos into folders beside those with its videos.
+    albums = [path for path in clips if _CAMERA_FOLDER.fullmatch(path.name)]
+    if albums and any(has_video_files(path) for path in entries if path not in clips):
+        photos += [image for path in albums for image in folders.list_images(path)]
+        clips = {path: frames for path, frames in clips.items() if path not in albums}
+        entries = [path for path in entries if path not in albums]
+    if photos:
+        names = few([path.relative_to(folder).as_posix() for path in photos], 3)
+        reporter.say(
+            f"note: {folder}: left out {counted(len(photos), 'photo')} beside the videos: {names}. "
+            "If they are frames, name them with a glob, or move the videos away."
+        )
     image_folders = [path for path in clips if folders.guess_kind(path) == "img"]
 
     frame_folder = None
+    hidden_videos: list[Path] = []
     if stills:
         frame_folder = folders.find_frame_folder(folder)
     elif len(image_folders) == 1:  # such as RGB or images
@@ -76,11 +105,12 @@ def find_in_folder(folder: Path, name: str, reporter: Reporter) -> list[DatasetF
         for path in entries:
             if path in clips:
                 datasets.append(_load_clip(clips[path], path, path.name))
+                hidden_videos += _list_video_files(path)
             elif path in used_entries:
                 datasets.append(catalogue.find(str(path), folder))
     else:
         return _search_one_level_down(folder, entries, reporter)
-    _report_ignored(folder, entries, used_entries, reporter)
+    _report_ignored(folder, [*entries, *hidden_videos], used_entries, reporter)
     return datasets
 
 
@@ -90,6 +120,7 @@ def _search_one_level_down(
     """Return the videos in the subfolders of a folder whose own `entries` are no videos."""
     subfolders = [path for path in entries if folders.is_folder(path)]
     if len(subfolders) == 1:  # as in most archives
+        _report_ignored(folder, entries, subfolders, reporter)
         return find_in_folder(subfolders[0], subfolders[0].name, reporter)
     class_folders = [path for path in subfolders if has_video_files(path)]  # as in Kinetics
     if not class_folders:
@@ -107,16 +138,49 @@ def _search_one_level_down(
 def _report_ignored(
     folder: Path, entries: Sequence[Path], used_entries: Collection[Path], reporter: Reporter
 ) -> None:
-    if ignored := [path.name for path in entries if path not in used_entries]:
+    if ignored := [p.relative_to(folder).as_posix() for p in entries if p not in used_entries]:
         reporter.say(f"note: {folder}: left out: {few(ignored)}. Name them to use them, too.")
+
+
+def has_photos_beside_videos(folder: Path) -> bool:
+    """Return whether a folder has video files, and images that are not the frames of a video."""
+    videos = _list_video_files(folder)
+    stills = list(filter(is_still_image, folders.list_images(folder))) if videos else []
+    if not stills:
+        return False
+    video_stems = {path.stem for path in videos}
+    are_thumbnails = all(path.stem in video_stems for path in stills)
+    return len(stills) < max(2, len(videos)) or are_thumbnails or _are_from_camera(stills)
+
+
+def _are_from_camera(files: Sequence[Path]) -> bool:
+    """Return whether most of some images have a camera's names, or its make in their EXIF data."""
+
+    def is_photo(file: Path) -> bool:
+        if _CAMERA_NAME.match(file.stem):
+            return True
+        with suppress(OSError, ValueError, Image.DecompressionBombError), Image.open(file) as image:
+            return ExifTags.Base.Make in image.getexif()
+        return False
+
+    sample = images.sample_evenly(sorted(files), _SAMPLED_IMAGES)
+    return 2 * sum(map(is_photo, sample)) > len(sample)
+
+
+def _list_video_files(folder: Path) -> list[Path]:
+    """Return the video files directly in `folder`, except masks, results and small copies."""
+    entries = folders.list_entries(folder)
+    videos = [
+        p for p in entries if p.suffix.lower() in images.VIDEO_SUFFIXES and not _is_sidecar(p)
+    ]
+    return sorted({*videos} - folders.find_proxies(videos))
 
 
 def has_video_files(folder: Path, depth: int = 1) -> bool:
     """Return whether `folder` has video files, within `depth` levels; masks and results aside."""
-    paths = folders.list_entries(folder)
-    suffixes = images.VIDEO_SUFFIXES
-    if any(path.suffix.lower() in suffixes and not _is_sidecar(path) for path in paths):
+    if _list_video_files(folder):
         return True
+    paths = folders.list_entries(folder)
     return depth > 1 and any(has_video_files(p, depth - 1) for p in paths if not _is_sidecar(p))
 
 

@@ -48,7 +48,8 @@ def is_video_argument(name: str) -> bool:
     if path.is_dir():
         if roboflow.list_frames(path):  # video frames in an export of Roboflow
             return True
-        is_dataset = catalogue.has_videos(path) or bool(folders.list_images(path))
+        has_frames = folders.list_images(path) and not folder_videos.has_photos_beside_videos(path)
+        is_dataset = catalogue.has_videos(path) or bool(has_frames)
         return not is_dataset and folder_videos.has_video_files(path, depth=2)
     if path.is_file():
         return is_video_file(name) or archive.is_archive(path)
