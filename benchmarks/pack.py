@@ -6,6 +6,7 @@
     python benchmarks/pack.py requests 200
     python benchmarks/pack.py against OTHER/bin/python 'clips/*.mp4' datasets/DAVIS_test 1000
     python benchmarks/pack.py segments DAVIS/JPEGImages/480p/bear
+    python benchmarks/pack.py hdr DAVIS/JPEGImages/480p/bear
     python benchmarks/pack.py arrays DAVIS/JPEGImages/480p/b*
     python benchmarks/pack.py chunks DAVIS/JPEGImages/480p/b*
 
@@ -15,6 +16,8 @@ talks to its own S3 server on loopback.
 
 `segments` plays the frames of a folder back and forth for an hour of H.264 at 25 frames a second.
 It packs ten segments of five seconds with DIS, beside ten files that have only these frames.
+
+`hdr` enlarges the frames of a folder to 1080p, and packs them at 384x384 with each kind of tags.
 
 `arrays` needs mosaicml-streaming. It times `write_store` and `MDSWriter` within this process, from
 frames and masks in memory until all files are synced to the disk. `chunks` times `write_store` from
@@ -136,6 +139,27 @@ def compare_segments(frames: Path, rounds: int) -> None:
                 seconds, cpu_seconds, megabytes = measure_process(command, folder)
                 shutil.rmtree(folder / "s.zarr")
                 print(f"{title:9} {seconds:6.1f} s {cpu_seconds:6.1f} CPU s {megabytes:5.0f} MB")
+
+
+def compare_hdr(frames: Path, rounds: int) -> None:
+    """Print the CPU time of `pack` for the same 10-bit pixels, with and without HDR tags."""
+    tags = {"SDR": (1, 1, 1), "HLG": (9, 9, 18), "HDR10": (9, 9, 16)}
+    images = [cv2.resize(cv2.imread(str(f)), (1920, 1080)) for f in sorted(frames.glob("*.jpg"))]
+    with tempfile.TemporaryDirectory() as folder:
+        for name, (matrix, primaries, transfer) in tags.items():
+            with av.open(f"{folder}/{name}.mp4", "w") as container:
+                stream = container.add_stream("libx264", 30, {"preset": "ultrafast"})
+                context = stream.codec_context
+                context.height, context.width, context.pix_fmt = 1080, 1920, "yuv420p10le"
+                context.colorspace, context.color_primaries = matrix, primaries
+                context.color_trc = transfer
+                for image in images:
+                    container.mux(stream.encode(av.VideoFrame.from_ndarray(image, "bgr24")))
+                container.mux(stream.encode())
+        for engine in ([], ["--engine", "dis"]):
+            print(f"{len(images)} frames, {' '.join(engine) or 'without flow'}")
+            variants = {n: [*PACK, f"{folder}/{n}.mp4", *engine, "--out", "s.zarr"] for n in tags}
+            compare_variants(variants, rounds, column=1)
 
 
 def write_tiny_videos(folder: Path, count: int) -> None:
@@ -348,6 +372,7 @@ def main() -> None:
             "arrays",
             "chunks",
             "segments",
+            "hdr",
         ),
     )
     parser.add_argument("values", nargs="+", help="a quoted glob, numbers of videos, or folders")
@@ -357,6 +382,8 @@ def main() -> None:
     options = parser.parse_args()
     if options.what == "segments":
         return compare_segments(Path(options.values[0]), options.rounds)
+    if options.what == "hdr":
+        return compare_hdr(Path(options.values[0]), options.rounds)
     if options.what == "arrays":
         return compare_writers(options.values, options.rounds)
     if options.what == "chunks":

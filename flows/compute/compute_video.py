@@ -311,7 +311,7 @@ def _fill_outputs(
                     if result.way == counted_way:
                         advance()
     entry_count = count_entries(frame_count, options)
-    _finish_outputs(open_outputs, entry_count, "".join(damage), pixel_count)
+    _finish_outputs(open_outputs, entry_count, " ".join(damage), pixel_count)
     writer.limiter.warn("save it with --format flo")
     motions = writer.list_measured_motions(frame_count)
     cuts = [_get_frame_name(video, frame) for frame in shots.find_cuts(changes)]
@@ -319,7 +319,7 @@ def _fill_outputs(
         entry_count,
         largest_motion=max(motions, default=0.0),
         still_count=sum(motion < MIN_MOTION for motion in motions),
-        damage="".join(damage),
+        damage=" ".join(damage),
         resumed_count=entry_count - len(writer.motions),
         cuts={video.name: cuts} if cuts else {},
         iterations=_take_iterations(engine),

@@ -105,10 +105,11 @@ class VideoFiles:
     def images(self, warn: video_files.Warn | None = None) -> Iterator[NDArray[np.uint8]]:
         """Yield the frames as uint8 RGB (H, W, 3), one at a time.
 
-        Damaged frames of a video file are reported to `warn`; without it they raise DataError.
+        Damaged frames of a video file are reported to `warn`; without it they raise DataError. So
+        are frames that have another shape than a player shows, which are no error.
         """
         if self.file is not None:
-            yield from video_files.frames(self.file, warn=warn)
+            yield from video_files.frames(self.file, warn=warn, say=warn or video_files.ignore)
         else:
             yield from (io_images.read_image(frame.img) for frame in self.frames)
 

@@ -2,7 +2,8 @@
 
 Frames come as a player shows them: upright, with the colours that the tags specify, without the
 parts that an edit list cuts. Each stored frame comes once, whatever the frame rate. Non-square
-pixels, interlacing and transparency are left as they are. `stacks` reads files of several images.
+pixels and interlacing are left as they are, and `alpha` reads transparency.
+`stacks` reads files of several images.
 
 Read this file first.
 """
@@ -11,7 +12,8 @@ import dataclasses
 import functools
 import itertools
 import os
-from collections.abc import Callable, Container, Generator, Iterator
+from collections import deque
+from collections.abc import Callable, Container, Generator, Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager, suppress
 from fractions import Fraction
 from pathlib import Path
@@ -37,6 +39,7 @@ from vsodpipe.io.video.video_colour import RgbConverter, read_deep_grey
 Warn = Callable[[str], None]
 Location = str | Path | RemoteFile
 """A video file on a disk, or at a URL."""
+Size = tuple[int, int]
 LazyImage = Callable[[], Image]
 """Converts a decoded frame to RGB, which frames that are skipped do not need."""
 NumberedFrames = Generator[tuple[int, LazyImage], None, None]
@@ -59,20 +62,26 @@ _DEFAULT_FPS = 24.0
 """Frame rate of files whose header has none."""
 _PLACEHOLDER_BYTES = 8
 """The size up to which a packet of MPEG-4 has a header, but no pixels."""
+_PIXEL_TOLERANCE = 0.02
+"""Pixels this near to square come from rounding a width, as to 854."""
 _MAX_FPS = 240
 """A higher rate in a header is that of the container's clock, not of the frames."""
 
 
 def frames(
-    path: Location, wanted: Container[int] | None = None, warn: Warn | None = None
+    path: Location,
+    wanted: Container[int] | None = None,
+    warn: Warn | None = None,
+    say: Warn = ignore,
 ) -> Iterator[Image]:
     """Yield the frames of the video file `path` as uint8 RGB (H, W, 3), all of the same size.
 
     `wanted` selects frames by number; the others are decoded but not converted. Raises DataError if
     the file is missing, holds no video, or ends well before the length in its header. After the
-    last frame, damaged frames are reported to `warn`; without it they raise DataError.
+    last frame, damaged frames are reported to `warn`; without it they raise DataError. `say`
+    is told if the frames have another shape than a player shows.
     """
-    for number, (_, image) in enumerate(decode_lazily(path, warn)):
+    for number, (_, image) in enumerate(decode_lazily(path, warn, say)):
         if wanted is None or number in wanted:
             yield image()
 
@@ -85,29 +94,36 @@ def times(path: str | Path, warn: Warn | None = None) -> Iterator[float]:
     return (time for time, _ in decode_lazily(path, warn))
 
 
-def timed_frames(path: str | Path, warn: Warn | None = None) -> Iterator[tuple[float, Image]]:
+def timed_frames(
+    path: str | Path, warn: Warn | None = None, say: Warn = ignore
+) -> Iterator[tuple[float, Image]]:
     """Yield time and image of each frame, as `times` and `frames` do, in one pass."""
-    return ((time, image()) for time, image in decode_lazily(path, warn))
+    return ((time, image()) for time, image in decode_lazily(path, warn, say))
 
 
 def decode_lazily(
-    path: Location, warn: Warn | None
+    path: Location, warn: Warn | None, say: Warn = ignore, needed_size: Size | None = None
 ) -> Generator[tuple[float, LazyImage], None, None]:
-    """Yield each frame's time and a function that converts it to RGB; arguments as in `frames`."""
+    """Yield each frame's time and a function that converts it to RGB.
+
+    `warn` and `say` are as in `frames`, and `needed_size` as in `RgbConverter`.
+    """
     if is_stack(path):
         yield from stacks.decode_frames(Path(str(path)))
         return
     convert: RgbConverter | None = None
-    for frame in decode(path, warn):
+    for frame in decode(path, warn, say=lambda text: say(f"{path}: {text}")):
         if convert is None:
-            convert = make_converter(path, frame)
+            convert = make_converter(path, frame, needed_size)
         yield frame.time if frame.time is not None else np.nan, functools.partial(convert, frame)
 
 
-def make_converter(path: Location, first: VideoFrame) -> RgbConverter:
+def make_converter(
+    path: Location, first: VideoFrame, needed_size: Size | None = None
+) -> RgbConverter:
     """Return the converter to RGB for the video `path`, given its `first` frame."""
     if read_deep_grey(first) is None:
-        return RgbConverter(str(path), first)
+        return RgbConverter(str(path), first, needed_size=needed_size)
     if isinstance(path, RemoteFile):  # a copy without the bytes, which the cache would keep
         return RgbConverter(str(path), first, _estimate_level_range(dataclasses.replace(path), 0))
     return RgbConverter(
@@ -252,8 +268,10 @@ def shown(path: str | Path, container: InputContainer) -> VideoStream:
     return stream
 
 
-def decode(path: Location, warn: Warn | None, limit: int | None = None) -> Iterator[VideoFrame]:
-    """Yield the decoded frames of `path`, not yet converted to RGB; `warn` as in `frames`.
+def decode(
+    path: Location, warn: Warn | None, limit: int | None = None, say: Warn = ignore
+) -> Iterator[VideoFrame]:
+    """Yield the decoded frames of `path`, not yet as RGB; `warn` and `say` as in `frames`.
 
     Corruption spreads to all frames predicted from a corrupt one, up to the next keyframe. Raises
     DataError for more than `limit` frames, at once if the header tells.
@@ -263,6 +281,8 @@ def decode(path: Location, warn: Warn | None, limit: int | None = None) -> Itera
     is_corrupt = False
     damaged: list[int] = []  # numbers of corrupt and missing frames
     pending_pts: set[int] = set()  # times of packets that gave no frame yet
+    recent: deque[VideoFrame] = deque(maxlen=2)
+    first_numbers: dict[Size, int] = {}  # of the frames of each size
     with open_stream(path) as (container, stream):
         _check_limit(path, _estimate_length(container, stream), limit)
         is_broadcast = container.format.name in _BROADCAST_FORMATS
@@ -288,13 +308,17 @@ def decode(path: Location, warn: Warn | None, limit: int | None = None) -> Itera
                 is_corrupt = frame.is_corrupt or (is_corrupt and not frame.key_frame)
                 if is_corrupt:
                     damaged.append(count)
+                first_numbers.setdefault((frame.height, frame.width), count)
+                recent.append(frame)
                 count += 1
                 _check_limit(path, count, limit)
                 if frame.pts is not None:
                     pending_pts = {pts for pts in pending_pts if pts > frame.pts}
                 yield frame
-        damaged += [count] * len(pending_pts)
+        damaged += [count] * sum(not _is_second_field(pts, recent) for pts in pending_pts)
         _check_end(path, container, stream, end, count)
+        if distortion := describe_distortion(stream, first_numbers):
+            say(distortion)
     if not count:
         raise DataError(f"{path}: no frame can be decoded. Get the file again.")
     if damaged:
@@ -305,6 +329,37 @@ def decode(path: Location, warn: Warn | None, limit: int | None = None) -> Itera
         if warn is None:
             raise DataError(f"{message} Get the file again.")
         warn(message)
+
+
+def _is_second_field(pts: int, last_frames: Sequence[VideoFrame]) -> bool:
+    """Return whether a packet belongs to the last frame: camcorders write one for each field."""
+    stamps = [frame.pts for frame in last_frames if frame.pts is not None]
+    if not stamps or not last_frames[-1].interlaced_frame:
+        return False
+    return len(stamps) == 1 or 0 < pts - stamps[1] < 0.75 * (stamps[1] - stamps[0])
+
+
+def describe_distortion(stream: VideoStream, first_numbers: Mapping[Size, int]) -> str:
+    """Return why frames have another shape than a player shows; empty if they have not.
+
+    `first_numbers` has the number of the first frame of each (height, width), in order.
+    """
+    sizes = list(first_numbers)
+    if len(sizes) > 1:
+        first, second = (f"{height}x{width}" for height, width in sizes[:2])
+        return (
+            f"its frames change from {first} to {second} (height x width) at frame "
+            f"{first_numbers[sizes[1]]}, and are resized to the first size. To keep their shape, "
+            "split the file there."
+        )
+    ratio = stream.sample_aspect_ratio
+    if ratio and abs(ratio - 1) > _PIXEL_TOLERANCE:
+        return (
+            f"its pixels have the aspect ratio {ratio.numerator}:{ratio.denominator}, so its "
+            "frames are squeezed, unlike in a player. To make the pixels square, convert the file "
+            "with FFmpeg's option -vf 'scale=trunc(iw*sar/2)*2:ih,setsar=1'"
+        )
+    return ""
 
 
 def is_placeholder(packet: Packet) -> bool:
@@ -323,7 +378,9 @@ def _get_packet_end(packet: Packet, stream: VideoStream) -> float:
         return 0.0
     if packet.stream is not stream and stream.duration:
         return 0.0
-    return float((packet.pts + (packet.duration or 0)) * packet.time_base)
+    # FFmpeg makes the timestamps before a wrap of MPEG-TS's clock negative.
+    start = min(0, stream.start_time or 0) * (stream.time_base or 0)
+    return float((packet.pts + (packet.duration or 0)) * packet.time_base - start)
 
 
 def _check_end(

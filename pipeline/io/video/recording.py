@@ -2,8 +2,8 @@
 
 The packets of a file tell the time of each frame, and reading them takes a fraction of a second for
 an hour of video. That holds only if each packet gives one frame, with its timestamp. So `Recording`
-relies on packets for the formats that promise this, compares them with each frame that it decodes,
-and otherwise decodes the whole file once, as `video_index` does.
+relies on packets for the formats that promise this, checks their headers with `picture_order`, and
+compares them with each frame that it decodes. Otherwise it decodes the whole file once.
 """
 
 from array import array
@@ -18,6 +18,7 @@ from numpy.typing import NDArray
 
 from vsodpipe.io import video
 from vsodpipe.io.video import Location, video_index
+from vsodpipe.io.video.picture_order import PictureOrder
 from vsodpipe.io.video.video_index import SeekPoint, VideoIndex
 from vsodpipe.runtime.background import check_cancelled
 
@@ -54,6 +55,7 @@ class Recording:
     Attributes:
         times: The seconds from the first frame to each frame; NaN without timestamps.
         is_sought: Whether only the parts are decoded.
+        clock_offset: The seconds at which a player shows the first frame, as sound may precede it.
     """
 
     def __init__(
@@ -69,9 +71,18 @@ class Recording:
         if self.is_sought:
             stamps = self._packets.stamps
             self.times: NDArray[Any] = (stamps - stamps[0]) * self._packets.time_base
+            first_time = stamps[0] * self._packets.time_base
         else:
             self._whole = video_index.index_video(location, thumbnail, limit)
             self.times = np.array(self._whole.times) - self._whole.times[0]
+            first_time = self._whole.times[0]
+        self.clock_offset = 0.0
+        if not video.is_stack(location):
+            with video.open_stream(location) as (container, stream):
+                offset = first_time - (container.start_time or 0) / av.time_base
+                self._distortion = video.describe_distortion(stream, {})
+            if len(self.times) > 1 and offset > self.times[1] / 2:
+                self.clock_offset = float(offset)
 
     def index_part(self, span: range) -> VideoIndex:
         """Return the index of these frames. Seek points count the frames of the whole file.
@@ -86,11 +97,13 @@ class Recording:
                 self._whole.times[span.start : span.stop],
                 self._whole.changes[span.start : span.stop - 1],
                 before[-1:] + [point for point in points if point.frame in span[1:]],
+                self._whole.distortion,
             )
         start_points: list[SeekPoint] = []
         frames = self._decode_span(span, start_points)
         index = video_index.index_frames(self._location, frames, self._thumbnail, span.start)
-        return replace(index, seek_points=start_points + index.seek_points)
+        points = start_points + index.seek_points
+        return replace(index, seek_points=points, distortion=self._distortion)
 
     def _decode_span(self, span: range, start_points: list[SeekPoint]) -> Iterator[VideoFrame]:
         """Yield the frames of `span`. The keyframe before them is added to `start_points`."""
@@ -118,13 +131,18 @@ class Recording:
                     yield frame
 
 
-def _read_packets(location: Location) -> _Packets:
+def _read_packets(location: Location, *, is_checked: bool = True) -> _Packets:
+    """Return the timestamps of a file. Unless `is_checked`, they never count as exact."""
     stamps, key_stamps = array("q"), array("q")
     with video.open_stream(location) as (container, stream):
-        is_exact = container.format.name.partition(",")[0] in _TIMED_FORMATS
-        is_exact &= stream.codec_context.codec.canonical_name in _WHOLE_FRAME_CODECS
+        is_exact = is_checked and container.format.name.partition(",")[0] in _TIMED_FORMATS
+        codec = stream.codec_context.codec.canonical_name
+        is_exact &= codec in _WHOLE_FRAME_CODECS
+        order = PictureOrder(codec, stream.codec_context.extradata or b"")
         try:
             for packet in container.demux(stream):
+                if packet.size and packet.pts is not None and is_exact:
+                    order.add_packet(packet, packet.pts)
                 if not packet.size or packet.is_discard:
                     continue
                 if packet.pts is None or packet.is_corrupt or video.is_placeholder(packet):
@@ -140,7 +158,7 @@ def _read_packets(location: Location) -> _Packets:
     shown, keys = np.unique(np.array(stamps)), np.array(key_stamps)
     # In recordings that were joined, the clock starts anew.
     is_exact = is_exact and 0 < len(shown) == len(stamps) and bool((np.diff(keys) > 0).all())
-    return _Packets(shown, keys, time_base, is_exact)
+    return _Packets(shown, keys, time_base, is_exact and order.is_regular())
 
 
 def count_dropped_frames(times: Sequence[float] | NDArray[Any]) -> int:
@@ -157,4 +175,6 @@ def count_dropped_frames(times: Sequence[float] | NDArray[Any]) -> int:
 
 def read_dropped_frames(location: Location) -> int:
     """Do the same for a video file, without decoding it."""
-    return 0 if video.is_stack(location) else count_dropped_frames(_read_packets(location).stamps)
+    if video.is_stack(location):
+        return 0
+    return count_dropped_frames(_read_packets(location, is_checked=False).stamps)

@@ -16,7 +16,7 @@ import zlib
 from collections import Counter, deque
 from collections.abc import Hashable, Iterator, Sequence
 from contextlib import AbstractContextManager, closing, contextmanager, suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
 from itertools import chain, pairwise
 from pathlib import Path
@@ -70,6 +70,8 @@ class VideoIndex:
     changes: list[Change]
     """How the thumbnail of each frame differs from that of the next."""
     seek_points: list[SeekPoint]
+    distortion: str = ""
+    """Why the frames have another shape than a player shows; else empty."""
 
 
 def index_video(location: Location, thumbnail: tuple[int, int], limit: int) -> VideoIndex:
@@ -79,7 +81,9 @@ def index_video(location: Location, thumbnail: tuple[int, int], limit: int) -> V
     """
     if video.is_stack(location):
         return index_images(stacks.decode_frames(Path(str(location))), thumbnail)
-    return index_frames(location, video.decode(location, None, limit), thumbnail)
+    distortions: list[str] = []
+    frames = video.decode(location, None, limit, say=distortions.append)
+    return replace(index_frames(location, frames, thumbnail), distortion="".join(distortions))
 
 
 def index_frames(
@@ -160,13 +164,17 @@ def index_images(
 
 
 def read_frames(
-    location: Location, numbers: Sequence[int], seek_point: SeekPoint | None
+    location: Location,
+    numbers: Sequence[int],
+    seek_point: SeekPoint | None,
+    needed_size: video.Size | None = None,
 ) -> Iterator[Image]:
     """Yield the frames with these ascending `numbers`, decoding from `seek_point` if it is valid.
 
-    Raises DataError if the video has fewer frames.
+    `needed_size` is as in `RgbConverter`. Raises DataError if the video has fewer frames.
     """
-    decoder = _open_decoders.take(location, numbers, seek_point) or _Decoder(location, seek_point)
+    decoder = _open_decoders.take((_identify_file(location), needed_size), numbers, seek_point)
+    decoder = decoder or _Decoder(location, seek_point, needed_size)
     try:
         for number in numbers[:-1]:
             yield decoder.read_frame(number)
@@ -192,13 +200,15 @@ def keep_decoders_open() -> AbstractContextManager[None]:
 class _Decoder:
     """Reads frames of a video by ascending number, from a seek point on."""
 
-    def __init__(self, location: Location, point: SeekPoint | None) -> None:
-        self.identity = _identify_file(location)
+    def __init__(
+        self, location: Location, point: SeekPoint | None, needed_size: video.Size | None
+    ) -> None:
+        self.identity = _identify_file(location), needed_size
         self.position = -1
         """The number of the last frame that was read."""
         self.has_skipped_far = False
         self._location = location
-        self._frames = _decode_from(location, point)
+        self._frames = _decode_from(location, point, needed_size)
         self._ahead: tuple[int, video.LazyImage] | None = None
         self._recent: deque[tuple[int, Image]] = deque(maxlen=OVERLAP)
 
@@ -261,10 +271,9 @@ class _OpenDecoders:
                 self._discard(decoder)
 
     def take(
-        self, location: Location, numbers: Sequence[int], point: SeekPoint | None
+        self, identity: Hashable, numbers: Sequence[int], point: SeekPoint | None
     ) -> _Decoder | None:
         """Return the decoder that is nearest to these frames, unless seeking `point` is nearer."""
-        identity = _identify_file(location)
         with self._lock:
             usable = [d for d in self._decoders if d.identity == identity and d.can_read(numbers)]
             nearest = max(usable, key=lambda decoder: decoder.position, default=None)
@@ -309,7 +318,9 @@ def _identify_file(location: Location) -> Hashable:
     return None
 
 
-def _decode_from(location: Location, point: SeekPoint | None) -> video.NumberedFrames:
+def _decode_from(
+    location: Location, point: SeekPoint | None, needed_size: video.Size | None
+) -> video.NumberedFrames:
     """Yield numbered frames from `point` on, or from the start if seeking misses its frame."""
     if point is not None:
         with video.open_stream(location) as (container, stream):
@@ -317,16 +328,20 @@ def _decode_from(location: Location, point: SeekPoint | None) -> video.NumberedF
             frames = seek_keyframe(container, stream, point.pts)
             first = next(frames, None)
             if first and compute_checksum(first) == point.checksum:
-                convert = video.make_converter(location, first)
+                convert = video.make_converter(location, first, needed_size)
                 for number, frame in enumerate(chain([first], frames), point.frame):
                     yield number, partial(convert, frame)
                 return
-    with closing(video.decode_lazily(location, video.ignore)) as timed:
+    with closing(video.decode_lazily(location, video.ignore, needed_size=needed_size)) as timed:
         yield from ((number, load) for number, (_, load) in enumerate(timed))
 
 
 def seek_keyframe(container: InputContainer, stream: VideoStream, pts: int) -> Iterator[VideoFrame]:
     """Return the frames from the keyframe with this timestamp on; none if seeking misses it."""
+    if stream.codec_context.name == "h264":
+        # The first packet names the build of x264, whose old faults the decoder has to repeat.
+        with suppress(av.FFmpegError):
+            next(container.demux(stream)).decode()
     with suppress(av.FFmpegError):  # not every container can seek
         # MPEG-TS seeks by the time of decoding, and so may land just behind the keyframe.
         for target in (pts, pts - round(SEEK_MARGIN / (stream.time_base or 1))):

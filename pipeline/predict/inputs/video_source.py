@@ -58,7 +58,9 @@ class VideoSource:
         """
         timed: Iterator[tuple[float, Image]]
         if self.video.file is not None:
-            timed = _normalise_times(video_files.timed_frames(self.video.file, warn), self.fps)
+            timed = _normalise_times(
+                video_files.timed_frames(self.video.file, warn, warn), self.fps
+            )
         else:
             images = self.video.images() if self.video.frames else read_frames(self.images)
             timed = ((number / self.fps, image) for number, image in enumerate(images))

@@ -68,8 +68,8 @@ def decoded(monkeypatch):
     frames = []
     decode = video.decode
 
-    def count_frames(*arguments):
-        for frame in decode(*arguments):
+    def count_frames(*arguments, **options):
+        for frame in decode(*arguments, **options):
             frames.append(frame)
             yield frame
 

@@ -184,7 +184,7 @@ def _write_mask(folder: Path, named_mask: NamedMask) -> Path:
         mask = np.maximum(mask, mask_decoding.read_soft_mask(file, mask_decoding.WHITE_ON_BLACK))
     buffer = io.BytesIO()
     if suffix == ".webp":
-        Image.fromarray(mask).save(buffer, "WEBP", lossless=True)
+        Image.fromarray(mask).save(buffer, "WEBP", lossless=True, exact=True)
     else:
         Image.fromarray(mask).save(buffer, "TIFF", compression="tiff_deflate")
     file.write_bytes(buffer.getvalue())

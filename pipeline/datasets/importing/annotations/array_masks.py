@@ -6,7 +6,7 @@ review`) and collects warnings.
 """
 
 from collections.abc import Iterator, Mapping, Sequence
-from itertools import chain, islice
+from itertools import chain, islice, zip_longest
 from pathlib import Path
 from typing import Any
 from zipfile import BadZipFile
@@ -27,7 +27,7 @@ from vsodpipe.datasets.masks import mask_decoding, objects
 from vsodpipe.datasets.naming import frame_names
 from vsodpipe.errors import DataError
 from vsodpipe.io import images, numpy_files, video
-from vsodpipe.io.video import stacks
+from vsodpipe.io.video import alpha, stacks
 
 MAX_GREY_SPREAD = 16
 """A frame of a mask video is grey if its channels differ by at most this many levels."""
@@ -118,8 +118,14 @@ def merge_object_layers(
 
 
 def decode_mask_video(file: Path) -> Iterator[NDArray[np.uint8]]:
-    """Yield the frames of a mask video: (H, W), or (H, W, 3) if they have colours."""
-    for frame in video.frames(file):
+    """Yield the frames of a mask video: (H, W), with colours (H, W, 3), with alpha (H, W, 4)."""
+    has_alpha = False  # an editor may add a channel that is opaque everywhere
+    for frame, opacity in zip_longest(video.frames(file), alpha.decode_alpha(file)):
+        if opacity is not None and opacity.min() < 255 - MAX_GREY_SPREAD:
+            has_alpha = True
+        if opacity is not None and has_alpha:
+            yield np.dstack([frame, opacity])
+            continue
         is_grey = int(np.ptp(frame, axis=2).max()) <= MAX_GREY_SPREAD
         yield np.ascontiguousarray(frame[..., 1] if is_grey else frame)
 

@@ -154,7 +154,7 @@ def check_related(
 def report_changes(
     videos: Sequence[ScannedVideo], stored_videos: Sequence[ScannedVideo], reporter: Reporter
 ) -> None:
-    """Report videos that have moved, new copies of a video, and videos of several splits."""
+    """Report moved and distorted videos, new copies of a video, and videos of several splits."""
     stored_by_name = {video.name: video for video in stored_videos}
     moved = []
     for video in videos:
@@ -164,6 +164,12 @@ def report_changes(
     if moved:
         count = counted(len(moved), "video")
         reporter.say(f"note: {count} moved or renamed, and not stored again: {few(moved)}")
+    names_by_distortion: dict[str, list[str]] = {}
+    for video in videos:
+        if video.frames.distortion and video.name not in stored_by_name:
+            names_by_distortion.setdefault(video.frames.distortion, []).append(video.name)
+    for distortion, names in names_by_distortion.items():
+        reporter.say(f"note: {few(names)}: {distortion}")
     first_name_by_content: dict[object, str] = {}
     copies = []
     for video in videos:

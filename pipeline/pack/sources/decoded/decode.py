@@ -115,6 +115,8 @@ class DecodedRows(ComputedRows):
     """The numbers of the frames to decode, or the files of a folder of frames, compressed."""
     seek_point: SeekPoint | None
     """Where decoding starts in a video file; None for its beginning."""
+    needed_size: Size | None = None
+    """The stored size, if nothing needs the native one. HDR frames may then come at that size."""
 
     def decode_frames(self) -> Iterator[Image]:
         """Yield the RGB frames at their native size, with the neighbours that the flow needs."""
@@ -127,7 +129,9 @@ class DecodedRows(ComputedRows):
         if "://" not in self.url and locations.read_stamp(self.url) != self.stamp:
             raise DataError(f"{self.url}: has changed while it was packed. Run again.")
         location = locations.locate_file(self.url, self.stamp)
-        yield from video_index.read_frames(location, numbers_or_files, self.seek_point)
+        yield from video_index.read_frames(
+            location, numbers_or_files, self.seek_point, self.needed_size
+        )
 
 
 def _restore_size(flow: Flow, native: Size, stored: Size) -> Flow:
@@ -137,7 +141,11 @@ def _restore_size(flow: Flow, native: Size, stored: Size) -> Flow:
 
 
 def plan_decoded_rows(
-    video: ScannedVideo, start: int, stop: int, arrays: Collection[str]
+    video: ScannedVideo,
+    start: int,
+    stop: int,
+    arrays: Collection[str],
+    needed_size: Size | None = None,
 ) -> DecodedRows:
     """Return a reader for the stored frames `start` to `stop` - 1 of a video.
 
@@ -156,7 +164,7 @@ def plan_decoded_rows(
         )
     seek_point = frames.seek_points[earlier_points - 1] if earlier_points else None
     return DecodedRows(
-        tuple(arrays), parts, video.url, video.stamp, compress(to_decode), seek_point
+        tuple(arrays), parts, video.url, video.stamp, compress(to_decode), seek_point, needed_size
     )
 
 

@@ -303,7 +303,9 @@ class DecodedSource:
         """Return readers for `arrays` of the stored frames `start` to `stop` - 1."""
         readers: list[RowReader] = []
         if computed := [array for array in arrays if array not in video.labels.arrays]:
-            readers.append(decode.plan_decoded_rows(video, start, stop, computed))
+            has_engine = self.settings.engine is not None  # which takes the native frames
+            needed_size = None if has_engine else self.settings.choose_size(video.size)
+            readers.append(decode.plan_decoded_rows(video, start, stop, computed, needed_size))
         if len(computed) < len(arrays):
             readers += _plan_label_readers(video, start, stop, arrays)
         return readers

@@ -1,0 +1,141 @@
+"""Video files as cameras, recorders and editors write them."""
+
+import re
+from fractions import Fraction
+
+import av
+import cv2
+import numpy as np
+import pytest
+
+from helpers.h264_fields import get_level, write_with_fields
+from vsodpipe.io import video
+from vsodpipe.io.video import alpha, recording, video_index
+
+OPEN_GOPS = {
+    "libx264": {"x264-params": "keyint=10:min-keyint=10:open-gop=1:bframes=3:b-adapt=0:scenecut=0"},
+    "libx265": {"x265-params": "keyint=10:min-keyint=10:bframes=3:b-adapt=0:log-level=none"},
+}
+
+
+def render_frames(count, size=(32, 48)):
+    cells = np.random.default_rng(0).integers(40, 220, (4, 24, 3), np.uint8)
+    wide = cv2.resize(cells, (size[1] + 2 * count, size[0]), interpolation=cv2.INTER_CUBIC)
+    return [wide[:, 2 * n : 2 * n + size[1]].copy() for n in range(count)]
+
+
+def encode(file, frames, codec="libx264", options=None, start=0, **settings):
+    with av.open(str(file), "w") as container:
+        height, width, channels = frames[0].shape
+        stream = container.add_stream(codec, 25, options, height=height, width=width, **settings)
+        for number, image in enumerate(frames):
+            frame = av.VideoFrame.from_ndarray(image, "rgb24" if channels == 3 else "rgba")
+            frame.pts, frame.time_base = start + number, Fraction(1, 25)
+            container.mux(stream.encode(frame))
+        container.mux(stream.encode())
+    return file
+
+
+def open_recording(file):
+    return recording.Recording(file, (8, 8), 1000)
+
+
+@pytest.mark.parametrize("field_coded", [range(20), range(8, 11), ()])
+def test_fields_are_neither_damage_nor_frames(tmp_path, field_coded):
+    write_with_fields(file := tmp_path / "00000.MTS", 20, field_coded)
+    levels = [int(frame.to_ndarray()[0, 0]) for frame in video.decode(file, None)]
+    assert levels == list(map(get_level, range(20)))
+    opened = open_recording(file)
+    assert len(opened.times) == 20 and opened.is_sought == (not field_coded)
+
+
+@pytest.mark.parametrize("suffix", ["mp4", "ts"])
+@pytest.mark.parametrize("codec", OPEN_GOPS)
+def test_only_a_file_with_a_lossless_cut_is_decoded_as_a_whole(tmp_path, codec, suffix):
+    whole = encode(
+        tmp_path / f"whole.{suffix}", render_frames(50, (128, 128)), codec, OPEN_GOPS[codec]
+    )
+    assert open_recording(whole).is_sought
+    with av.open(str(whole)) as source, av.open(cut := f"{tmp_path}/cut.{suffix}", "w") as target:
+        stream = target.add_stream_from_template(source.streams.video[0])
+        packets = [packet for packet in source.demux(video=0) if packet.size]
+        _, first, _, resumed, *_ = (n for n, packet in enumerate(packets) if packet.is_keyframe)
+        removed = packets[resumed].dts - packets[first].dts
+        for number, packet in enumerate(packets):
+            if number >= resumed:
+                packet.pts, packet.dts = packet.pts - removed, packet.dts - removed
+            if not first <= number < resumed:
+                packet.stream = stream
+                target.mux(packet)
+    assert not recording._read_packets(cut).is_exact
+
+
+def test_a_seek_knows_the_build_of_x264(tmp_path):
+    """The decoder repeats the faults of old builds, so a false name changes the pixels."""
+    options = {"qp": "0", "g": "3", "x264-params": "partitions=i8x8:8x8dct=1"}
+    file = encode(tmp_path / "old.mp4", render_frames(6), options=options, pix_fmt="yuv444p")
+    right = list(video.frames(file))
+    file.write_bytes(re.sub(rb"x264 - core \d{3}", b"x264 - core 138", file.read_bytes()))
+    old = list(video.frames(file))
+    assert not np.array_equal(old[3], right[3])
+    (point,) = open_recording(file).index_part(range(3, 5)).seek_points
+    assert np.array_equal(list(video_index.read_frames(file, [3, 4], point)), old[3:5])
+
+
+def test_the_clock_of_a_recording_may_wrap(tmp_path):
+    file = encode(tmp_path / "a.ts", render_frames(30), start=2**33 // 3600 - 12)
+    assert len(list(video.frames(file))) == video.check_end(file) == 30
+
+
+@pytest.mark.parametrize(
+    ("name", "codec", "pixels"),
+    [("a.mov", "prores_ks", "yuva444p10le"), ("a.webm", "libvpx-vp9", "yuva420p")],
+)
+def test_a_mask_video_keeps_its_alpha_channel(vsodpipe, tmp_path, name, codec, pixels):
+    frames = render_frames(3)
+    masks = np.zeros((3, 32, 48), np.uint8)
+    for number in range(3):
+        masks[number, 8:24, 4 * number : 20 + 6 * number] = 255
+    encode("cat.mp4", frames)
+    encode(name, list(map(np.dstack, zip(frames, masks, strict=True))), codec, pix_fmt=pixels)
+    assert not list(alpha.decode_alpha(tmp_path / "cat.mp4"))
+    code, _, err = vsodpipe("import", "--own", "mine", "cat.mp4", "--masks", name, "--data", "d")
+    assert code == 0, err
+    imported = [cv2.imread(f"d/mine/cat/GT/{number:05d}.png", 0) for number in range(3)]
+    assert (np.array(imported) != masks).mean() < 0.005
+
+
+@pytest.mark.parametrize(
+    "command",
+    [
+        "pack --size 16",
+        "import --own mine",
+        "flow --engine dis",
+        pytest.param("predict --checkpoint motion --engine dis", marks=pytest.mark.slow),
+    ],
+)
+def test_distorted_frames_are_named(vsodpipe, tmp_path, command):
+    (clips := tmp_path / "clips").mkdir()
+    encode(clips / "plain.mp4", render_frames(3), sample_aspect_ratio=Fraction(1280, 1281))
+    encode(clips / "tape.mp4", render_frames(3)[::-1], sample_aspect_ratio=Fraction(4, 3))
+    parts = [
+        encode(tmp_path / "part.ts", render_frames(3, size), start=start).read_bytes()
+        for start, size in ((10, (32, 48)), (13, (48, 32)))
+    ]
+    (clips / "call.ts").write_bytes(b"".join(parts))
+    code, _, err = vsodpipe(*command.split(), str(clips))
+    assert code == 0, err
+    assert re.search(r"tape\S* its pixels have the aspect ratio 4:3", err), err
+    assert re.search(r"call\S* its frames change from 32x48 to 48x32 .* at frame 3", err), err
+    assert err.count("its pixels") == err.count("its frames change") == 1
+
+
+@pytest.mark.parametrize("transfer", [16, 18])
+def test_hdr_that_is_shrunk_first_keeps_its_colours(tmp_path, transfer):
+    tags = {"pix_fmt": "yuv420p10le", "colorspace": 9, "color_primaries": 9, "color_trc": transfer}
+    frames = [frame // 4 + 60 for frame in render_frames(1, (192, 320))]
+    file = encode(tmp_path / "a.mp4", frames, options={"preset": "ultrafast"}, **tags)
+    (native,), (small,) = (video_index.read_frames(file, [0], None, s) for s in (None, (96, 128)))
+    assert (native.shape, small.shape) == ((192, 320, 3), (96, 128, 3))
+    expected = cv2.resize(native, (128, 96), interpolation=cv2.INTER_AREA)
+    assert cv2.absdiff(expected, small).mean() < 1
