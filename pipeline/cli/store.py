@@ -166,7 +166,7 @@ SkipBadOption = Annotated[
     bool,
     Option(
         "--skip-bad",
-        help="List videos that cannot be read, and continue without them.",
+        help="List unreadable videos and rows without frames, and continue without them.",
         rich_help_panel=VIDEO_SECTION,
     ),
 ]

@@ -3,25 +3,28 @@
     video,start,end,name
     walk.mp4,12.5,1:03,first_lap
 
-`read_table` parses the rows, and `Segment.locate` finds the frames of one in its recording.
+`read_table` parses the rows, whose columns `segment_columns` finds, and
+`Segment.locate` finds the frames of a row in its recording.
 """
 
 import re
-from collections.abc import Iterator, Mapping
+from collections import Counter
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from typing import Any, NamedTuple
 
 import numpy as np
 from numpy.typing import NDArray
 
+from vsodpipe.datasets import segment_columns
 from vsodpipe.datasets.discovery import video_lists
 from vsodpipe.datasets.discovery.locations import is_video_file
-from vsodpipe.errors import DataError
+from vsodpipe.datasets.segment_columns import NEEDED_HEADER, Columns
+from vsodpipe.errors import DataError, counted, few
 from vsodpipe.io import text
 
-TIME_TOLERANCE = 1e-6
-"""Seconds by which a frame may precede a time of the table, for the rounding of floats."""
-_BOUNDS = ("start", "end", "startframe", "endframe")
+TIME_TOLERANCE = 1e-3 + 1e-9
+"""Seconds within which a time means the nearest frame, as tools and MKV round to milliseconds."""
 _TIME = re.compile(r"(?:(?:([0-9]{1,9}):)?([0-9]{1,9}):)?([0-9]{1,9}(?:\.[0-9]*)?|\.[0-9]+)")
 _FRAME = re.compile(r"([0-9]{1,15})(?:[.,]0)?")
 
@@ -31,6 +34,7 @@ class Segment:
     """The frames at `start` <= value < `end` of a recording."""
 
     recording: str
+    """Empty in a row of a table that has no column for it."""
     start: float
     end: float | None
     """None for the end of the recording."""
@@ -40,14 +44,25 @@ class Segment:
     @property
     def default_name(self) -> str:
         """Such as `walk_12.5s-63s`. It does not depend on the other rows."""
+        return f"{self.recording}_{self.format_bounds()}"
+
+    def format_bounds(self) -> str:
         unit = "s" if self.is_timed else ""
         end = "end" if self.end is None else f"{self.end:.15g}{unit}"
-        return f"{self.recording}_{self.start:.15g}{unit}-{end}"
+        return f"{self.start:.15g}{unit}-{end}"
 
     def locate(self, values: NDArray[Any]) -> range:
         """Return the positions of its frames, given the ascending time or number of all frames."""
-        bounds = np.array([self.start, np.inf if self.end is None else self.end])
-        return range(*np.searchsorted(values, bounds - TIME_TOLERANCE).tolist())
+        end = len(values) if self.end is None else _find_first_frame(values, self.end)
+        return range(_find_first_frame(values, self.start), end)
+
+
+def _find_first_frame(values: NDArray[Any], bound: float) -> int:
+    """Return the position of the frame at `bound`, or else of the next one."""
+    after = int(np.searchsorted(values, bound))
+    to_next = values[after] - bound if after < len(values) else np.inf
+    is_previous = after and bound - values[after - 1] <= min(TIME_TOLERANCE, to_next)
+    return after - 1 if is_previous else after
 
 
 class SegmentRow(NamedTuple):
@@ -58,62 +73,120 @@ class SegmentRow(NamedTuple):
     segment: Segment
 
 
-def read_table(file: str) -> list[SegmentRow]:
-    """Return the rows, with the video as it is written and perhaps no name. Raises DataError."""
-    rows = [_parse_row(f"{file}, line {line}", cells) for line, cells in _read_cells(file)]
+def read_table(file: str, say: Callable[[str], None] = lambda _: None) -> list[SegmentRow]:
+    """Return the rows, with the video as it is written and perhaps no name. Raises DataError.
+
+    `say` receives notes on the columns that were taken, and on rows that were left out.
+    """
+    header, columns, lines = _split_table(file, say)
+    if header and (description := columns.describe(header)):
+        say(f"note: {file}: taking {description}")
+    _check_clock(file, header, [cells for _, cells in lines])
+    rows = [_parse_row(f"{file}, line {line}", cells, columns) for line, cells in lines]
+    if points := [row for row in rows if row.segment.start == row.segment.end]:
+        say(f"note: {_list_lines(file, points, 'without a duration')}")
+    rows = [row for row in rows if row.segment.start != row.segment.end]
+    first_rows = {(row.name, row.segment): row for row in reversed(rows)}
+    if repeats := [row for row in rows if first_rows[row.name, row.segment] is not row]:
+        say(f"note: {_list_lines(file, repeats, 'with the frames of an earlier one')}")
+    rows = [row for row in rows if first_rows[row.name, row.segment] is row]
     if not rows:
         raise DataError(f"{file}: has no segments. Add a row such as walk.mp4,12.5,1:03")
-    return rows
+    return rows if columns.video is not None else _make_labels_unique(rows)
 
 
-def _read_cells(file: str) -> Iterator[tuple[int, dict[str, str]]]:
-    """Yield line number and column -> cell for each row below the header."""
-    rows = video_lists.read_rows(file)
-    position, separator, columns = _find_header(file, [row for _, row in rows])
-    for line, row in rows[position + 1 :]:
-        cells = text.split_cells(row, separator)
-        if any(cells[len(columns) :]):
-            raise DataError(
-                f"{file}, line {line}: has more cells than the header. Write decimals with a "
-                "point, and put other text with separators in quotes."
-            )
-        by_column = dict(zip(columns, cells, strict=False))
-        if "video" not in columns:  # a list of videos may call that column anything
-            by_column["video"] = next(filter(is_video_file, cells), "")
-        yield line, by_column
+def _list_lines(file: str, rows: Sequence[SegmentRow], reason: str) -> str:
+    lines = few([row.place.rpartition(", ")[2] for row in rows], 3)
+    return f"{file}: left out {counted(len(rows), 'row')} {reason}: {lines}"
 
 
-def _find_header(file: str, rows: list[str]) -> tuple[int, str, list[str]]:
-    """Return the position of the header, the separator, and the names of the columns."""
-    for position, row in enumerate(rows[: text.MAX_HEADER_ROWS]):
+def _make_labels_unique(rows: Sequence[SegmentRow]) -> list[SegmentRow]:
+    """Add their bounds to repeated names, since an editor lets many segments have one label."""
+    counts = Counter(row.name for row in rows if row.name)
+    return [
+        row._replace(name=f"{row.name}_{row.segment.format_bounds()}")
+        if counts[row.name] > 1
+        else row
+        for row in rows
+    ]
+
+
+def _split_table(
+    file: str, say: Callable[[str], None]
+) -> tuple[list[str], Columns, list[tuple[int, list[str]]]]:
+    """Return the header, its columns, and the line number and the cells of each row below it."""
+    rows = video_lists.read_rows(file, keeps_tabs=True)
+    for position, (_, row) in enumerate(rows[: text.MAX_HEADER_ROWS]):
         for separator in "\t,;":
-            names = (
-                re.sub(r"[\s_-]", "", cell.lower()) for cell in text.split_cells(row, separator)
-            )
-            columns = [name.removesuffix("time") for name in names]
-            if {*_BOUNDS[:2]} <= {*columns} or {*_BOUNDS[2:]} <= {*columns}:
-                if repeated := [n for n in ("video", "name", *_BOUNDS) if columns.count(n) > 1]:
-                    raise DataError(f"{file}: has the column {repeated[0]} twice. Rename one.")
-                return position, separator, columns
+            header = text.split_cells(row, separator)
+            next_row = rows[position + 1][1] if position + 1 < len(rows) else ""
+            first_cells = text.split_cells(next_row, separator)
+            if columns := segment_columns.find_columns(file, header, first_cells):
+                lines = [(n, text.split_cells(row, separator)) for n, row in rows[position + 1 :]]
+                return header, columns, [(n, _fit_cells(file, n, c, len(header))) for n, c in lines]
+
+    lines = [(line, text.split_cells(row, ",")) for line, row in rows]
+    if lines and all(_is_cut(cells) for _, cells in lines):
+        say(f"note: {file}: has no header, so its columns are taken as start, end in seconds, name")
+        return [], Columns((0, 1), None, name=2), [(n, _fit_cells(file, n, c, 3)) for n, c in lines]
     raise DataError(
-        f"{file}: expected a header with the columns video,start,end or "
-        "video,start_frame,end_frame, and optionally name. Add or rename them."
+        f"{file}: expected one row for each segment, below the header {NEEDED_HEADER} or "
+        "video,start_frame,end_frame, and optionally name. Add or rename these columns."
     )
 
 
-def _parse_row(place: str, cells: Mapping[str, str]) -> SegmentRow:
-    if not cells.get("video"):
+def _is_cut(cells: Sequence[str]) -> bool:
+    """Return whether a row has two times and a label, as LosslessCut writes it."""
+    is_label = len(cells) == 3 and not _TIME.fullmatch(cells[2]) and not is_video_file(cells[2])
+    return is_label and all(not cell or _TIME.fullmatch(cell) for cell in cells[:2])
+
+
+def _fit_cells(file: str, line: int, cells: list[str], count: int) -> list[str]:
+    if any(cells[count:]):
+        raise DataError(
+            f"{file}, line {line}: has more cells than the header. Write decimals with a point, "
+            "and put other text with separators in quotes."
+        )
+    return (cells + [""] * count)[:count]
+
+
+def _check_clock(file: str, header: Sequence[str], rows: Sequence[Sequence[str]]) -> None:
+    """Raise DataError for a table of BORIS whose times are not those of the video files."""
+    titles = list(map(segment_columns.normalise, header))
+    for row in rows if "observationid" in titles else ():
+        cells = dict(zip(titles, row, strict=True))
+        files = re.split(r"[;|]", cells.get("source", ""))
+        has_offset = re.search("[1-9]", cells.get("timeoffsets", ""))
+        if has_offset or sum(map(is_video_file, map(str.strip, files))) > 1:
+            raise DataError(
+                f"{file}: the observation {cells['observationid']} has a time offset or several "
+                "media files, so its times are not those of one file. Write a table with the "
+                f"header {NEEDED_HEADER}, and the times within each file."
+            )
+
+
+def _parse_row(place: str, cells: Sequence[str], columns: Columns) -> SegmentRow:
+    video = "" if columns.video is None else cells[columns.video]
+    if not video and columns.video is not None:
         raise DataError(f"{place}: names no video. Write its name into the column video.")
-    start, end, start_frame, end_frame = (cells.get(column, "") for column in _BOUNDS)
+    # Tools count frames from 0 or from 1, with or without the last, but agree on times.
+    start, end = (cells[n] for n in columns.times) if columns.times else ("", "")
     is_timed = bool(start or end)
-    if is_timed and (start_frame or end_frame):
-        raise DataError(f"{place}: has both times and frame numbers. Keep one kind.")
-    parse = _parse_time if is_timed else _parse_frame
-    first = parse(place, start or start_frame or "0")
-    stop = parse(place, end or end_frame) if end or end_frame else None
-    if stop is not None and stop <= first:
-        raise DataError(f"{place}: has no frames, as its end is not after its start. Correct it.")
-    return SegmentRow(place, cells.get("name", ""), Segment(cells["video"], first, stop, is_timed))
+    if not is_timed and columns.frames:
+        start, end = (cells[n] for n in columns.frames)
+
+    def parse(cell: str) -> float:
+        if not is_timed:
+            return _parse_frame(place, cell)
+        is_milliseconds = columns.is_in_milliseconds and ":" not in cell
+        return _parse_time(place, cell) / (1000 if is_milliseconds else 1)
+
+    first = parse(start or "0")
+    stop = parse(end) if end else None
+    if stop is not None and stop < first:
+        raise DataError(f"{place}: has no frames, as its end is before its start. Correct it.")
+    name = "" if columns.name is None else cells[columns.name]
+    return SegmentRow(place, name, Segment(video, first, stop, is_timed))
 
 
 def _parse_time(place: str, cell: str) -> float:

@@ -19,7 +19,7 @@ import numpy as np
 
 from vsodpipe import arrays, record_files
 from vsodpipe.datasets import card as dataset_cards
-from vsodpipe.datasets import catalogue, user_maps
+from vsodpipe.datasets import catalogue, segments, user_maps
 from vsodpipe.datasets.discovery import local_videos, patterns, search
 from vsodpipe.datasets.discovery.footage import Footage
 from vsodpipe.datasets.discovery.found import FileSet, FoundVideo
@@ -31,6 +31,7 @@ from vsodpipe.datasets.importing import official
 from vsodpipe.datasets.importing.annotations import yolo
 from vsodpipe.datasets.importing.official_frames import collect_split
 from vsodpipe.datasets.naming import folders
+from vsodpipe.datasets.segment_recordings import RecordingIndex
 from vsodpipe.errors import DataError, few
 from vsodpipe.flows.compute import video_plan
 from vsodpipe.flows.flow_options import OUTPUT_FORMATS, FlowOptions
@@ -39,6 +40,7 @@ from vsodpipe.io import archive, images
 from vsodpipe.io.files import write_bytes
 from vsodpipe.manifest.layouts import read as layouts
 from vsodpipe.pack.sources.decoded import listing
+from vsodpipe.pack.sources.decoded.naming import name_recordings
 from vsodpipe.provenance import video_search
 from vsodpipe.provenance.records.mask_choices import NO_MASKS
 from vsodpipe.runtime.progress import Reporter
@@ -115,6 +117,8 @@ class _FileSearch:
         self._files: dict[Path, Kind] = {}
         self._archives: dict[Path, Path] = {}
         """The folder of an unpacked archive -> the archive."""
+        self._unused_urls: set[str] = set()
+        """The recordings without a row in a table of segments."""
 
     @cached_property
     def _discovery(self) -> search.Discovery:
@@ -310,7 +314,11 @@ class _FileSearch:
         if inputs.videos:
             listed = [*discovery.listed, *map(self._make_stand_in, inputs.videos)]
             discovery = replace(discovery, listed=listed)
+        self._unused_urls = self._find_recordings_without_rows(inputs)
         for video in discovery.videos:
+            if video.url in self._unused_urls:
+                self._add(Kind.NAME, [frame.img for frame in video.frames] or [video.url])
+                continue
             self._add(Kind.VIDEO, () if video.frames else [video.url])
             self._add_frames(video.frames, ["img"] if inputs.masks == NO_MASKS else None)
         if inputs.masks != NO_MASKS and discovery.videos:
@@ -324,6 +332,19 @@ class _FileSearch:
                         self._add_masks(discovery, str(source), inputs.classes)
         self._add_maps(inputs.maps, discovery.videos)
         self._add(Kind.TABLE, (table for table in inputs.segments if _is_local(table)))
+
+    def _find_recordings_without_rows(self, inputs: JobInputs) -> set[str]:
+        """Return the URLs of the local recordings that no table of segments names."""
+        if not inputs.segments or not all(map(_is_local, inputs.segments)):
+            return set()
+        names = name_recordings(self._discovery.videos)
+        index = RecordingIndex(names)
+        unused_urls = set(names)
+        for table in inputs.segments:
+            cells = {row.segment.recording for row in segments.read_table(table)}
+            for match in index.match_cells(table, cells).values():
+                unused_urls.difference_update(match.urls)
+        return unused_urls
 
     def _make_stand_in(self, video: ServerVideo) -> FoundVideo:
         """Return a local video with the names of one on the server, to find its masks."""
@@ -347,7 +368,8 @@ class _FileSearch:
             )
             videos = discovery.find_masks(request)
         for video in videos:
-            self._add_mask_files(video.masks or FileSet())
+            if video.masks and video.url not in self._unused_urls:
+                self._add_mask_files(video.masks)
 
     def _add_mask_files(self, masks: FileSet) -> None:
         self._add(Kind.MASK, masks.list_files())
@@ -359,6 +381,7 @@ class _FileSearch:
         footage = Footage(videos)
         aliases = {video.name: footage.aliases[video.url] for video in videos}
         frames = {video.name: [frame.name for frame in video.frames] for video in videos}
+        unused_names = {video.name for video in videos if video.url in self._unused_urls}
         given_maps = {os.path.abspath(t.partition("=")[2]) for t in self._arguments.get("map", ())}
         for key, _, source in (text.partition("=") for text in maps):
             if _is_local(source):
@@ -366,7 +389,8 @@ class _FileSearch:
                 folder = MapFolder(name, Path(source), aliases, frames.__getitem__)
                 if source in given_maps:
                     folder.require_files(self._reporter)
-                self._add(Kind.MAP, folder.list_files())
+                for video in folder.files.keys() - unused_names:
+                    self._add(Kind.MAP, folder.files[video].list_files())
 
 
 def match_paths(name: str) -> list[Path]:

@@ -77,6 +77,18 @@ def test_only_the_masks_and_maps_of_the_named_videos_are_used():
     assert find("pack", [], inputs, masks="drawn") == {"MASK": name_frames("drawn/eel")}
 
 
+def test_a_recording_without_a_row_sends_only_its_name():
+    write_project()
+    Path("cuts.csv").write_text("video,start,end\ndog,0,1\n")
+    inputs = JobInputs(segments=[str(Path("cuts.csv").absolute())])
+    assert find("pack", ["clips"], inputs, masks="drawn", segments="cuts.csv") == {
+        "VIDEO": {"clips/dog.mp4"},
+        "NAME": {"clips/cat.mp4"},
+        "MASK": name_frames("drawn/dog"),
+        "TABLE": {"cuts.csv"},
+    }
+
+
 def test_all_label_files_of_a_mask_are_used_with_their_class_names():
     write_file(Path("clips/cat.mp4"), render_shot(0, 3))
     for name in ("head", "tail"):

@@ -66,14 +66,20 @@ def read_videos(
     return urls
 
 
-def read_rows(list_file: str) -> list[tuple[int, str]]:
-    """Return (line number, text) for each row. Line breaks inside quoted cells become spaces."""
+def read_rows(list_file: str, *, keeps_tabs: bool = False) -> list[tuple[int, str]]:
+    """Return (line number, text) for each row. Line breaks inside quoted cells become spaces.
+
+    With `keeps_tabs`, a row may begin with empty cells of a tab-separated table.
+    """
     content = text.read_text(list_file, file_names=True)
     # a text has no NUL, so it can stand for the line breaks inside cells
     content = _QUOTED_CELL.sub(lambda cell: cell[0].replace("\n", "\0"), content)
     rows = []
     breaks = 0
+    lines = content.split("\n") if keeps_tabs else []
     for number, row in text.split_rows(content):
+        if keeps_tabs:
+            row = lines[number - 1].strip(" \r")
         rows.append((number + breaks, row.replace("\0", " ")))
         breaks += row.count("\0")
     return rows

@@ -76,6 +76,10 @@ class Frames:
     """The number of frames that a constant frame rate would add to a video file."""
     first_image: str = ""
     """For a segment of a folder: a hash of that folder's first image, which outlasts its growth."""
+    has_nearest_bounds: bool = False
+    """For a segment with times: False if version 0.5 has located it, without their tolerance."""
+    distortion: str = ""
+    """Why the frames have another shape than a player shows; else empty."""
 
     @property
     def candidates(self) -> range:

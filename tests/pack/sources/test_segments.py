@@ -212,7 +212,7 @@ def test_a_wrong_row_is_named_before_any_flow(run):
         "wakl.mp4,0,1,b": "wakl.mp4 is not among the recordings",
         "walk,2,3,a": "has the name a of line 2",
         "walk,01:03:00,,b": "has no frames; walk lasts 4 s",
-        "walk,1.01,1.05,b": "has no frames",
+        "walk,1.01,1.05,b": "has no frames; walk has a gap between the frames at 1 s and 1.1 s",
         "walk,2,1,b": "has no frames",
         "walk,1:75,,b": "'1:75' is no time",
         "walk,-1,,b": "'-1' is no time",
@@ -220,7 +220,7 @@ def test_a_wrong_row_is_named_before_any_flow(run):
         ",1,2,b": "names no video",
     }.items():
         write_table("walk,0,1,a", row)
-        assert f"parts.csv, line 3: {message}" in run(f"{FIRST} --skip-bad", 2)
+        assert f"parts.csv, line 3: {message}" in run(FIRST, 2)
     assert not Path("parts.zarr/zarr.json").exists()
     assert "vsodpipe pack" in run("import --own mine clips --segments parts.csv", 2)
     write_table("walk,0,1,a", "walk,3.5,,b")
@@ -299,3 +299,54 @@ def test_a_video_file_has_no_wrong_order(run, command):
         container.mux(stream.encode())
     assert "order is wrong" not in run(command)
     assert "order is wrong" in run("import --own folders frames")
+
+
+def test_skip_bad_lists_the_rows_of_missing_and_short_videos(run):
+    record("clips/walk.mp4")
+    write_table("gone,0,1,a", "walk,0.3,1,b", "gone,1,2,c", "walk,5,6,d")
+    said = run(f"{FIRST} --skip-bad")
+    assert "line 2: gone is not among the recordings, and has 2 rows" in said
+    assert "line 5: has no frames; walk lasts 4 s" in said
+    check_store({"b": range(3, 10)})
+
+
+def test_a_table_needs_neither_video_nor_name_where_these_are_clear(run):
+    for seed, camera in enumerate(("top", "wrist")):
+        record(f"robot/{camera}/chunk/file.mp4", range(6), seed=seed)
+    write_table("0.1,0.3", header="start,end")
+    assert "but there are 2 recordings" in run("pack 'robot/*/*/*' --segments parts.csv", 2)
+    run("pack robot/top/chunk/file.mp4 --size native --segments parts.csv --out parts.zarr")
+    assert Store("parts.zarr").numbers(0) == [1, 2]
+    write_table(*(f"robot/{c}/chunk/file.mp4,0,0.2," for c in ("top", "wrist")), file="all.csv")
+    run("pack all.csv --size 16 --segments all.csv --out all.zarr")
+    assert list(Store("all.zarr").videos) == [f"{c}-chunk-file_0s-0.2s" for c in ("top", "wrist")]
+
+
+def test_an_update_names_the_stored_rows_that_the_tolerance_changes(run, monkeypatch):
+    record("clips/walk.mp4")
+    write_table("walk,0.5004,1,late", "walk,2,2.3,exact")
+    with monkeypatch.context() as patch:  # as version 0.5 has packed it
+        patch.setattr("vsodpipe.datasets.segments.TIME_TOLERANCE", 1e-6)
+        run(FIRST)
+    check_store({"late": range(6, 10), "exact": range(20, 23)})
+    sources = Path("parts.zarr/sources/zarr.json")
+    sources.write_text(sources.read_text().replace(', "has_nearest_bounds": true', ""))
+    assert "of a frame means that frame: late (5 to 9)\n" in run(FIRST)
+    check_store({"late": range(5, 10), "exact": range(20, 23)}, "clips/walk.mp4")
+    assert "means that frame" not in run(FIRST)
+
+
+def test_the_clock_of_a_player_is_named(run):
+    Path("clips").mkdir()
+    with av.open("clips/talk.mkv", "w") as container:
+        video = container.add_stream("ffv1", 10, height=SIZE[0], width=SIZE[1])
+        sound = container.add_stream("pcm_s16le", 8000, layout="mono")
+        silence = av.AudioFrame.from_ndarray(np.zeros((1, 8000), np.int16), "s16", "mono")
+        silence.sample_rate, silence.pts = 8000, 0
+        container.mux(sound.encode(silence))
+        for number in range(5):
+            frame = av.VideoFrame.from_ndarray(draw_frame(number), "rgb24")
+            frame.pts = 4 + number
+            container.mux(video.encode(frame))
+    write_table("talk,0,0.2,a")
+    assert "shows the first frame of talk at 0.400 s" in run(f"{PACK} --segments parts.csv")

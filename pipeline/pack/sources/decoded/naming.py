@@ -11,6 +11,8 @@ from contextlib import suppress
 from dataclasses import replace
 from pathlib import PurePath
 
+from vsodpipe.datasets.discovery.found import FoundVideo
+from vsodpipe.datasets.naming import folders
 from vsodpipe.io.text import make_name_key
 from vsodpipe.manifest.validation import MAX_NAME
 from vsodpipe.provenance.records.scanned import ScannedVideo
@@ -83,6 +85,14 @@ def _match_videos(
             if stored.name not in match_by_name and (queue := candidates.get(identify(stored))):
                 match_by_name[stored.name] = unmatched.pop(queue.popleft().url)
     return match_by_name, list(unmatched.values())
+
+
+def name_recordings(videos: Sequence[FoundVideo]) -> dict[str, str]:
+    """Return URL -> name of each recording. Equal names get their folders as a prefix."""
+    names = [video.name for video in videos]
+    if videos:
+        names = folders.make_unique_names(names, [v.path.parent / v.name for v in videos])
+    return {video.url: clean_name(name) for video, name in zip(videos, names, strict=True)}
 
 
 def clean_name(name: str) -> str:

@@ -207,4 +207,5 @@ def describe_frames(
         numbers=compress_numbers(numbers),
         cuts=tuple(sorted(cuts - {0, len(numbers)})),  # only those between two stored frames
         seek_points=tuple(index.seek_points),
+        distortion=index.distortion,
     )

@@ -4,7 +4,7 @@ The recording is indexed once, and its masks are matched once. Only the segments
 """
 
 from collections.abc import Callable, Iterator, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from typing import Any, NamedTuple
 
 import numpy as np
@@ -13,7 +13,7 @@ from numpy.typing import NDArray
 from vsodpipe.datasets.discovery import locations
 from vsodpipe.datasets.discovery.found import FoundVideo
 from vsodpipe.datasets.naming import frame_names
-from vsodpipe.datasets.segments import SegmentRow
+from vsodpipe.datasets.segments import Segment, SegmentRow
 from vsodpipe.errors import DataError, UsageError
 from vsodpipe.flows import shots
 from vsodpipe.io.video.recording import InexactPacketsError, Recording, count_dropped_frames
@@ -42,15 +42,20 @@ class RecordingScan(NamedTuple):
     videos: Sequence[ScannedVideo] = ()
     notes: Sequence[str] = ()
     bad: BadVideo | None = None
+    bad_rows: Sequence[BadVideo] = ()
+    """The rows without frames that `--skip-bad` has left out."""
+    moved: Sequence[str] = ()
+    """The stored segments whose unchanged rows now mean other frames, with those frames."""
 
 
 @dataclass(frozen=True)
 class RecordingScanner:
-    """Scans one recording. A wrong row raises UsageError, which `--skip-bad` does not hide."""
+    """Scans one recording. A wrong row raises UsageError; `skip_bad` skips one without frames."""
 
     settings: DecodeSettings
     masks: MaskSettings
     is_rebuilt: bool
+    skip_bad: bool
 
     def __call__(self, request: RecordingRequest, advance: Callable[[], None]) -> RecordingScan:
         try:
@@ -72,104 +77,141 @@ class RecordingScanner:
             for video in stored
             if video.stamp == stamp and not self.is_rebuilt and scan.has_same_files(video, source)
         ]
-        frames_of = {video.segment: video.frames for video in unchanged}
-        notes: list[str] = []
+        stored_frames = {video.segment: video.frames for video in unchanged}
+        frames_of = {
+            segment: frames
+            for segment, frames in stored_frames.items()
+            if frames.has_nearest_bounds or not (segment and segment.is_timed)
+        }
+        locator = RowLocator(self.skip_bad)
         if new_rows := [row for row in rows if row.segment not in frames_of]:
             if source.frames:
-                indexed = list(self._index_folder(source, new_rows, notes))
+                frames_of |= self._index_folder(source, new_rows, locator)
             else:
                 content = unchanged[0].frames.content if unchanged else None
                 try:
-                    indexed = list(self._index_file(source, new_rows, content, notes, True))
+                    frames_of |= dict(self._index_file(source, new_rows, content, locator, True))
                 except InexactPacketsError:
-                    notes.clear()
-                    indexed = list(self._index_file(source, new_rows, content, notes, False))
-            frames_of |= dict(zip((row.segment for row in new_rows), indexed, strict=True))
+                    locator = RowLocator(self.skip_bad)
+                    frames_of |= self._index_file(source, new_rows, content, locator, False)
 
-        labels = RecordingLabels(source, frames_of[rows[0].segment], self.masks)
-        stored_by_name = {video.name: video for video in stored}
         videos = []
-        for _, name, segment in rows:
+        moved = []
+        if good_rows := [row for row in rows if row.segment in frames_of]:
+            labels = RecordingLabels(source, frames_of[good_rows[0].segment], self.masks)
+        stored_by_name = {video.name: video for video in stored}
+        for _, name, segment in good_rows:
             frames = frames_of[segment]
             found = labels.scan_segment(frames, stored_by_name.get(name), self.is_rebuilt)
             videos.append(
                 ScannedVideo(source.url, name, stamp, frames, found, source.pattern, segment)
             )
+            if stored_frames.get(segment, frames).span != frames.span:
+                moved.append(f"{name} ({frames.candidates[0]} to {frames.candidates[-1]})")
+        for _ in rows:
             advance()
-        return RecordingScan(videos, notes)
+        return RecordingScan(videos, locator.notes, None, locator.bad_rows, moved)
 
     def _index_file(
         self,
         source: FoundVideo,
         rows: Sequence[SegmentRow],
         content: str | None,
-        notes: list[str],
+        locator: "RowLocator",
         may_seek: bool,
-    ) -> Iterator[Frames]:
+    ) -> Iterator[tuple[Segment, Frames]]:
         location = locations.locate_file(source.url, str(source.stamp))
         recording = Recording(location, shots.THUMBNAIL, MAX_RECORDING_FRAMES, may_seek=may_seek)
         if not recording.is_sought:
-            notes.append(
+            locator.notes.append(
                 f"{source.name} is decoded as a whole, since its packets do not tell its frames. "
                 "An intact MP4 or MKV file is quicker."
             )
+        if recording.clock_offset and any(row.segment.is_timed for row in rows):
+            locator.notes.append(
+                f"a player shows the first frame of {source.name} at {recording.clock_offset:.3f} "
+                "s. The table counts from that frame, so subtract this from times of a player."
+            )
         times = recording.times
-        numbers = np.arange(len(times))
-        spans = [locate_row(row, times if row.segment.is_timed else numbers, notes) for row in rows]
+        spans = locator.locate_rows(rows, times, np.arange(len(times)))
         content = content or hash_file(location)
         dropped = count_dropped_frames(times)
-        for span in spans:
+        for segment, span in spans.items():
             index = recording.index_part(span)
             frames = scan.describe_frames(
                 content, index, self.settings.select_frames(index.times, source.url)
             )
-            yield replace(_place_in_recording(frames, span, len(times)), dropped=dropped)
+            frames = _place_in_recording(frames, span, len(times))
+            yield segment, replace(frames, dropped=dropped, has_nearest_bounds=segment.is_timed)
 
     def _index_folder(
-        self, source: FoundVideo, rows: Sequence[SegmentRow], notes: list[str]
-    ) -> Iterator[Frames]:
+        self, source: FoundVideo, rows: Sequence[SegmentRow], locator: "RowLocator"
+    ) -> Iterator[tuple[Segment, Frames]]:
         first_image = hash_file(str(source.frames[0].img))
-        for span in locate_in_folder(source, rows, notes):
+        for segment, span in locator.locate_in_folder(source, rows).items():
             part = replace(source, frames=source.frames[span.start : span.stop])
             frames = replace(scan.index_frame_folder(part, self.settings), first_image=first_image)
-            yield _place_in_recording(frames, span, len(source.frames))
+            yield segment, _place_in_recording(frames, span, len(source.frames))
 
 
-def locate_in_folder(
-    source: FoundVideo, rows: Sequence[SegmentRow], notes: list[str]
-) -> list[range]:
-    """Return the positions of each row's frames, by the numbers in the names of the images."""
-    names = [frame.name for frame in source.frames]
-    numbers = np.array([*frame_names.parse_frame_numbers(names).values()])
-    if len(numbers) < len(names) or (np.diff(numbers) <= 0).any():
-        notes.append(f"the images of {source.name} have no frame numbers, so they count from 0")
-        numbers = np.arange(len(names))
-    no_times = np.array([np.nan])
-    return [locate_row(row, no_times if row.segment.is_timed else numbers, notes) for row in rows]
+@dataclass
+class RowLocator:
+    """Finds the positions of the frames of rows, and collects what there is to say about them."""
 
+    skip_bad: bool
+    notes: list[str] = field(default_factory=list)
+    bad_rows: list[BadVideo] = field(default_factory=list)
 
-def locate_row(row: SegmentRow, values: NDArray[Any], notes: list[str]) -> range:
-    """Return the positions of a row's frames, given the time or the number of each frame."""
-    segment = row.segment
-    if np.isnan(values).any():
-        raise UsageError(
-            f"{row.place}: the frames of {segment.recording} have no times. Use the columns "
-            "start_frame and end_frame."
-        )
-    span = segment.locate(values)
-    step = values[-1] - values[-2] if len(values) > 1 else 1
-    extent = f"has the frames {values[0]} to {values[-1]}"
-    if segment.is_timed:
-        extent = f"lasts {values[-1] + step:g} s"
-    if not span:
-        raise UsageError(
-            f"{row.place}: has no frames; {segment.recording} {extent}. Correct or delete the row."
-        )
-    if len(span) > MAX_VIDEO_FRAMES:
-        raise UsageError(f"{row.place}: has more than {MAX_VIDEO_FRAMES} frames. Split it.")
-    if segment.end is not None and segment.end > values[-1] + 1.5 * step:
-        notes.append(f"{row.place}: is shortened, as {segment.recording} {extent}")
-    return span
+    def locate_in_folder(
+        self, source: FoundVideo, rows: Sequence[SegmentRow]
+    ) -> dict[Segment, range]:
+        """Locate rows by the numbers in the names of the images."""
+        names = [frame.name for frame in source.frames]
+        numbers = np.array([*frame_names.parse_frame_numbers(names).values()])
+        if len(numbers) < len(names) or (np.diff(numbers) <= 0).any():
+            self.notes.append(
+                f"the images of {source.name} have no frame numbers, so they count from 0"
+            )
+            numbers = np.arange(len(names))
+        return self.locate_rows(rows, np.array([np.nan]), numbers)
+
+    def locate_rows(
+        self, rows: Sequence[SegmentRow], times: NDArray[Any], numbers: NDArray[Any]
+    ) -> dict[Segment, range]:
+        """Locate rows by the time and the number of each frame. Skipped rows are left out."""
+        if np.isnan(times).any() and (timed := [row for row in rows if row.segment.is_timed]):
+            raise UsageError(
+                f"{timed[0].place}: the frames of {timed[0].segment.recording} have no times. Use "
+                "only the columns start_frame and end_frame."
+            )
+        spans = {
+            r.segment: self._locate_row(r, times if r.segment.is_timed else numbers) for r in rows
+        }
+        return {segment: span for segment, span in spans.items() if span}
+
+    def _locate_row(self, row: SegmentRow, values: NDArray[Any]) -> range:
+        segment = row.segment
+        span = segment.locate(values)
+        step = values[-1] - values[-2] if len(values) > 1 else 1
+        extent = f"has the frames {values[0]} to {values[-1]}"
+        if segment.is_timed:
+            extent = f"lasts {values[-1] + step:g} s"
+        if not span:
+            if 0 < span.start < len(values):
+                unit = " s" if segment.is_timed else ""
+                before, after = (
+                    f"{round(v, 3):.10g}{unit}" for v in values[span.start - 1 : span.start + 1]
+                )
+                extent = f"has a gap between the frames at {before} and {after}"
+            reason = f"{row.place}: has no frames; {segment.recording} {extent}."
+            if not self.skip_bad:
+                raise UsageError(f"{reason} Correct the row, or add --skip-bad.")
+            self.bad_rows.append(BadVideo(row.place, reason))
+        elif len(span) > MAX_VIDEO_FRAMES:
+            raise UsageError(f"{row.place}: has more than {MAX_VIDEO_FRAMES} frames. Split it.")
+        elif segment.end is not None and segment.end > values[-1] + 1.5 * step:
+            self.notes.append(f"{row.place}: is shortened, as {segment.recording} {extent}")
+        return span
 
 
 def _place_in_recording(frames: Frames, span: range, total: int) -> Frames:

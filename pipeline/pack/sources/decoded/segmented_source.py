@@ -5,7 +5,6 @@ of these is dropped once its row is gone, while the store's other videos stay. E
 one table: the last that was given with `--segments` and names it.
 """
 
-import os
 from collections import Counter, defaultdict
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import closing
@@ -14,16 +13,16 @@ from typing import NamedTuple
 
 import numpy as np
 
-from vsodpipe.datasets.discovery import locations, video_lists
+from vsodpipe.datasets.discovery import locations
+from vsodpipe.datasets.segment_recordings import Match, RecordingIndex
 from vsodpipe.datasets.segments import SegmentRow
 from vsodpipe.errors import DataError, counted, few, similar
 from vsodpipe.io import video as video_files
 from vsodpipe.io.files import shorten_location
-from vsodpipe.io.text import make_name_key
 from vsodpipe.pack.source import BadVideo, ListContext, Listing, SourceSample
 from vsodpipe.pack.sources.decoded import listing, scan, segment_scan
 from vsodpipe.pack.sources.decoded.decoded_source import CollectedVideos
-from vsodpipe.pack.sources.decoded.naming import clean_name
+from vsodpipe.pack.sources.decoded.naming import clean_name, name_recordings
 from vsodpipe.pack.sources.decoded.segment_scan import RecordingRequest, RecordingScanner
 from vsodpipe.pack.sources.decoded.watched_source import WatchedSource
 from vsodpipe.pack.sources.kept_out import keep_out
@@ -76,7 +75,11 @@ class SegmentedSource(WatchedSource):
     def _collect_videos(self, context: ListContext[ScannedVideo]) -> CollectedVideos:
         tables = self._complete_old_tables(context.stored)
         table_by_url = {url: table.file for table in tables for url in table.recordings or ()}
-        assigned = list(self._assign_rows(context.stored, table_by_url))
+        notes: list[str] = []
+        bad_rows: list[BadVideo] = []
+        assigned = list(self._assign_rows(context.stored, table_by_url, notes, bad_rows))
+        for note in notes:
+            context.reporter.say(f"note: {note}")
         opened_files = {table.record.file for table in self.opened}
         described_urls = {entry.url for entry in assigned} | {
             url for url in self._by_url if table_by_url.get(redact(url)) in opened_files
@@ -97,7 +100,7 @@ class SegmentedSource(WatchedSource):
         self._new_tables[:] = self._update_tables(tables, table_by_url, map(redact, used_urls))
         if context.is_rebuilt:
             videos = self._rescan_unlisted(videos, context)
-        return CollectedVideos(videos, skipped, removed)
+        return CollectedVideos(videos, [*skipped, *bad_rows], removed)
 
     def _complete_old_tables(self, stored: Sequence[ScannedVideo]) -> list[SegmentTable]:
         """Return the stored tables. Those of earlier releases get recordings by their sources."""
@@ -210,52 +213,78 @@ class SegmentedSource(WatchedSource):
                     "the rows of one recording into one table."
                 )
 
-    def _assign_rows(
-        self, stored: Sequence[ScannedVideo], table_by_url: Mapping[str, str]
-    ) -> Iterator[AssignedRow]:
-        """Yield the rows that count, with their recordings and names. Raises DataError."""
-        # A recording may be deleted once its segments are packed.
-        recordings = {v.url: v.segment.recording for v in stored if v.segment}
-        name_counts = Counter(video.name for video in self.videos)
-        recordings = {url: name for url, name in recordings.items() if name not in name_counts}
-        for video in self.videos:
-            prefix = f"{video.path.parent.name}-" if name_counts[video.name] > 1 else ""
-            recordings[video.url] = clean_name(prefix + video.name)
-        urls_by_alias = defaultdict(set)
-        for url, name in recordings.items():
-            parts = locations.to_path(url).parts
-            for alias in (url, name, *("/".join(parts[n:]) for n in range(1, len(parts)))):
-                urls_by_alias[make_name_key(alias)].add(url)
+    def _find_recordings(
+        self, table: OpenTable, recordings: Mapping[str, str], notes: list[str], bad: list[BadVideo]
+    ) -> Iterator[tuple[str, SegmentRow]]:
+        """Yield each row of a table with the URL of its recording. Raises DataError."""
+        row_counts = Counter(row.segment.recording for row in table.rows)
+        matches = RecordingIndex(recordings).match_cells(table.file, row_counts)
+        if "" in matches:  # the table has no column for the video
+            earlier = [url for url in recordings if redact(url) in (table.record.recordings or ())]
+            matches[""] = Match(earlier if len(earlier) == 1 else list(self._by_url), True)
+        if assumed := [(cell, m.urls[0]) for cell, m in matches.items() if m.is_assumed and m.urls]:
+            pairs = [
+                f"{redact(shorten_location(url))} for {cell or 'all rows'}" for cell, url in assumed
+            ]
+            notes.append(f"{table.file}: taking {few(pairs, 2)}")
+        for row in table.rows:
+            cell = row.segment.recording
+            urls = matches[cell].urls
+            if len(urls) == 1:
+                yield urls[0], row
+            elif not cell:
+                raise DataError(
+                    f"{table.file}: has no column video, but there are {len(urls)} recordings. "
+                    "Name only its recording, or add that column."
+                )
+            elif urls:
+                raise DataError(f"{row.place}: {cell} may be {few(urls)}. Write its folder too.")
+            elif not self.skip_bad:
+                names = sorted(recordings.values())
+                hint = similar(locations.to_path(cell).stem, names) or f"There are {few(names)}."
+                raise DataError(
+                    f"{row.place}: {cell} is not among the recordings. {hint.strip()} To go on "
+                    "without such rows: --skip-bad."
+                )
+            elif count := row_counts.pop(cell, 0):
+                reason = f"{cell} is not among the recordings, and has {counted(count, 'row')}."
+                bad.append(BadVideo(row.place, f"{row.place}: {reason}"))
 
+    def _assign_rows(
+        self,
+        stored: Sequence[ScannedVideo],
+        table_by_url: Mapping[str, str],
+        notes: list[str],
+        bad: list[BadVideo],
+    ) -> Iterator[AssignedRow]:
+        """Yield the rows that count, with their recordings and names. Raises DataError.
+
+        `notes` gets what was assumed, and `bad` the videos whose rows `--skip-bad` leaves out.
+        """
+        # A recording may be deleted once its segments are packed.
+        named = name_recordings(self.videos)
+        taken_names = {*named.values(), *(video.name for video in self.videos)}
+        earlier = {video.url: video.segment.recording for video in stored if video.segment}
+        recordings = {url: name for url, name in earlier.items() if name not in taken_names} | named
         stored_rows = {(video.name, video.segment) for video in stored}
         places: dict[str, str] = {}
         table_by_url = {} if self.is_table_named else dict(table_by_url)
-        table_rows = [(table, row) for table in self.opened for row in table.rows]
-        for table, row in table_rows:
-            written = row.segment.recording
-            beside_table = video_lists.locate_entry(table.file, written)
-            urls = urls_by_alias[
-                make_name_key(written.replace("\\", "/").removeprefix("./").rstrip("/"))
-            ]
-            if beside_table in recordings or (not urls and os.path.abspath(written) in recordings):
-                urls = {beside_table if beside_table in recordings else os.path.abspath(written)}
-            if len(urls) > 1:
-                raise DataError(
-                    f"{row.place}: {written} may be {few(sorted(urls))}. Write its folder too."
-                )
-            if not urls:
-                names = sorted(recordings.values())
-                hint = similar(locations.to_path(written).stem, names) or f"There are {few(names)}."
-                raise DataError(
-                    f"{row.place}: {written} is not among the recordings. {hint.strip()}"
-                )
-            (url,) = urls
+        table_rows = [
+            (table, url, row)
+            for table in self.opened
+            for url, row in self._find_recordings(table, recordings, notes, bad)
+        ]
+        for table, url, row in table_rows:
             if table_by_url.setdefault(redact(url), table.record.file) != table.record.file:
                 continue  # a later table has taken this recording over
             segment = replace(row.segment, recording=recordings[url])
             name = clean_name(row.name or segment.default_name)
             if url not in self._by_url and (name, segment) not in stored_rows:
-                raise DataError(f"{row.place}: {url} is gone or not named. Restore or name it.")
+                reason = f"{row.place}: {url} is gone or not named."
+                if not self.skip_bad:
+                    raise DataError(f"{reason} Restore or name it, or add --skip-bad.")
+                bad.append(BadVideo(row.place, reason))
+                continue
             if (first := places.setdefault(name, row.place)) != row.place:
                 line = first.removeprefix(f"{table.file}, ")
                 raise DataError(
@@ -293,12 +322,13 @@ class SegmentedSource(WatchedSource):
     ) -> tuple[dict[str, ScannedVideo], list[BadVideo]]:
         """Scan the recordings on the cluster. Return the segments by name, and bad recordings."""
         videos: dict[str, ScannedVideo] = {}
-        skipped = []
+        skipped: list[BadVideo] = []
         notes: list[str] = []
+        moved: list[str] = []
         count = sum(len(request.rows) for request in requests)
         with context.reporter.task(f"scan {self.dataset}", count, "segment") as counter:
             results = context.cluster.map_unordered(
-                RecordingScanner(self.settings, self.masks, context.is_rebuilt),
+                RecordingScanner(self.settings, self.masks, context.is_rebuilt, self.skip_bad),
                 requests,
                 advance=counter.advance,
                 list_files=lambda r: scan.list_files([scan.ScanRequest(r.source, None, None)]),
@@ -310,7 +340,7 @@ class SegmentedSource(WatchedSource):
                         raise DataError(
                             f"{result.bad.reason} To go on without bad videos: --skip-bad."
                         )
-                    skipped += [result.bad] if result.bad else []
+                    skipped += [result.bad] if result.bad else result.bad_rows
                     for video in result.videos:
                         if (other := videos.setdefault(video.name, video)) is not video:
                             raise DataError(
@@ -318,6 +348,12 @@ class SegmentedSource(WatchedSource):
                                 f"{video.url}. Choose another name in one table."
                             )
                     notes += result.notes
+                    moved += result.moved
+        if moved:
+            context.reporter.say(
+                f"note: {counted(len(moved), 'stored row')} now get other frames, as a time within "
+                f"a millisecond of a frame means that frame: {few(moved, MAX_NOTES)}"
+            )
         for note in notes[:MAX_NOTES]:
             context.reporter.say(f"note: {note}")
         if len(notes) > MAX_NOTES:
@@ -328,14 +364,20 @@ class SegmentedSource(WatchedSource):
         """Return the sample of a dry run. The headers of the recordings give the frame counts."""
         rows_by_url = defaultdict(list)
         table_by_url = {url: t.file for t in self.tables for url in t.recordings or ()}
-        for url, row, _ in self._assign_rows((), table_by_url):
+        for url, row, _ in self._assign_rows((), table_by_url, [], []):
             rows_by_url[url].append(row)
+        if not rows_by_url:
+            raise DataError(
+                f"{self.opened[-1].file}: names none of the recordings. Check its rows."
+            )
         counts: dict[tuple[int, int], float] = defaultdict(float)
         for url, rows in rows_by_url.items():
             video = self._by_url[url]
             whole_count, size, reader = self._measure_video(video, frames)
             if length := len(video.frames):
-                spans = segment_scan.locate_in_folder(video, rows, [])
+                spans = list(
+                    segment_scan.RowLocator(self.skip_bad).locate_in_folder(video, rows).values()
+                )
             else:
                 location = locations.locate_file(url, video.stamp or locations.read_stamp(url))
                 length = video_files.length(location)

@@ -1,0 +1,87 @@
+"""Find the columns in a table of segments, by the spellings that datasets and tools publish."""
+
+import re
+from collections.abc import Sequence
+from typing import NamedTuple
+
+from vsodpipe.datasets.discovery.locations import is_video_file
+from vsodpipe.errors import DataError
+
+_WORDS = (("start", "begin", "from"), ("end", "stop", "to"))
+"""What stands for `{}` in the spellings of a start, and of an end."""
+SPELLINGS = {
+    "seconds": (
+        *("{}", "{}time", "{}seconds", "{}sec", "{}secs", "{}times", "time{}", "{}timestamp"),
+        "{}s",  # BORIS: Start (s)
+        "{}realigned",  # How2Sign
+        *("{}timeseconds", "{}timecode"),  # PySceneDetect
+        *("{}timessmsec", "{}timehhmmssms"),  # ELAN: Begin Time - ss.msec
+    ),
+    "milliseconds": ("{}ms", "{}msec", "{}timems", "{}timemsec"),
+    "frames": ("{}frame", "frame{}"),
+    "video": (
+        *("video", "videopath", "videofile", "videoname", "mediafilename", "mediafile"),
+        *("mediafilepath", "filepath", "filename", "file", "path", "recording"),
+        *("videoid", "youtubeid"),  # EPIC-KITCHENS, Kinetics
+    ),
+}
+"""The names of columns without case, blanks and punctuation. An earlier one is preferred."""
+NEEDED_HEADER = "video,start,end"
+
+
+class Columns(NamedTuple):
+    """The positions of the columns that are read."""
+
+    times: tuple[int, int] | None
+    frames: tuple[int, int] | None
+    is_in_milliseconds: bool = False
+    video: int | None = None
+    name: int | None = None
+
+    def describe(self, header: Sequence[str]) -> str | None:
+        """Return which columns are taken; None if the table has only our own names."""
+        start, end = self.times or self.frames or (None, None)
+        roles = {"video": self.video, "start": start, "end": end, "name": self.name}
+        taken = {role: header[n] for role, n in roles.items() if n is not None}
+        unit = "" if self.times else "frame"
+        is_usual = all(normalise(text) in (role, role + unit) for role, text in taken.items())
+        if is_usual and not (self.times and self.frames):
+            return None
+        text = ", ".join(f"{title!r} as {role}" for role, title in taken.items())
+        return (
+            f"{text}; frame numbers only in rows without times"
+            if self.times and self.frames
+            else text
+        )
+
+
+def normalise(title: str) -> str:
+    return re.sub(r"[\W_]", "", title.lower())
+
+
+def find_columns(file: str, header: Sequence[str], first_row: Sequence[str]) -> Columns | None:
+    """Return the columns of a `header`; None if it has no start and end. Raises DataError."""
+    titles = list(map(normalise, header))
+
+    def find(spellings: Sequence[str]) -> int | None:
+        title = next((spelling for spelling in spellings if spelling in titles), None)
+        if title is not None and titles.count(title) > 1:
+            raise DataError(f"{file}: has the column {title} twice. Rename one.")
+        return None if title is None else titles.index(title)
+
+    def find_bounds(unit: str) -> tuple[int, int] | None:
+        forms = SPELLINGS[unit]
+        start, end = (find([f.format(word) for f in forms for word in words]) for words in _WORDS)
+        return None if start is None or end is None else (start, end)
+
+    seconds, frames = find_bounds("seconds"), find_bounds("frames")
+    times = seconds or find_bounds("milliseconds")
+    if not (times or frames):
+        return None
+    # A column of file names comes before one of IDs, whatever its title.
+    files = [n for n, cell in enumerate(first_row[: len(titles)]) if is_video_file(cell)]
+    file_titles = [title for title in SPELLINGS["video"] if title in (titles[n] for n in files)]
+    video = find(["video", *file_titles])
+    if video is None:
+        video = files[0] if files else find(SPELLINGS["video"])
+    return Columns(times, frames, seconds is None, video, find(["name"]))

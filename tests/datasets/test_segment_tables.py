@@ -1,0 +1,107 @@
+"""Tables of segments with the headers that datasets and tools publish."""
+
+from fractions import Fraction
+
+import numpy as np
+import pytest
+
+from vsodpipe.datasets.segment_recordings import RecordingIndex
+from vsodpipe.datasets.segments import Segment, read_table
+from vsodpipe.errors import DataError
+
+BORIS = (
+    "Observation id,Source,Time offset (s),Behavior,Behavior type,Start (s),Stop (s),Duration (s),"
+    "Media file name,Image index start,Image index stop\n"
+    "one,player #1:C:/a/walk.mp4,0.000,run,STATE,3723.5,3725.25,1.75,C:/a/walk.mp4,NA,NA\n"
+    "one,player #1:C:/a/walk.mp4,0.000,jump,POINT,7.000,7.000,NA,C:/a/walk.mp4,NA,NA\n"
+    "one,player #1:C:/a/walk.mp4,0.000,sniff,STATE,3723.5,3725.25,1.75,C:/a/walk.mp4,NA,NA"
+)
+TABLES = {
+    "EPIC-KITCHENS": (
+        "narration_id,participant_id,video_id,narration_timestamp,start_timestamp,stop_timestamp,"
+        "start_frame,stop_frame,all_nouns\n"
+        "P01_01_0,P01,P01_01,00:00:01.089,01:02:03.50,01:02:05.25,8,202,\"['a', 'b']\"",
+        "P01_01",
+        "'video_id' as video, 'start_timestamp' as start, 'stop_timestamp' as end",
+    ),
+    "Kinetics": (
+        "label,youtube_id,time_start,time_end,split\nsurfing,--6bJUbfpnQ,3723.5,3725.25,train",
+        "--6bJUbfpnQ",
+        "'youtube_id' as video",
+    ),
+    "How2Sign": (
+        "VIDEO_ID\tVIDEO_NAME\tSENTENCE_ID\tSTART_REALIGNED\tEND_REALIGNED\tSENTENCE\n"
+        "a\ta-5-rgb_front\ta_10\t3723.5\t3725.25\tWell, I call them; that's it.",
+        "a-5-rgb_front",
+        "'VIDEO_NAME' as video",
+    ),
+    "PySceneDetect": (
+        "Timecode List:,01:02:03.500\nScene Number,Start Frame,Start Timecode,Start Time (seconds),"
+        "End Frame,End Timecode,End Time (seconds),Length (frames)\n"
+        "1,9,01:02:03.500,3723.500,20,01:02:05.250,3725.250,12",
+        "",
+        "'End Time (seconds)' as end; frame numbers only in rows without times",
+    ),
+    "LosslessCut": ("Start,End,Name\n3723.5,3725.25,", "", None),
+    "LosslessCut without a header": ("3723.5,3725.25,", "", "has no header"),
+    "ELAN": (
+        "Begin Time - hh:mm:ss.ms\tEnd Time - hh:mm:ss.ms\tDuration - msec\tgesture\tFile\n"
+        "01:02:03.500\t01:02:05.250\t1750\t\twalk.eaf",
+        "walk.eaf",
+        "'File' as video",
+    ),
+    "ELAN in milliseconds": (
+        "\tBegin Time - msec\tEnd Time - msec\n0\t3723500\t3725250",
+        "",
+        "'Begin Time - msec' as start",
+    ),
+    "BORIS": (BORIS, "C:/a/walk.mp4", "left out 1 row without a duration: line 3"),
+}
+
+
+@pytest.mark.parametrize("form", TABLES)
+def test_published_tables(tmp_path, form):
+    text, video, note = TABLES[form]
+    (file := tmp_path / "table.csv").write_text(text)
+    notes = []
+    (row,) = read_table(str(file), notes.append)
+    assert row.segment == Segment(video, 3723.5, 3725.25, is_timed=True)
+    assert note in "".join(notes) if note else not notes
+
+
+def test_tables_that_cannot_be_read_show_the_header(tmp_path):
+    for text in (
+        "Time,Media file path,Behavior,Status\n1.5,a.mp4,run,START\n2.5,a.mp4,run,STOP",
+        "1,2,3\n4,5,6",
+        BORIS.replace("0.000,run", "2.500,run"),
+        BORIS.replace("#1:C:/a/walk.mp4", "#1:C:/a/one.mp4;C:/a/walk.mp4"),
+    ):
+        (file := tmp_path / "table.csv").write_text(text)
+        with pytest.raises(DataError, match="header video,start,end"):
+            read_table(str(file))
+
+
+def test_repeated_labels_of_an_editor_get_their_bounds(tmp_path):
+    (file := tmp_path / "table.csv").write_text(",1.5,goal\n2,3,save\n4,,goal")
+    assert [row.name for row in read_table(str(file))] == ["goal_0s-1.5s", "save", "goal_4s-end"]
+
+
+@pytest.mark.parametrize("rate", [Fraction(24000, 1001), 30, 60, 960])
+def test_a_rounded_time_means_its_frame(rate):
+    times = np.arange(200) / float(rate)
+    for values, bounds in ((times, times.round(3)), (times.round(3), times)):
+        spans = [Segment("a", *bounds[n : n + 2], True).locate(values) for n in range(199)]
+        assert spans == [range(n, n + 1) for n in range(199)]
+    assert Segment("a", 1.0012, None, True).locate(np.arange(3.0)) == range(2, 3)
+
+
+def test_paths_of_another_machine_fit_by_their_end():
+    index = RecordingIndex({"/here/day2/a.mp4": "a", "/here/day2/b.mp4": "b"})
+    cells = ["C:\\x\\day1\\a.mp4", "/gone/day2/a.mp4", "day1/b.mp4", "b.eaf"]
+    matches = index.match_cells("/here/table.csv", cells)
+    assert [m.urls for m in matches.values()] == [
+        [],
+        ["/here/day2/a.mp4"],
+        [],
+        ["/here/day2/b.mp4"],
+    ]
