@@ -5,7 +5,9 @@ other engine gets uint8 arrays through `Engine.clip`.
 """
 
 import math
-from collections.abc import Iterable, Iterator, Sequence
+import os
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from copy import deepcopy
 from typing import TYPE_CHECKING, Any, Literal, Never, overload
 
 import numpy as np
@@ -13,7 +15,7 @@ import torch
 from torch import Tensor
 
 from vsodpipe import flows
-from vsodpipe.errors import UsageError, VsodpipeError
+from vsodpipe.errors import UsageError, VsodpipeError, WeightsError
 from vsodpipe.flows import tensor_frames
 from vsodpipe.flows.engines.resized import Resized, fit_size, unwrap_engine
 from vsodpipe.flows.function import Function
@@ -60,9 +62,15 @@ class FlowEstimator:
         device = options.pop("device", None)
         if device is not None:
             options["device"] = devices.resolve_device(device)
+        weights = options.get("weights")
+        if isinstance(weights, Mapping):  # the caller may go on to train these tensors
+            options["weights"] = deepcopy(weights)
+        elif isinstance(weights, str | os.PathLike) and os.path.isfile(weights):
+            options["weights"] = os.path.abspath(weights)  # a copy may load it from another folder
         self._choice = engine
         self._options = options
         self._engine: flows.Engine | None = self._create_engine()
+        self._weights_sha256 = self._engine.fingerprint.get("weights_sha256")
         self._copies: dict[torch.device, Any] = {}
         """RAFT on each device that frames have come from."""
         self._has_checked_floats = False
@@ -223,7 +231,13 @@ class FlowEstimator:
 
     def _get_engine(self) -> flows.Engine:
         if self._engine is None:
-            self._engine = self._create_engine()
+            engine = self._create_engine()
+            if engine.fingerprint.get("weights_sha256") != self._weights_sha256:
+                raise WeightsError(
+                    f"weights: {self._options.get('weights')} has changed since the FlowEstimator "
+                    "was created, so this copy would give other flow. Create a new FlowEstimator."
+                )
+            self._engine = engine
         return self._engine
 
     def _place_engine(self, raft: Any, device: torch.device) -> Any:

@@ -54,7 +54,7 @@ class FunctionEngine:
                 f"{self._name}: expected flow (H, W, 2) = {(*frame.shape[:2], 2)}, got "
                 f"{flow.shape}. Return (u, v) of every pixel of the frame."
             )
-        return flow.astype(np.float32, copy=False)
+        return flow.astype(np.float32)  # a copy, since the function may reuse its array
 
 
 def create_from_function(function: Function) -> Engine:

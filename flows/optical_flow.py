@@ -66,6 +66,11 @@ def optical_flow(
         >>> for flow in vp.optical_flow("video.mp4", engine="dis"):
         ...     u, v = flow[..., 0], flow[..., 1]
     """
+    if type(engine).__name__ == "FlowEstimator":  # without importing torch
+        raise UsageError(
+            "engine: a FlowEstimator takes tensors, as in estimate(clips). For a video, pass the "
+            "engine's name and options, as in vp.optical_flow(video, 'raft_large', updates=12)."
+        )
     if not hasattr(engine, "clip"):
         engine = flows.create(engine, **options)
     elif options:

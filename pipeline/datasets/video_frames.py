@@ -41,6 +41,11 @@ def read_frames(video: Video) -> Iterator[NDArray[np.uint8]]:
                 f"video: expected a file, a folder or several frames, got {description}. "
                 f"{_propose_frames(shape or ())}"
             )
+        if isinstance(video, list | tuple) and video and getattr(video[0], "ndim", 0) > 3:
+            raise UsageError(
+                f"video: expected frames, got batches of shape {tuple(video[0].shape)}. For the "
+                "flow of batches of pairs, call vp.FlowEstimator(engine)(first, second)."
+            )
         return map(to_rgb, video)
     return find_single_video(video).images()
 

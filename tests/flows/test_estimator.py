@@ -13,7 +13,7 @@ import vsodpipe as vp
 from helpers.raft_clips import assert_same_flow, made_clip, network
 from helpers.slow import slow_except
 from vsodpipe import flows
-from vsodpipe.errors import UsageError
+from vsodpipe.errors import UsageError, WeightsError
 from vsodpipe.flows.engines.raft import stream
 from vsodpipe.flows.engines.raft.engine import Raft
 
@@ -66,6 +66,26 @@ def test_clips_give_the_flow_of_optical_flow(options, size, more, threads, two_t
         np.testing.assert_allclose(found, wanted, rtol=0, atol=0.02 if more else 1e-3)
 
 
+def test_padded_and_shrunk_frames_give_the_flow_of_optical_flow(options):
+    clip = make_clips(1, 2, 21, 90)[0]  # becomes 9x40, so each axis has a scale of its own
+    estimate = vp.FlowEstimator("raft_small", **options, max_side=40)
+    (expected,) = vp.optical_flow(clip, "raft_small", **options, max_side=40)
+    np.testing.assert_allclose(estimate(clip)[0].movedim(0, -1), expected, rtol=0, atol=0.005)
+
+
+def test_a_function_may_reuse_its_array():
+    buffer = np.zeros((6, 9, 2), np.float32)
+
+    def fill_buffer(first, second):
+        buffer[:] = subtract_frames(first, second)
+        return buffer
+
+    clips = make_clips(1, 3, 6, 9)
+    found = vp.FlowEstimator(fill_buffer)(clips, direction="both")
+    expected = vp.FlowEstimator(subtract_frames)(clips, direction="both")
+    assert torch.stack(found).equal(torch.stack(expected))
+
+
 def test_any_engine_gets_each_pair_as_uint8():
     clips = make_clips(2, 3, 6, 9)
     estimate = vp.FlowEstimator(subtract_frames, value_range=(-1, 1))
@@ -75,6 +95,7 @@ def test_any_engine_gets_each_pair_as_uint8():
     assert backward.equal(later[:, :, :2] - 2 * earlier[:, :, 1:])
     assert estimate(clips[:, :-1], clips[:, 1:], direction="backward").equal(backward)
     assert estimate(clips[0, :, :1]).equal((earlier - 2 * later)[0, :, [0, 0]])
+    assert pickle.loads(pickle.dumps(estimate))(clips / 127.5 - 1).equal(forward)
     assert estimate(clips[:, :1]).shape == (2, 0, 2, 6, 9)
     assert estimate(clips[:0], clips[:0]).shape == (0, 3, 2, 6, 9)
 
@@ -111,6 +132,40 @@ def test_copies_and_compiled_callers_give_the_same_flow(options):
     compiled = torch.compile(lambda clips: estimate(clips) * 1, backend="eager")
     for other in (copy.deepcopy(estimate), pickle.loads(pickle.dumps(estimate)), compiled):
         assert other(clips).equal(expected)
+
+
+@pytest.mark.slow
+def test_copies_keep_the_weights_that_were_given(options, tmp_path, monkeypatch):
+    clips = make_clips(1, 2, 16, 24)
+    state = copy.deepcopy(options["weights"])
+    torch.save(state, tmp_path / "last.pth")
+    monkeypatch.chdir(tmp_path)
+    of_state = vp.FlowEstimator("raft_small", weights=state, updates=2)
+    of_file = vp.FlowEstimator("raft_small", weights="last.pth", updates=2)
+    expected = of_state(clips)
+    for tensor in state.values():
+        tensor.mul_(2)
+    monkeypatch.chdir(tmp_path.parent)
+    for estimate in (of_state, of_file):
+        assert copy.deepcopy(estimate)(clips).equal(expected)
+    torch.save(state, tmp_path / "last.pth")
+    with pytest.raises(WeightsError, match="last.pth has changed since"):
+        copy.deepcopy(of_file)(clips)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("size", [(16, 24), (520, 600)])  # correlation in full, and on demand
+def test_the_default_device_and_dtype_do_not_change_the_flow(options, size, tmp_path):
+    clips = make_clips(1, 2, *size)
+    torch.save(options["weights"], tmp_path / "raft.pth")
+    settings = {**options, "weights": tmp_path / "raft.pth", "batch": 1}
+    torch.set_default_dtype(torch.bfloat16)
+    try:
+        with torch.device("meta"):
+            found = vp.FlowEstimator("raft_small", **settings)(clips)
+    finally:
+        torch.set_default_dtype(torch.float32)
+    assert found.equal(vp.FlowEstimator("raft_small", **settings)(clips))
 
 
 @pytest.mark.slow
@@ -189,8 +244,10 @@ def test_the_range_is_checked_once():
 
 
 def test_optical_flow_names_the_estimator_for_batches():
-    for arguments in ((FRAMES, FRAMES), (FRAMES[None],)):
+    for arguments in ((FRAMES, FRAMES), ([FRAMES, FRAMES],), (FRAMES[None],)):
         with pytest.raises(UsageError, match="vp.FlowEstimator"):
             vp.optical_flow(*arguments, engine="dis")
     with pytest.raises(UsageError, match=r"list\(clip\)"):
         vp.optical_flow(FRAMES[:, 0], "dis")
+    with pytest.raises(UsageError, match="the engine's name and options"):
+        vp.optical_flow(FRAMES, vp.FlowEstimator(subtract_frames))

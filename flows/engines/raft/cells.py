@@ -65,7 +65,7 @@ class CellGrid:
         """The rows of the target's features in each cell's patch, (cells, patch_side ** 2)."""
         self._patch_weights = (pixels >= 0).float()
         """0 where a patch is outside its level, and else 1."""
-        layout = copy_to_device(torch.tensor(layouts), device)
+        layout = copy_to_device(torch.tensor(layouts, device="cpu"), device)
         self._first_cells = layout[:, 0]
         self._cells_per_row = layout[:, 1]
         self._limits = layout[:, 2:].float()

@@ -95,7 +95,8 @@ class Raft:
         check_whole(f"{name} batch", 1 if batch is None else batch, 1)
         _check_tolerance(name, tolerance)
         _check_precision(precision, device)
-        state, source, identity, digest = load_weights(name, weights, untrained)
+        with torch.device("cpu"):  # not the caller's default device
+            state, source, identity, digest = load_weights(name, weights, untrained)
         self.device = device
         self.is_trained = source != RANDOM_SOURCE
         self._build_network = partial(build_network, name, state, source)

@@ -110,7 +110,8 @@ class FullVolume(_StoredVolume):
         offsets = torch.stack(torch.meshgrid(steps, steps, indexing="ij")).flatten(1)
         # pixel size of each level in the -1..1 range of grid_sample, (2, 1)
         pixels = [[[2 / (w - 1)], [2 / (h - 1)]] for h, w in self._sizes]
-        self._pixels = copy_to_device(torch.tensor(pixels, dtype=like.dtype), like.device).unbind()
+        on_host = torch.tensor(pixels, dtype=like.dtype, device="cpu")
+        self._pixels = copy_to_device(on_host, like.device).unbind()
         self._offsets = [offsets * pixel for pixel in self._pixels]
         self._window = 2 * radius + 1
         # reused by all lookups: allocating it each time is slow
@@ -168,7 +169,9 @@ class CachedVolume(_StoredVolume):
         radius = self._radius
         # windows far outside only see zeros; clamped so that they fit into integers
         pixels = pixels.clamp(-radius - 2, max(h, w) + radius).long()
-        x, y = (pixels[:, :, None] + torch.arange(-radius, radius + 2)).unbind(1)
+        x, y = (
+            pixels[:, :, None] + torch.arange(-radius, radius + 2, device=pixels.device)
+        ).unbind(1)
         # x varies along the first axis, as in torchvision's index_pyramid.
         is_inside = ((x >= 0) & (x < w))[:, :, None] & ((y >= 0) & (y < h))[:, None]
         line_starts = (rows[:, None] * h + y.clamp_(0, h - 1)) * w
@@ -182,7 +185,9 @@ class OnDemandVolume:
 
     def __init__(self, size: tuple[int, int], levels: int, radius: int, like: Tensor) -> None:
         self._grid = CellGrid(_list_pyramid_sizes(size, levels), radius, like.device)
-        scales = torch.tensor([[0.5**level] for level in range(levels)], dtype=like.dtype)
+        scales = torch.tensor(
+            [[0.5**level] for level in range(levels)], dtype=like.dtype, device="cpu"
+        )
         self._scales = copy_to_device(scales, like.device)
         self._features: list[tuple[Tensor, list[Tensor]]] = []
 

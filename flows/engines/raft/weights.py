@@ -202,7 +202,7 @@ def download_pretrained(record: Any) -> Path:
 def _initialise_network(name: str) -> optical_flow.RAFT:
     """Return the network `name` with random weights; the caller's generator stays as it is."""
     with torch.random.fork_rng(devices=[]), torch.device("cpu"):
-        return NETWORKS[name]()
+        return NETWORKS[name]().float()  # the caller's default dtype could round the weights
 
 
 def build_network(name: str, state: dict[str, torch.Tensor], source: str) -> optical_flow.RAFT:

@@ -163,7 +163,7 @@ class _ColumnConvolution:
 
 def _make_vandermonde(count: int) -> Tensor:
     """Return the powers 0 to `count` - 1 of every point; at infinity only the highest."""
-    points = torch.tensor(_POINTS, dtype=torch.float64)
-    infinity = torch.zeros(1, count, dtype=torch.float64)
+    points = torch.tensor(_POINTS, dtype=torch.float64, device="cpu")
+    infinity = points.new_zeros(1, count)
     infinity[0, -1] = 1
     return torch.cat([torch.vander(points, count, increasing=True), infinity])
