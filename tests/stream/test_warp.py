@@ -28,6 +28,7 @@ def test_arrays_come_back_as_arrays(shape):
     for form in (flow, torch.tensor(flow), torch.tensor(flow).movedim(-1, -3), list(flow)):
         warped = vp.warp(images, form)
         assert warped.dtype == np.uint8 and np.array_equal(warped, expected)
+    assert not vp.warp(images, flow, padding_mode="zeros").take(0, len(leading)).any()
     with pytest.raises(UsageError, match="with any channels last"):
         vp.warp(np.zeros((3, 5, 7)), flow)
 
@@ -41,6 +42,14 @@ def test_tensors_take_the_flow_of_optical_flow():
     for form in (flow, flow.astype(float), torch.from_numpy(flow), vectors):
         typed = vp.Flow(form)
         assert type(typed) is vp.Flow and typed.dtype == torch.float32 and typed.equal(vectors)
+
+
+def test_flow_keeps_images_as_bytes_and_warns_of_the_units_of_a_store():
+    assert vp.Flow(np.zeros((5, 7, 3), np.uint8)).dtype == torch.uint8
+    stored = np.zeros((2, 5, 7), np.int16)
+    for form in (stored, torch.from_numpy(stored)):
+        with pytest.warns(UserWarning, match="flow / 64"):
+            vp.Flow(form)
 
 
 def test_labels_are_not_mixed_unless_asked():

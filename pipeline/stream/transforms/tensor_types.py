@@ -9,6 +9,7 @@ Flow is either *vectors* (2 channels) or a colour *image* (3 channels, white for
 read the dataset's settings from `current_state`, which is None outside of a dataset's transform.
 """
 
+import warnings
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from inspect import signature
@@ -20,7 +21,7 @@ from torch import Tensor
 from torchvision import tv_tensors
 from torchvision.transforms.v2 import functional as F
 
-from vsodpipe.arrays import TABLE, Array
+from vsodpipe.arrays import STEPS, TABLE, Array
 from vsodpipe.errors import UsageError
 from vsodpipe.models.recipe import FLOW_KEYS
 from vsodpipe.stream.arguments import VECTOR_KEYS
@@ -64,6 +65,12 @@ class Flow(AuxiliaryImage):
 
     def __new__(cls, *arguments: Any, **keywords: Any) -> Self:
         if len(arguments) == 1:
+            if str(getattr(arguments[0], "dtype", "")) in ("int16", "torch.int16"):
+                warnings.warn(
+                    "Flow takes these int16 vectors as pixels. For the vectors of a Store, pass "
+                    f"flow / {STEPS}; for pixels, pass floats.",
+                    stacklevel=2,
+                )
             arguments = (_move_channels_first(arguments[0]),)
         return super().__new__(cls, *arguments, **keywords)
 

@@ -183,6 +183,14 @@ def test_tensors_and_iterators_with_the_flow_of_each_pair_give_the_same_store(fo
     assert Store(URL).fingerprint == Store(f"expected/{URL}").fingerprint
 
 
+def test_a_worker_of_a_cluster_gets_the_completed_flow():
+    video = {"flow_backward": np.arange(3.0).reshape(3, 1, 1, 1) * np.ones((*SIZE, 2))}
+    array = columns.parse_key("cat", "flow_backward")
+    column = columns.Column({"cat": video}, "cat", "flow_backward", array).fit_length(4)
+    sent = column.select_frames([1, 2, 3])
+    assert [flow[0, 0, 0] for flow in sent.read_frames([1, 2, 3], SIZE)] == [0, 1, 2]
+
+
 def test_two_keys_cannot_share_an_iterator():
     frames = iter(make_video()["img"])
     with pytest.raises(vp.VsodpipeError, match="key flow: .* got 0. An iterator can be read only"):
@@ -231,14 +239,16 @@ def test_the_working_folder_may_be_read_only(monkeypatch):
 
 def test_a_store_is_read_by_names_slices_and_negative_positions():
     frames = make_video()["img"]
-    write([("ant", {"img": frames[:2] // 2}), ("cat", {"img": frames})])
+    write(
+        [("ant", {"img": frames[:2] // 2}), ("cat", {"img": frames}), ("dog", {"img": frames[:1]})]
+    )
     store = vp.Store(Path(URL))
-    for video in ("cat", "lab_train/cat", 1, -1):
+    for video in ("cat", "lab_train/cat", 1, -2):
         for chosen in (slice(1, 99, 2), slice(None, None, -1), slice(3, 3), [-1, 0, -6]):
             assert np.array_equal(store.read_clip(video, chosen, "img"), frames[chosen])
     assert np.array_equal(store.read("ant", -1, "img"), frames[1] // 2)
     assert store.frames("ant") == ["00000", "00001"]
-    for video, frame in (("cat", -7), ("ant", 2), (2, 0), (-3, 0)):
+    for video, frame in (("cat", -7), ("ant", 2), (3, 0), (-4, 0)):
         with pytest.raises(IndexError):
             store.read(video, frame, "img")
     with pytest.raises(vp.VsodpipeError, match="Did you mean cat"):
@@ -259,6 +269,7 @@ def test_bad_calls_leave_no_files():
         ({"cat": {**video, "flow": flow[2:]}}, {}, "expected 6 frames like img, got 4"),
         ({"cat": {**video, "flow": zip(flow, flow, strict=True)}}, {}, "flow_backward apart"),
         ({"cat": {**video, "flow": np.zeros((6, 2, *SIZE), np.int16)}}, {}, r"1, -1\) / 64"),
+        ({"cat": {**video, "flow": torch.zeros(6, 2, *SIZE).short()}}, {}, r"1, -1\) / 64"),
         (iter([("cat", video), ("cat", video)]), {}, "given twice"),
         (iter([("bee", video), ("cat", {"img": [0]})]), {}, "video cat, key img, frame 0"),
         ({"cat": {**video, "a:mask": flow[..., 0], "a:float": flow[..., 0]}}, {}, "the role mask"),

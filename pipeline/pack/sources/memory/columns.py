@@ -206,6 +206,8 @@ class Column:
             return frame
         if channels == 1:
             return frame[0]
+        if self.array.is_vectors and frame.dtype == np.int16:  # of a Store, and not in pixels
+            return frame
         return frame if frame.shape[2] == channels else frame.transpose(1, 2, 0)
 
     def _read_from_block(self, value: Any, number: int, length: int) -> Any:
@@ -313,8 +315,9 @@ class Column:
             return ""
         if channels == 1:
             return " Pass frames[:, 0]."
-        is_stored_flow = self.array.is_vectors and frame.dtype == np.int16
-        return f" Pass np.moveaxis(frames, 1, -1){f' / {arrays.STEPS}' if is_stored_flow else ''}."
+        if self.array.is_vectors and frame.dtype == np.int16:  # of a Store, perhaps as a tensor
+            return f" Pass np.moveaxis(np.asarray(frames), 1, -1) / {arrays.STEPS}."
+        return " Pass np.moveaxis(frames, 1, -1)."
 
 
 def _choose_block_length(value: Any) -> int:
