@@ -136,7 +136,7 @@ def split_source(
             parts = _split_dataset(split, held_out[split.dataset], hold_out, reporter)
         splits += parts
         roots |= {part.dataset: dataset.root for part in parts}
-    _warn_if_far_from_fraction(splitter, held_out, hold_out.fraction, format_command, reporter)
+    _warn_if_far_from_fraction(splitter, held_out, hold_out, format_command, reporter)
     manifest = source.manifest.model_copy(update={"datasets": tuple(splits)})
     return replace(source, manifest=manifest, roots=roots if source.roots else {})
 
@@ -398,11 +398,12 @@ def _warn_of_moved_segments(
 def _warn_if_far_from_fraction(
     splitter: Splitter,
     held_out: Mapping[str, Collection[str]],
-    fraction: float,
+    hold_out: HoldOut,
     format_command: Callable[[int], str],
     reporter: Reporter,
 ) -> None:
-    """Warn of datasets whose held-out share is far from `fraction`, and propose a better seed."""
+    """Warn of datasets whose held-out share is far from the fraction, and propose a better seed."""
+    fraction = hold_out.fraction
     target_counts = {s.dataset: max(1, round(fraction * len(s.videos))) for s in splitter.splits}
 
     def measure_deviation(videos: Mapping[str, Collection[str]]) -> int:
@@ -418,6 +419,7 @@ def _warn_if_far_from_fraction(
     best_deviation, seed = min(
         (measure_deviation(splitter.choose_all(HoldOut(fraction, seed), silent)), seed)
         for seed in range(SEEDS_TRIED)
+        if seed != hold_out.seed  # with which the manifest keeps its earlier sides
     )
     advice = (
         f" {format_command(seed)} comes closer."

@@ -276,6 +276,8 @@ def _make_records(
             origin["trained_on"] = True
         if video.name in seen.related:
             origin["trained_on_recording"] = True
+        if video.name in seen.doubtful:
+            origin["maybe_trained_on_recording"] = True
         if video.name in selecting:
             origin["chosen_on"] = True
         if variant := choose.name_variant(saved.stage.name):
@@ -303,6 +305,12 @@ def _find_leaked_videos(
         reporter.warn(
             f"{split.dataset}: the network was trained on other parts of the recordings of {share} "
             f"({few(seen.related)}), so those scores are optimistic."
+        )
+    if seen.doubtful:
+        reporter.warn(
+            f"{split.dataset}: the recordings of {few(seen.doubtful)} have the name or the "
+            "checksum of a training recording, but not both. If they are renamed or converted "
+            "copies, those scores are optimistic."
         )
     selecting = seen_videos.find_selection_videos(saved, dataset)
     if selecting:

@@ -33,6 +33,8 @@ class SeenVideos(NamedTuple):
     """Those with training frames, including copies."""
     related: list[str]
     """Further ones, whose recordings have other parts among the training videos."""
+    doubtful: list[str]
+    """Further segments, whose recording has either the name or the checksum of a training one."""
 
 
 def find_seen_videos(saved: checkpoint.Checkpoint, dataset: Dataset) -> SeenVideos:
@@ -44,7 +46,7 @@ def find_seen_videos(saved: checkpoint.Checkpoint, dataset: Dataset) -> SeenVide
     recorded = saved.provenance.get("trained_on")
     if recorded is None:
         published = dataset.name in saved.stage.data.datasets
-        return SeenVideos([video.name for video in dataset.videos] if published else [], [])
+        return SeenVideos([video.name for video in dataset.videos] if published else [], [], [])
     by_stage = {}
     by_dataset: dict[str, VideoHashes] = {}
     try:
@@ -54,7 +56,8 @@ def find_seen_videos(saved: checkpoint.Checkpoint, dataset: Dataset) -> SeenVide
                 by_dataset.setdefault(name, {}).update(videos)
             if stage == saved.stage.name:
                 break
-        relations = _relate_to_known(saved, by_stage, dataset)
+        extents = list(_list_known_extents(saved, by_stage, dataset))
+        relations = _relate_to_known(by_stage, extents, dataset)
         shared = count_shared_frames(_find_unchanged(by_dataset, dataset.source), dataset)
     except (AttributeError, TypeError, ValueError) as error:
         raise WeightsError(f"{saved.file}: corrupt record of its training data.") from error
@@ -64,7 +67,24 @@ def find_seen_videos(saved: checkpoint.Checkpoint, dataset: Dataset) -> SeenVide
     return SeenVideos(
         trained=[name for name, relation in relations.items() if relation is Relation.FRAMES],
         related=[name for name, r in relations.items() if Relation.NONE < r < Relation.FRAMES],
+        doubtful=[name for name in _find_similar_segments(extents, dataset) if not relations[name]],
     )
+
+
+def _find_similar_segments(known: Sequence[tuple[str, Extent]], dataset: Dataset) -> list[str]:
+    """Return the segments whose recording has the name or the checksum of a `known` one.
+
+    One of the two is no proof: cameras repeat their file names, and folders may begin with the same
+    image. But it is all that remains of a recording that was renamed, remuxed or encoded again.
+    """
+    recordings = {extent.recording for _, extent in known}
+    checksums = {extent.checksum for _, extent in known if extent.checksum}
+    extents = {video.name: video.extent for video in dataset.videos}
+    return [
+        name
+        for name, extent in extents.items()
+        if extent.is_segment and (extent.recording in recordings or extent.checksum in checksums)
+    ]
 
 
 def find_selection_videos(saved: checkpoint.Checkpoint, dataset: Dataset) -> list[str]:
@@ -81,14 +101,17 @@ def find_selection_videos(saved: checkpoint.Checkpoint, dataset: Dataset) -> lis
             name: dict.fromkeys(videos) for name, videos in chosen_on.items()
         }
         known |= saved.provenance.get("validated_on", {}).get(stage, {})
-        relations = _relate_to_known(saved, {stage: known}, dataset)
+        extents = list(_list_known_extents(saved, {stage: known}, dataset))
+        relations = _relate_to_known({stage: known}, extents, dataset)
     except (AttributeError, TypeError, ValueError) as error:
         raise WeightsError(f"{saved.file}: corrupt record of its validation data.") from error
     return [name for name, relation in relations.items() if relation >= Relation.RECORDING]
 
 
 def _relate_to_known(
-    saved: checkpoint.Checkpoint, known: Mapping[str, Mapping[str, VideoHashes]], dataset: Dataset
+    known: Mapping[str, Mapping[str, VideoHashes]],
+    extents: Sequence[tuple[str, Extent]],
+    dataset: Dataset,
 ) -> dict[str, Relation]:
     """Return video of `dataset` -> its closest relation to `known`: stage -> dataset -> videos."""
     origin = dataset.split.original_name
@@ -97,7 +120,7 @@ def _relate_to_known(
         own_names.append(f"{origin}_train")
     index = RecordingIndex(
         (name, place_video(origin if name in own_names else name, extent))
-        for name, extent in _list_known_extents(saved, known, dataset)
+        for name, extent in extents
     )
     digests = {
         digest

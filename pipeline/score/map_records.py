@@ -93,6 +93,8 @@ class MapDetails(InferenceCost, total=False):
     """Present if the network was trained on this video."""
     trained_on_recording: bool
     """Present if it was trained only on other parts of this video's recording."""
+    maybe_trained_on_recording: bool
+    """Present if that recording has either the name or the checksum of a training recording."""
     chosen_on: bool
     """Present if this video was among the validation data that selected the checkpoint."""
     variant: str

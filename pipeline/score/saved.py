@@ -229,6 +229,11 @@ def collect_notes(folder: Folder, reporter: Reporter) -> list[str]:
             f"{folder.path}: the network was trained on other parts of the recordings of "
             f"{few(related)}."
         )
+    if doubtful := [n for n, entry in details.items() if entry.get("maybe_trained_on_recording")]:
+        reporter.warn(
+            f"{folder.path}: the network may have been trained on renamed or converted copies of "
+            f"the recordings of {few(doubtful)}."
+        )
     if selecting := [name for name, entry in details.items() if entry.get("chosen_on")]:
         count = format_share(len(selecting), len(folder.dataset.videos), "video")
         remarks.append(f"checkpoint chosen on {count}, so optimistic")

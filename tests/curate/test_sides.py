@@ -115,3 +115,16 @@ def test_only_a_single_recording_is_divided_and_never_where_segments_overlap():
     assert choose(extents, NONE, extents=extents) in ({A, D}, {B})
     extents = make_segments((A, "x_part1", 0, 2), (D, "x_part1", 4, 7), (B, "x_part2", 0, 9))
     assert choose(extents, NONE, extents=extents) in ({A, D}, {B})
+
+
+def test_the_seed_that_keeps_the_earlier_sides_is_not_proposed(monkeypatch):
+    names = [f"v{number}" for number in range(8)]
+    split = make_split("lab", " ".join(names))
+    monkeypatch.setattr(hold_out, "find_related", lambda *_: RelatedVideos([], [], []))
+    source = Source(Manifest(name="m", root="/", datasets=(split,)), "m.json", "/")
+    earlier = {"lab": hold_out.Sides({name: name == "v0" for name in names})}
+    proposed = []
+    for _ in range(2):  # the second time with the best seed
+        settings = hold_out.HoldOut(0.5, proposed[0] if proposed else SEED, earlier)
+        hold_out.split_source(source, settings, KeptLines(), proposed.append)
+    assert proposed[0] != proposed[1]

@@ -141,13 +141,16 @@ def test_maps_are_kept_unless_one_is_missing_or_the_code_is_new(
 
 def test_each_video_records_whether_the_training_has_seen_it(weightless, stored, monkeypatch):
     monkeypatch.setattr(
-        seen_videos, "find_seen_videos", lambda *_: seen_videos.SeenVideos(["bee"], ["ant"])
+        seen_videos,
+        "find_seen_videos",
+        lambda *_: seen_videos.SeenVideos(["bee"], ["ant"], ["ant"]),
     )
     monkeypatch.setattr(seen_videos, "find_selection_videos", lambda *_: ["ant"])
     details = [record["made"] for record in predict(weightless, stored)[1]]
     flags = [(video.get("trained_on"), video.get("chosen_on")) for video in details]
     assert flags == [(None, True), (True, None)]
     assert [video.get("trained_on_recording") for video in details] == [True, None]
+    assert [video.get("maybe_trained_on_recording") for video in details] == [True, None]
 
 
 def test_a_code_of_a2s_stands_for_those_of_its_datasets_that_exist(tmp_path):

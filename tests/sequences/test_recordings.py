@@ -9,6 +9,7 @@ import cv2
 import numpy as np
 import pytest
 
+import vsodpipe as vp
 from helpers.slow import slow_except
 from sequences import files, reference
 from sequences.shell import TRAIN, refuse, run_command, succeed
@@ -165,6 +166,15 @@ def test_a_removed_video_stays_out_until_it_is_asked_for(source, undo):
     assert succeed(f"pack {source} --out s.zarr").value["videos"] == 2
 
 
+def test_a_removed_video_stays_out_of_write_store():
+    videos = {name: {"img": np.full((2, 8, 8, 3), n, np.uint8)} for n, name in enumerate("abc")}
+    vp.write_store("s.zarr", videos, size="native")
+    succeed("pack s.zarr --remove a")
+    for names, expected in (("b", "bc"), ("abc", "bc"), ("a", "bca"), ("abc", "bca")):
+        vp.write_store("s.zarr", {name: videos[name] for name in names})
+        assert Store("s.zarr").videos == [*expected]
+
+
 @pytest.mark.slow
 def test_every_kind_of_copy_keeps_the_extents():
     record(*NAMES[:2])
@@ -203,13 +213,14 @@ def test_a_run_knows_its_recordings(monkeypatch):
     scored = succeed("eval run/maps --manifest later_test.zarr --workers 1")
     assert tested.names("trained on 1 of these 3 videos (same)") and tested.names("(near)")
     assert scored.names("trained on same.") and scored.names("recordings of near.")
+    assert tested.names("recordings of new have the name") and scored.names("recordings of new.")
 
     saved = checkpoint.read(Path("run/checkpoints/last.pt"), "OneLayer")
     (dataset,) = list_datasets(open_source("later_test.zarr"))
     del saved.provenance["segments"]  # as an earlier release has saved it
-    assert find_seen_videos(saved, dataset) == (["same"], ["near"])
+    assert find_seen_videos(saved, dataset) == (["same"], ["near"], ["new"])
     saved.provenance["manifest"] = "gone.zarr"  # then only the names of the segments are left
-    assert find_seen_videos(saved, dataset) == (["same", "new"], ["near"])
+    assert find_seen_videos(saved, dataset) == (["same", "new"], ["near"], [])
 
     selected = []
     select = job.select_data

@@ -63,11 +63,12 @@ class SourceEncodings:
             if encoding.void not in values or encoding.void not in _WHITES:
                 return BlankEncoding(encoding)
             void_share = self._measure_source_void(encoding)
-            if len(values) == 1:  # whole frames are void more often than an object
+            own_share = _measure_void(stats, encoding)
+            if not own_share:  # white fills whole frames, which are void more often than an object
                 if void_share or encoding == self._encodings[0]:
                     return BlankEncoding(encoding)
             elif void_share:
-                is_void = _measure_void(stats, encoding) <= MAX_VOID_RATIO * void_share
+                is_void = own_share <= MAX_VOID_RATIO * void_share
                 return BlankEncoding(encoding if is_void else None, is_doubtful=True)
         return BlankEncoding()
 

@@ -65,6 +65,15 @@ def test_a_later_video_follows_the_earlier_ones(vsodpipe, result):
     assert count_rows(result) == {"a": 6, "b": 0}
 
 
+@pytest.mark.parametrize("result", COMMANDS)
+def test_wholly_void_masks_may_lie_between_empty_ones(vsodpipe, result):
+    write_video("a", 0, (2, 6))
+    write_video("b", 255)
+    Image.new("L", (24, 24)).save("masks/b/00001.png")
+    vsodpipe(*COMMANDS[result], "rec", "--masks", "masks")
+    assert count_rows(result) == {"a": 6, "b": 0}
+
+
 def test_a_segment_follows_the_masks_of_its_recording(vsodpipe):
     write_video("a", 0, (1, 6), (255, 1))
     void = np.zeros((24, 24), np.uint8)

@@ -21,11 +21,13 @@ from vsodpipe.manifest import inheritance
 from vsodpipe.manifest.schema import Selection
 from vsodpipe.pack.source import BadVideo, ListContext, Listing, Provenance, SourceSample
 from vsodpipe.pack.sources.decoded.naming import clean_name
+from vsodpipe.pack.sources.kept_out import keep_out
 from vsodpipe.pack.sources.memory import scan
 from vsodpipe.pack.sources.memory.columns import Block, Column, Videos, list_video_names
 from vsodpipe.pack.sources.memory.rows import StoredMaskIDs, plan_rows
 from vsodpipe.pack.sources.memory.scan import MemoryVideo
 from vsodpipe.pack.writer.rows import ReadContext, RowReader, StoredRows
+from vsodpipe.provenance.records.removed_videos import RemovedVideo
 from vsodpipe.provenance.records.store_record import MemorySettings
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.store import schema
@@ -75,11 +77,9 @@ class MemorySource:
         """
         stored = [] if context.is_rebuilt else context.stored
         by_name = {video.name: video for video in stored if not context.is_removed(video.name)}
-        names = [
-            name
-            for name in list_video_names(self.videos)
-            if not context.is_removed(clean_name(name))
-        ]
+        given_names = list_video_names(self.videos)
+        removed = _list_removed(given_names, context)
+        names = [name for name in given_names if RemovedVideo(clean_name(name)) not in removed]
         unlisted = by_name.keys() - map(clean_name, names)
         unlisted_count = len(unlisted)
         check_video_count(unlisted_count + len(names))
@@ -107,7 +107,7 @@ class MemorySource:
         _check_flow_keys(videos)
         has_same_skipped = [bad.as_record() for bad in skipped] == context.attributes.get("skipped")
         is_stored = videos == stored and has_same_skipped
-        return Listing(videos, skipped, is_stored, unlisted_count if names else 0)
+        return Listing(videos, skipped, is_stored, unlisted_count if names else 0, removed)
 
     def _check_frame_count(self, names: Sequence[str], frame_count: int) -> None:
         """Refuse videos that would make the store too long, by their lengths alone."""
@@ -302,3 +302,14 @@ def _check_roles(videos: Sequence[MemoryVideo]) -> None:
                     f"video {video.name}, key {array.key}:{array.role.name}: expected the role "
                     f"{role}, as in video {other_video}."
                 )
+
+
+def _list_removed(names: Sequence[str], context: ListContext[MemoryVideo]) -> set[RemovedVideo]:
+    """Return the videos that a call with these `names` removes, and those that stay out."""
+    given = {RemovedVideo(clean_name(name)) for name in names}
+    stored = {RemovedVideo(video.name) for video in context.stored}
+    earlier = set(context.removed_earlier)
+    removed = {video for video in given | stored | earlier if context.is_removed(video.name)}
+    named = (given & earlier) - removed
+    remedy = "write that video alone into the store"
+    return removed | keep_out(named, context, remedy, is_alone=given <= named) | (earlier - named)
