@@ -1,6 +1,7 @@
 """A recording keeps its side and its segments, whatever is done to the tables and the store."""
 
 import json
+import os
 import random
 import shutil
 from pathlib import Path
@@ -16,7 +17,7 @@ from sequences.shell import TRAIN, refuse, run_command, succeed
 from vsodpipe.manifest.extent import Extent
 from vsodpipe.manifest.schema import read_manifest
 from vsodpipe.models import checkpoint
-from vsodpipe.predict.seen_videos import find_seen_videos
+from vsodpipe.predict.seen_videos import find_seen_videos, find_selection_videos
 from vsodpipe.report.training_data import inspect_run_data
 from vsodpipe.resolve.dataset import list_datasets
 from vsodpipe.resolve.names import open_source
@@ -44,6 +45,15 @@ def record(*names, folder="rec", seed=0):
 def write_table(file, rows):
     lines = (",".join(map(str, row)) + "\n" for row in rows)
     Path(file).write_text("video,start_frame,end_frame,name\n" + "".join(lines))
+
+
+def move_project():
+    """Move all files into another folder, and continue there."""
+    entries = list(Path().iterdir())
+    Path("moved").mkdir()
+    for entry in entries:
+        entry.rename("moved" / entry)
+    os.chdir("moved")
 
 
 def list_extents(source):
@@ -141,6 +151,9 @@ def test_a_table_speaks_for_its_own_recordings():
     write_table("monday.csv", [("hall", 1, 4, "d")])
     for option in ("", "--force"):
         assert "Choose another name" in refuse(f"{PACK} --segments monday.csv {option}").error
+    move_project()
+    write_table("tuesday.csv", [("road", 5, 7, "d")])
+    assert succeed(f"{PACK} --segments tuesday.csv").value["removed"] == ["c"]
 
 
 @pytest.mark.parametrize(
@@ -160,6 +173,8 @@ def test_a_removed_video_stays_out_until_it_is_asked_for(source, undo):
     succeed("pack s.zarr --remove park")
     again = succeed(f"pack {source} --out s.zarr")
     assert again.names("stays without park") and again.value["kept"]
+    move_project()
+    assert succeed(f"pack {source} --out s.zarr").names("stays without park")
     assert succeed(f"pack {source} --out s.zarr --remove park").value["videos"] == 1
     assert "vsodpipe pack" not in json.dumps(succeed("trace").value)
     assert succeed(f"pack {undo} --out s.zarr").names("gets back park")
@@ -175,7 +190,6 @@ def test_a_removed_video_stays_out_of_write_store():
         assert Store("s.zarr").videos == [*expected]
 
 
-@pytest.mark.slow
 def test_every_kind_of_copy_keeps_the_extents():
     record(*NAMES[:2])
     write_table("parts.csv", [("hall", 2, 5, "a"), ("hall", 7, 9, "b"), ("park", 3, 6, "c")])
@@ -184,13 +198,15 @@ def test_every_kind_of_copy_keeps_the_extents():
     succeed("unpack parts.zarr --out files")
     succeed("manifest files/parts --name plain")
     succeed("export manifests/plain.json --layout davsod --out exported")
+    shutil.copytree("files/parts", "files/parts_train")  # whose videos DPA has in one folder
+    succeed("export files/parts_train --layout dpa --out linked")
+    shutil.copytree("linked", "flat")  # without links, which would lead to the extents too
     succeed("pack files/parts --stride 1 --engine dis --out decoded.zarr")
     succeed("import --own imported files/parts")
-    for copy in ("manifests/plain.parts.txt", "exported", "decoded.zarr", "imported"):
+    for copy in ("manifests/plain.parts.txt", "exported", "flat", "decoded.zarr", "imported"):
         assert list_extents(copy) == expected, copy
 
 
-@pytest.mark.slow
 def test_a_run_knows_its_recordings(monkeypatch):
     record(*NAMES)
     rows = [(name, start, start + 3, "") for name in NAMES for start in (1, 5)]
@@ -208,7 +224,8 @@ def test_a_run_knows_its_recordings(monkeypatch):
     write_table(
         "later.csv", [(first, 7, 10, "same"), (second, 8, 11, "near"), (third, 1, 4, "new")]
     )
-    succeed("pack later --segments later.csv --masks masks --engine dis --out later_test.zarr")
+    options = "--masks masks --engine dis --size native"
+    succeed(f"pack later --segments later.csv {options} --out later_test.zarr")
     tested = succeed(f"test {TRAIN[1]} --checkpoint run --manifest later_test.zarr")
     scored = succeed("eval run/maps --manifest later_test.zarr --workers 1")
     assert tested.names("trained on 1 of these 3 videos (same)") and tested.names("(near)")
@@ -217,6 +234,18 @@ def test_a_run_knows_its_recordings(monkeypatch):
 
     saved = checkpoint.read(Path("run/checkpoints/last.pt"), "OneLayer")
     (dataset,) = list_datasets(open_source("later_test.zarr"))
+    shutil.copytree(f"rec/{first}", "renamed/alias")
+    shutil.copytree(f"rec/{min(recordings)}", f"renamed/{min(recordings)}")
+    write_table("alias.csv", [("alias", 2, 5, "twin"), (min(recordings), 9, 12, "late")])
+    succeed("pack renamed --segments alias.csv --size native --out alias.zarr")
+    assert find_seen_videos(saved, *list_datasets(open_source("alias.zarr"))).doubtful == ["twin"]
+    best = checkpoint.read(Path("run/checkpoints/best.pt"), "OneLayer")
+    assert find_selection_videos(best, *list_datasets(open_source("alias.zarr"))) == ["late"]
+    record("pier", folder="other", seed=60)
+    succeed(f"pack other {options} --stride 6 --out other.zarr")
+    run_command([*TRAIN, "--manifest", "other.zarr", "--init", "run", "--run", "tuned"], codes=(0,))
+    tuned = checkpoint.read(Path("tuned/checkpoints/last.pt"), "OneLayer")
+    assert find_seen_videos(tuned, dataset) == (["same"], ["near"], ["new"])
     del saved.provenance["segments"]  # as an earlier release has saved it
     assert find_seen_videos(saved, dataset) == (["same"], ["near"], ["new"])
     saved.provenance["manifest"] = "gone.zarr"  # then only the names of the segments are left
