@@ -109,6 +109,8 @@ def _warp_tensor(tensor: Tensor, flow: Tensor, mode: str | None, padding_mode: s
     _check_tensors(tensor, flow)
     is_float = tensor.is_floating_point()
     dtype = torch.promote_types(tensor.dtype, torch.float32)  # 16 bits cannot hold positions
+    if not is_float and tensor.element_size() > 2 and tensor.device.type != "mps":
+        dtype = torch.float64  # float32 would change IDs above 2**24
     channels, height, width = tensor.shape[-3:]
     u, v = flow.as_subclass(Tensor).to(dtype).reshape(-1, 2, height, width).unbind(1)
     x = u + torch.arange(width, device=flow.device)

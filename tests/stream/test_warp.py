@@ -84,3 +84,9 @@ def test_it_stays_on_the_device():
 def test_flow_that_does_not_fit_is_refused(flow, message):
     with pytest.raises(UsageError, match=message):
         vp.warp(torch.zeros(1, 4, 4), flow)
+
+
+@pytest.mark.parametrize("dtype", [torch.int32, torch.int64])
+def test_large_ids_stay_exact(dtype):
+    ids = 2**30 + torch.arange(12, dtype=dtype).reshape(1, 3, 4)
+    assert torch.equal(vp.warp(ids, torch.zeros(2, 3, 4)), ids)
