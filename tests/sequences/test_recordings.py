@@ -181,6 +181,15 @@ def test_a_removed_video_stays_out_until_it_is_asked_for(source, undo):
     assert succeed(f"pack {source} --out s.zarr").value["videos"] == 2
 
 
+def test_a_removed_row_that_is_edited_returns_with_a_warning():
+    record("hall")
+    write_table("parts.csv", [("hall", 1, 3, ""), ("hall", 5, 7, "")])
+    succeed(f"{PACK} --segments parts.csv")
+    succeed("pack parts.zarr --remove hall_5-7")
+    write_table("parts.csv", [("hall", 1, 3, ""), ("hall", 5, 8, "")])
+    assert succeed(PACK).names("hall_5-7, which --remove had taken out, but adds hall_5-8 from")
+
+
 def test_a_removed_video_stays_out_of_write_store():
     videos = {name: {"img": np.full((2, 8, 8, 3), n, np.uint8)} for n, name in enumerate("abc")}
     vp.write_store("s.zarr", videos, size="native")

@@ -148,7 +148,9 @@ class SegmentedSource(WatchedSource):
         remedy = "give the row another name, or add --force"
         removed |= keep_out(earlier, context, remedy)
         described = set(map(redact, described_urls))
-        removed |= {v for v in context.removed_earlier if v not in rows and v.url not in described}
+        without_row = set(context.removed_earlier) - rows
+        removed |= {video for video in without_row if video.url not in described}
+        _warn_of_edited_rows(without_row - removed, rows - stored - removed, context.reporter)
         return {video for video in removed if video in rows or video.url not in described}
 
     def _merge_segments(
@@ -387,3 +389,16 @@ class SegmentedSource(WatchedSource):
             counts[size] += whole_count * sum(map(len, spans)) / max(1, length)
         row_count = sum(map(len, rows_by_url.values()))
         return SourceSample(row_count, counts, self.settings.computed_arrays, size, [reader])
+
+
+def _warn_of_edited_rows(
+    forgotten: Collection[RemovedVideo], added: Collection[RemovedVideo], reporter: Reporter
+) -> None:
+    """Warn if a removed segment may return, since its default name changes with its bounds."""
+    urls = {video.url for video in forgotten} & {video.url for video in added}
+    old, new = (sorted(v.name for v in videos if v.url in urls) for videos in (forgotten, added))
+    if urls:
+        reporter.warn(
+            f"the table no longer has {few(old)}, which --remove had taken out, but adds "
+            f"{few(new)} from the same recording. To keep a row out, delete it or repeat --remove."
+        )
