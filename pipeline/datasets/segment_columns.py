@@ -11,8 +11,9 @@ _WORDS = (("start", "begin", "from"), ("end", "stop", "to"))
 """What stands for `{}` in the spellings of a start, and of an end."""
 SPELLINGS = {
     "seconds": (
-        *("{}", "{}time", "{}seconds", "{}sec", "{}secs", "{}times", "time{}", "{}timestamp"),
-        "{}s",  # BORIS: Start (s)
+        "{}",
+        "{}s",  # BORIS: Start (s), beside variables of the user such as Start time
+        *("{}time", "{}seconds", "{}sec", "{}secs", "{}times", "time{}", "{}timestamp"),
         "{}realigned",  # How2Sign
         *("{}timeseconds", "{}timecode"),  # PySceneDetect
         *("{}timessmsec", "{}timehhmmssms"),  # ELAN: Begin Time - ss.msec
@@ -23,6 +24,7 @@ SPELLINGS = {
         *("video", "videopath", "videofile", "videoname", "mediafilename", "mediafile"),
         *("mediafilepath", "filepath", "filename", "file", "path", "recording"),
         *("videoid", "youtubeid"),  # EPIC-KITCHENS, Kinetics
+        *("videouid", "ytid", "recordingname", "recordingid"),
     ),
 }
 """The names of columns without case, blanks and punctuation. An earlier one is preferred."""

@@ -122,13 +122,19 @@ def _split_table(
             next_row = rows[position + 1][1] if position + 1 < len(rows) else ""
             first_cells = text.split_cells(next_row, separator)
             if columns := segment_columns.find_columns(file, header, first_cells):
-                lines = [(n, text.split_cells(row, separator)) for n, row in rows[position + 1 :]]
-                return header, columns, [(n, _fit_cells(file, n, c, len(header))) for n, c in lines]
+                return (
+                    header,
+                    columns,
+                    _split_rows(file, rows[position + 1 :], separator, len(header)),
+                )
 
-    lines = [(line, text.split_cells(row, ",")) for line, row in rows]
-    if lines and all(_is_cut(cells) for _, cells in lines):
-        say(f"note: {file}: has no header, so its columns are taken as start, end in seconds, name")
-        return [], Columns((0, 1), None, name=2), [(n, _fit_cells(file, n, c, 3)) for n, c in lines]
+    for separator in ",\t":
+        if rows and all(_is_cut(text.split_cells(row, separator)) for _, row in rows):
+            say(
+                f"note: {file}: has no header, so its columns are taken as start, end in "
+                "seconds, name"
+            )
+            return [], Columns((0, 1), None, name=2), _split_rows(file, rows, separator, 3)
     raise DataError(
         f"{file}: expected one row for each segment, below the header {NEEDED_HEADER} or "
         "video,start_frame,end_frame, and optionally name. Add or rename these columns."
@@ -141,13 +147,22 @@ def _is_cut(cells: Sequence[str]) -> bool:
     return is_label and all(not cell or _TIME.fullmatch(cell) for cell in cells[:2])
 
 
-def _fit_cells(file: str, line: int, cells: list[str], count: int) -> list[str]:
-    if any(cells[count:]):
-        raise DataError(
-            f"{file}, line {line}: has more cells than the header. Write decimals with a point, "
-            "and put other text with separators in quotes."
-        )
-    return (cells + [""] * count)[:count]
+def _split_rows(
+    file: str, rows: Sequence[tuple[int, str]], separator: str, count: int
+) -> list[tuple[int, list[str]]]:
+    """Return the line number and `count` cells of each row. Raises DataError if it has more."""
+    lines = []
+    for line, row in rows:
+        cells = text.split_cells(row, separator)
+        if len(cells) < count and row.count('"') % 2:  # an open quote has swallowed the rest
+            cells = [cell.strip() for cell in row.split(separator)]
+        if any(cells[count:]):
+            raise DataError(
+                f"{file}, line {line}: has more cells than the header. Write decimals with a "
+                "point, and put other text with separators in quotes."
+            )
+        lines.append((line, (cells + [""] * count)[:count]))
+    return lines
 
 
 def _check_clock(file: str, header: Sequence[str], rows: Sequence[Sequence[str]]) -> None:

@@ -44,6 +44,7 @@ TABLES = {
     ),
     "LosslessCut": ("Start,End,Name\n3723.5,3725.25,", "", None),
     "LosslessCut without a header": ("3723.5,3725.25,", "", "has no header"),
+    "LosslessCut with tabs": ("01:02:03.500\t01:02:05.250\t", "", "has no header"),
     "ELAN": (
         "Begin Time - hh:mm:ss.ms\tEnd Time - hh:mm:ss.ms\tDuration - msec\tgesture\tFile\n"
         "01:02:03.500\t01:02:05.250\t1750\t\twalk.eaf",
@@ -51,10 +52,17 @@ TABLES = {
         "'File' as video",
     ),
     "ELAN in milliseconds": (
-        "\tBegin Time - msec\tEnd Time - msec\n0\t3723500\t3725250",
+        "\tBegin Time - msec\tEnd Time - msec\n0\t3723500\t1:02:05.25",
         "",
         "'Begin Time - msec' as start",
     ),
+    "BORIS with variables": (
+        "Observation id,Media file,Start time,Stop time,Behavior,Start (s),Stop (s)\n"
+        "one,T:/walk.mp4,2000-01-01T00:00:00,2000-01-01T00:00:00,run,3723.500,3725.250",
+        "T:/walk.mp4",
+        "'Start (s)' as start",
+    ),
+    "IDs": ("video_uid,start_sec,end_sec\nwalk,3723.5,3725.25", "walk", "'video_uid' as video"),
     "BORIS": (BORIS, "C:/a/walk.mp4", "left out 1 row without a duration: line 3"),
 }
 
@@ -67,6 +75,16 @@ def test_published_tables(tmp_path, form):
     (row,) = read_table(str(file), notes.append)
     assert row.segment == Segment(video, 3723.5, 3725.25, is_timed=True)
     assert note in "".join(notes) if note else not notes
+
+
+@pytest.mark.parametrize("row", ["{video}\t{start}\t9\t{text}", "{video}\t{text}\t{start}\t9"])
+def test_a_quotation_over_several_rows_hides_none(tmp_path, row):
+    header = row.format(video="video", start="start", text="sentence").replace("9", "end")
+    texts = ['"It begins.', "It goes on.", 'It ends."', '"One cell\nof two lines"', '"Open']
+    rows = [row.format(video="a", start=n, text=text) for n, text in enumerate(texts)]
+    (file := tmp_path / "table.tsv").write_text("\n".join([header, *rows]))
+    segments = [row.segment for row in read_table(str(file))]
+    assert segments == [Segment("a", n, 9, is_timed=True) for n in range(5)]
 
 
 def test_tables_that_cannot_be_read_show_the_header(tmp_path):
@@ -105,3 +123,5 @@ def test_paths_of_another_machine_fit_by_their_end():
         [],
         ["/here/day2/b.mp4"],
     ]
+    matches = index.match_cells("/here/table.csv", ["day2/a.mp4", "/gone/day1/a.mp4"])
+    assert [m.urls for m in matches.values()] == [["/here/day2/a.mp4"], []]

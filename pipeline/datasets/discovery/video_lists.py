@@ -73,7 +73,7 @@ def read_rows(list_file: str, *, keeps_tabs: bool = False) -> list[tuple[int, st
     """
     content = text.read_text(list_file, file_names=True)
     # a text has no NUL, so it can stand for the line breaks inside cells
-    content = _QUOTED_CELL.sub(lambda cell: cell[0].replace("\n", "\0"), content)
+    content = _QUOTED_CELL.sub(_hide_line_breaks, content)
     rows = []
     breaks = 0
     lines = content.split("\n") if keeps_tabs else []
@@ -83,6 +83,19 @@ def read_rows(list_file: str, *, keeps_tabs: bool = False) -> list[tuple[int, st
         rows.append((number + breaks, row.replace("\0", " ")))
         breaks += row.count("\0")
     return rows
+
+
+def _hide_line_breaks(cell: re.Match[str]) -> str:
+    """Return a quoted cell with NUL for its line breaks, unless it is no cell, but several rows.
+
+    Tab-separated tables often quote nothing, so a quotation may close in a later row.
+    """
+    neighbours = (
+        cell.string[cell.start() - 1 : cell.start()],
+        cell.string[cell.end() : cell.end() + 1],
+    )
+    spans_rows = "\t" in neighbours and "\t" in cell[0]
+    return cell[0] if spans_rows else cell[0].replace("\n", "\0")
 
 
 def _find_video(row: str) -> str | None:
