@@ -71,6 +71,8 @@ class PictureOrder:
         """The number of IDR pictures so far, at which the POC starts anew."""
         self._rows = array("q")
         """Timestamp, period and POC of each picture."""
+        self._hidden_stamps: list[int] = []
+        """The timestamps of the pictures that an edit list cuts."""
         if codec in ("h264", "hevc"):
             self._read_units(self._split_extradata(extradata), pts=0)
 
@@ -78,10 +80,14 @@ class PictureOrder:
         if self._is_regular and self._codec in ("h264", "hevc"):
             has_picture = self._read_units(self._split_packet(bytes(packet)), pts)
             self._is_regular &= has_picture
+            if packet.is_discard:
+                self._hidden_stamps.append(pts)
 
     def is_regular(self) -> bool:
         """Return whether each packet gives a frame, in the order of the timestamps."""
         rows = np.array(self._rows).reshape(-1, 3)
+        # Of the pictures that it trims, a phone keeps only those that others refer to.
+        rows = rows[~np.isin(rows[:, 0], self._hidden_stamps)]
         _, period_steps, poc_steps = np.diff(rows[np.argsort(rows[:, 0])], axis=0).T
         steps = poc_steps[period_steps == 0]
         # HEVC has no frame numbers, so only a jump of the POC shows that pictures are missing.

@@ -11,6 +11,7 @@ import pytest
 from helpers.h264_fields import get_level, write_with_fields
 from vsodpipe.io import video
 from vsodpipe.io.video import alpha, recording, video_index
+from vsodpipe.store.reader import Store
 
 OPEN_GOPS = {
     "libx264": {"x264-params": "keyint=10:min-keyint=10:open-gop=1:bframes=3:b-adapt=0:scenecut=0"},
@@ -24,10 +25,12 @@ def render_frames(count, size=(32, 48)):
     return [wide[:, 2 * n : 2 * n + size[1]].copy() for n in range(count)]
 
 
-def encode(file, frames, codec="libx264", options=None, start=0, **settings):
+def encode(file, frames, codec="libx264", options=None, start=0, rotation=0, **settings):
     with av.open(str(file), "w") as container:
         height, width, channels = frames[0].shape
         stream = container.add_stream(codec, 25, options, height=height, width=width, **settings)
+        if rotation:
+            stream.set_display_rotation(rotation)
         for number, image in enumerate(frames):
             frame = av.VideoFrame.from_ndarray(image, "rgb24" if channels == 3 else "rgba")
             frame.pts, frame.time_base = start + number, Fraction(1, 25)
@@ -70,6 +73,27 @@ def test_only_a_file_with_a_lossless_cut_is_decoded_as_a_whole(tmp_path, codec, 
     assert not recording._read_packets(cut).is_exact
 
 
+def test_a_video_that_a_phone_has_trimmed_is_sought(tmp_path):
+    """An edit list hides its first frames, and those that no other frame needs are gone."""
+    whole = encode(
+        tmp_path / "a.mp4", render_frames(20, (128, 128)), "libx265", OPEN_GOPS["libx265"]
+    )
+    with av.open(str(whole)) as source, av.open(cut := f"{tmp_path}/cut.mp4", "w") as target:
+        stream = target.add_stream_from_template(source.streams.video[0])
+        packets = [packet for packet in source.demux(video=0) if packet.size]
+        stamps = sorted(packet.pts for packet in packets)
+        for packet in packets:
+            if packet.pts != stamps[1]:
+                packet.pts, packet.dts = packet.pts - stamps[5], packet.dts - stamps[5]
+                packet.stream = stream
+                target.mux(packet)
+    opened = open_recording(cut)
+    assert opened.is_sought and len(opened.times) == 15
+    (point,) = opened.index_part(range(7, 9)).seek_points
+    expected = list(video.frames(whole))[12:14]
+    assert np.array_equal(list(video_index.read_frames(cut, [7, 8], point)), expected)
+
+
 def test_a_seek_knows_the_build_of_x264(tmp_path):
     """The decoder repeats the faults of old builds, so a false name changes the pixels."""
     options = {"qp": "0", "g": "3", "x264-params": "partitions=i8x8:8x8dct=1"}
@@ -105,6 +129,14 @@ def test_a_mask_video_keeps_its_alpha_channel(vsodpipe, tmp_path, name, codec, p
     assert (np.array(imported) != masks).mean() < 0.005
 
 
+def test_the_alpha_channel_is_upright(tmp_path):
+    image = np.dstack([render_frames(1)[0], np.zeros((32, 48), np.uint8)])
+    image[:8, :16, 3] = 255
+    file = encode(tmp_path / "a.mov", [image], "png", rotation=90, pix_fmt="rgba")
+    (opacity,) = alpha.decode_alpha(file)
+    assert np.array_equal(opacity, np.rot90(image[..., 3]))
+
+
 @pytest.mark.parametrize(
     "command",
     [
@@ -130,12 +162,28 @@ def test_distorted_frames_are_named(vsodpipe, tmp_path, command):
     assert err.count("its pixels") == err.count("its frames change") == 1
 
 
-@pytest.mark.parametrize("transfer", [16, 18])
-def test_hdr_that_is_shrunk_first_keeps_its_colours(tmp_path, transfer):
+def encode_hdr(file, count, transfer, rotation=0):
     tags = {"pix_fmt": "yuv420p10le", "colorspace": 9, "color_primaries": 9, "color_trc": transfer}
-    frames = [frame // 4 + 60 for frame in render_frames(1, (192, 320))]
-    file = encode(tmp_path / "a.mp4", frames, options={"preset": "ultrafast"}, **tags)
+    frames = [frame // 4 + 60 for frame in render_frames(count, (192, 320))]
+    return encode(file, frames, options={"preset": "ultrafast"}, rotation=rotation, **tags)
+
+
+def test_an_engine_gets_whole_hdr_frames(vsodpipe, tmp_path):
+    encode_hdr("a.mp4", 2, 18)
+    for size in ("96x160", "native"):
+        code, _, err = vsodpipe(*f"pack a.mp4 --engine dis --size {size} --out {size}.zarr".split())
+        assert code == 0, err
+    small, native = (Store(f"{size}.zarr").read(0, 0, "img") for size in ("96x160", "native"))
+    assert np.array_equal(small, cv2.resize(native, (160, 96), interpolation=cv2.INTER_AREA))
+
+
+@pytest.mark.parametrize(("transfer", "rotation"), [(16, 0), (18, 90)])
+def test_hdr_that_is_shrunk_first_keeps_its_colours(tmp_path, transfer, rotation):
+    file = encode_hdr(tmp_path / "a.mp4", 1, transfer, rotation)
     (native,), (small,) = (video_index.read_frames(file, [0], None, s) for s in (None, (96, 128)))
-    assert (native.shape, small.shape) == ((192, 320, 3), (96, 128, 3))
+    assert (native.shape, small.shape) == (
+        (320, 192, 3) if rotation else (192, 320, 3),
+        (96, 128, 3),
+    )
     expected = cv2.resize(native, (128, 96), interpolation=cv2.INTER_AREA)
     assert cv2.absdiff(expected, small).mean() < 1
