@@ -10,6 +10,8 @@ from vsodpipe.datasets.discovery import locations, video_lists
 from vsodpipe.io.text import make_name_key
 
 _ABSOLUTE = re.compile(r"(file:)?/|[A-Za-z]:/")
+_COUNTER = re.compile(r"|0|[1-9][0-9]{0,3}")
+"""An empty cell, or a number such as that of a scene, which only by chance names a recording."""
 _ANNOTATION_SUFFIX = ".eaf"
 """ELAN names its own file, which is called like the recording."""
 
@@ -48,6 +50,17 @@ class RecordingIndex:
             if claimed_urls and is_alone and named_urls.isdisjoint(claimed_urls):
                 matches[cell] = Match(list(claimed_urls), is_assumed=True)
         return matches
+
+    def find_video_column(self, cells: Iterable[tuple[str, str]]) -> str | None:
+        """Return the title of a column that names a recording in some `cells`, but not in all."""
+        texts_by_title = defaultdict(set)
+        for title, text in cells:
+            if not _COUNTER.fullmatch(text):
+                texts_by_title[title].add(text)
+        for title, texts in texts_by_title.items():
+            if len(texts) > 1 and any(map(self._look_up, texts)):
+                return title
+        return None
 
     def _find_urls(self, table: str, cell: str) -> list[str]:
         if not cell:

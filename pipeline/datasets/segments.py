@@ -71,6 +71,8 @@ class SegmentRow(NamedTuple):
     place: str
     name: str
     segment: Segment
+    cells: tuple[tuple[str, str], ...] = ()
+    """The title and the text of each cell, if no known column names the video."""
 
 
 def read_table(file: str, say: Callable[[str], None] = lambda _: None) -> list[SegmentRow]:
@@ -83,6 +85,11 @@ def read_table(file: str, say: Callable[[str], None] = lambda _: None) -> list[S
         say(f"note: {file}: taking {description}")
     _check_clock(file, header, [cells for _, cells in lines])
     rows = [_parse_row(f"{file}, line {line}", cells, columns) for line, cells in lines]
+    if header and columns.video is None:
+        rows = [
+            row._replace(cells=tuple(zip(header, cells, strict=True)))
+            for row, (_, cells) in zip(rows, lines, strict=True)
+        ]
     if points := [row for row in rows if row.segment.start == row.segment.end]:
         say(f"note: {_list_lines(file, points, 'without a duration')}")
     rows = [row for row in rows if row.segment.start != row.segment.end]

@@ -237,7 +237,7 @@ def test_a_wrong_row_is_named_before_any_flow(run):
 )
 def test_tables_as_spreadsheets_save_them(tmp_path, text, encoding):
     (tmp_path / "parts.csv").write_bytes(text.encode(encoding))
-    ((_, name, segment),) = read_table(str(tmp_path / "parts.csv"))
+    ((_, name, segment, _),) = read_table(str(tmp_path / "parts.csv"))
     assert (name, segment) == ("é", Segment("walk.mp4", 12.5, 63, is_timed=True))
 
 
@@ -320,6 +320,18 @@ def test_a_table_needs_neither_video_nor_name_where_these_are_clear(run):
     write_table(*(f"robot/{c}/chunk/file.mp4,0,0.2," for c in ("top", "wrist")), file="all.csv")
     run("pack all.csv --size 16 --segments all.csv --out all.zarr")
     assert list(Store("all.zarr").videos) == [f"{c}-chunk-file_0s-0.2s" for c in ("top", "wrist")]
+
+
+def test_a_recording_does_not_get_the_rows_of_others_under_an_unknown_title(run):
+    record("clips/1.mp4", range(6))
+    write_table("1.mp4,0,0.2", header="movie,start,end")
+    run(f"{PACK} --segments parts.csv")
+    write_table("1,0,0.2", "2,0.2,0.4", header="scene,start,end")
+    run(f"{PACK} --segments parts.csv")
+    record("clips/walk.mp4", range(6), seed=1)
+    write_table("walk,0,0.2", "swim,0.2,0.4", header="movie,start,end")
+    said = run("pack clips/walk.mp4 --segments parts.csv --out other.zarr", 2)
+    assert "'movie' seems to name several videos" in said
 
 
 def test_an_update_names_the_stored_rows_that_the_tolerance_changes(run, monkeypatch):

@@ -100,7 +100,7 @@ class RecordingScanner:
         if good_rows := [row for row in rows if row.segment in frames_of]:
             labels = RecordingLabels(source, frames_of[good_rows[0].segment], self.masks)
         stored_by_name = {video.name: video for video in stored}
-        for _, name, segment in good_rows:
+        for _, name, segment, _ in good_rows:
             frames = frames_of[segment]
             found = labels.scan_segment(frames, stored_by_name.get(name), self.is_rebuilt)
             videos.append(

@@ -220,7 +220,14 @@ class SegmentedSource(WatchedSource):
     ) -> Iterator[tuple[str, SegmentRow]]:
         """Yield each row of a table with the URL of its recording. Raises DataError."""
         row_counts = Counter(row.segment.recording for row in table.rows)
-        matches = RecordingIndex(recordings).match_cells(table.file, row_counts)
+        index = RecordingIndex(recordings)
+        matches = index.match_cells(table.file, row_counts)
+        title = index.find_video_column(cell for row in table.rows for cell in row.cells)
+        if title is not None:
+            raise DataError(
+                f"{table.file}: has no column video, but {title!r} seems to name several videos. "
+                "Rename that column to video, or add one."
+            )
         if "" in matches:  # the table has no column for the video
             earlier = [url for url in recordings if redact(url) in (table.record.recordings or ())]
             matches[""] = Match(earlier if len(earlier) == 1 else list(self._by_url), True)
