@@ -23,7 +23,7 @@ from vsodpipe.datasets.discovery import video_lists
 from vsodpipe.datasets.importing.annotations import annotation_masks, yolo
 from vsodpipe.datasets.naming import folders
 from vsodpipe.errors import DataError, UsageError, VsodpipeError, counted, few, shell
-from vsodpipe.io import remote
+from vsodpipe.io import images, remote
 from vsodpipe.io.files import shorten_path
 from vsodpipe.runtime.outcome import Outcome
 from vsodpipe.runtime.progress import Reporter
@@ -202,9 +202,9 @@ class _InputFolder:
         also gone if it has changed, and no longer has labels of these videos.
         """
         bases = set(map(_locate_base, names))
-        searched = {*bases, *(_to_local_path(path).parent for path in files)} - {
-            base.parent for base in bases
-        }
+        outside = {base.parent for base in bases}
+        used = (file for file in map(_to_local_path, files) if file.parent not in outside)
+        groups = set(map(_name_group, used))
         around = {parent for base in bases for parent in base.parents[:2]}
         copies = {_to_local_path(path): path for path in self.list_earlier_files()}
         unpacked = {file.parent for file in copies if file.name == record_files.UNPACKED_ARCHIVE}
@@ -218,8 +218,8 @@ class _InputFolder:
 
         gone = []
         for file, path in copies.items():
-            is_read = any(
-                outer in searched or (outer.parent in around and _may_be_labels(outer))
+            is_read = _name_group(file) in groups or any(
+                outer in bases or (outer.parent in around and _may_be_labels(outer))
                 for outer in (file, *file.parents)
             )
             if is_read and unpacked.isdisjoint(file.parents) and is_gone(file, path):
@@ -410,6 +410,11 @@ def _locate_base(name: str) -> Path:
     while re.search(r"[*?[{]", str(path)) and not os.path.exists(path):
         path = path.parent
     return path
+
+
+def _name_group(file: Path) -> tuple[Path, bool]:
+    """Return what the files that a job reads together share: their folder, and being media."""
+    return file.parent, file.suffix.lower() in images.IMAGE_SUFFIXES | images.VIDEO_SUFFIXES
 
 
 def _may_be_labels(path: Path) -> bool:

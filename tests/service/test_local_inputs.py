@@ -3,6 +3,8 @@
 import json
 import shutil
 from pathlib import Path
+from unittest.mock import Mock
+from urllib.parse import quote
 
 import pytest
 from sequences.shell import TRAIN
@@ -16,7 +18,8 @@ from helpers.serving import format_coco, serving
 from helpers.videos import render_shot, write_file, write_masks
 from vsodpipe.errors import UsageError
 from vsodpipe.io.files import write_bytes
-from vsodpipe.service import client, part_size, senders
+from vsodpipe.runtime.progress import Reporter
+from vsodpipe.service import client, local_inputs, part_size, senders
 from vsodpipe.service.data import inputs, upload
 from vsodpipe.service.jobs.requests import validate_request
 from vsodpipe.service.server.app import assemble_app
@@ -122,6 +125,22 @@ def test_the_printed_urls_stream_with_a_token(vsodpipe, tmp_path, monkeypatch):
         code, _, err = vsodpipe(*TRAIN, "--manifest", result["manifest_url"], "--run", "run")
         assert code == 0 and Path("run/checkpoints/last.pt").is_file(), err
     assert '"status": 206' not in server.log.read_text()
+
+
+def test_only_missing_files_that_the_job_would_read_are_deleted(tmp_path):
+    def describe(names):
+        paths = [local_inputs._to_sent_path(str(tmp_path / name)) for name in names]
+        return {path: {"path": path, "bytes": 1, "modified": 0} for path in paths}
+
+    used = ["new/clips/cat/0.jpg", "new/yolo/0.txt", "new/cat_mask/0.png", "data.yaml"]
+    read = ["new/clips/dog/0.jpg", "new/yolo/1.txt", "new/cat_mask/1.jpg"]
+    others = ["old/clips/ant/0.jpg", "old/yolo/0.txt", "0.jpg"]  # to which an import may link
+    server = Mock(sender=senders.UNKNOWN)
+    server.ask.return_value = {"files": describe([*read, *others]).values()}
+    folder = local_inputs._InputFolder(server, "mine", Reporter(True))
+    folder.delete_missing([str(tmp_path / "new/clips")], describe(used))
+    deleted = [call.args[1] for call in server.ask.call_args_list if call.args[0] == "DELETE"]
+    assert deleted == [f"/api/inputs/mine-/{quote(path)}" for path in describe(read)]
 
 
 def test_inputs_stay_in_their_folder_and_are_no_code(tmp_path):
