@@ -105,6 +105,8 @@ class JobInputs(BaseModel):
     segments: list[str] = []
     stored_masks: list[str] = []
     """The masks of stored videos, which an update reads again."""
+    removed: list[str] = []
+    """The videos that an earlier `pack --remove` keeps out of the store."""
     is_new: bool = False
     """Whether the server has no dataset of the name that the job writes."""
     is_decoded: bool = False

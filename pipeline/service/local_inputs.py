@@ -179,6 +179,7 @@ class _InputFolder:
         inputs.maps = [key + restore(path) for key, path in map(_split_map, inputs.maps)]
         inputs.segments = list(map(restore, inputs.segments))
         inputs.stored_masks = list(map(restore, inputs.stored_masks))
+        inputs.removed = list(map(restore, inputs.removed))
         return inputs
 
     def locate(self, name: str) -> str:

@@ -118,7 +118,7 @@ class _FileSearch:
         self._archives: dict[Path, Path] = {}
         """The folder of an unpacked archive -> the archive."""
         self._unused_urls: set[str] = set()
-        """The recordings without a row in a table of segments."""
+        """The removed videos, and the recordings without a row in a table of segments."""
 
     @cached_property
     def _discovery(self) -> search.Discovery:
@@ -315,6 +315,8 @@ class _FileSearch:
             listed = [*discovery.listed, *map(self._make_stand_in, inputs.videos)]
             discovery = replace(discovery, listed=listed)
         self._unused_urls = self._find_recordings_without_rows(inputs)
+        if any(video.url not in inputs.removed for video in discovery.videos):  # else they return
+            self._unused_urls.update(inputs.removed)
         for video in discovery.videos:
             if video.url in self._unused_urls:
                 self._add(Kind.NAME, [frame.img for frame in video.frames] or [video.url])

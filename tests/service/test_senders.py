@@ -6,8 +6,10 @@ import shutil
 import time
 from dataclasses import replace
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
+from starlette.testclient import TestClient
 
 import vsodpipe.cli.main  # noqa: F401  (the commands that requests are made from)
 from helpers import write_video
@@ -16,12 +18,13 @@ from helpers.videos import render_shot, write_file
 from vsodpipe.errors import UsageError
 from vsodpipe.io.files import write_bytes
 from vsodpipe.service import client
-from vsodpipe.service.data import copies
+from vsodpipe.service.data import copies, inputs, upload
 from vsodpipe.service.jobs import ownership
 from vsodpipe.service.jobs.hub import Hub
 from vsodpipe.service.jobs.requests import validate_request
 from vsodpipe.service.jobs.runner import Runner
 from vsodpipe.service.senders import UNKNOWN, Sender
+from vsodpipe.service.server.app import assemble_app
 from vsodpipe.store.reader import Store
 
 ANN = Sender("ann@laptop", "a" * 16)
@@ -48,6 +51,9 @@ def test_ownership_is_decided_when_a_job_starts(tmp_path):
 
     failed, first, second = submit(BOB, stride=2), submit(ANN), submit(BOB)
     assert start(failed) == start(first) == ""
+    estimate = {"name": locate_sent(BOB), "out": "b.zarr", "dry_run": True}
+    start(runner.submit("pack", estimate, BOB)["id"])
+    assert runner.queue.list_owners() == {"clips": ANN}
     write_bytes(settings.data / "clips/cat/RGB/00000.jpg", b"")
     with pytest.raises(UsageError, match="clips: belongs to ann@laptop. Choose another name"):
         start(second)
@@ -100,6 +106,30 @@ def test_only_old_copies_that_nothing_uses_expire(tmp_path):
     assert folders["linked"].exists() and not folders["imported"].exists()
 
 
+def test_a_command_renews_its_copies(tmp_path):
+    settings = settings_of(tmp_path)
+    (folder := settings.inputs / f"old-{ANN.id}").mkdir(parents=True)
+    os.utime(folder, (0, 0))
+    app = assemble_app(settings, inputs.create_router(settings))
+    app.state.jobs = Mock()
+    assert TestClient(app).post(f"/api/inputs/{folder.name}", json={"files": []}).is_success
+    copies.delete_expired(settings, ())
+    assert folder.exists()
+
+
+def test_an_upload_remembers_its_sender_and_that_its_dataset_was_new(tmp_path, monkeypatch):
+    settings = settings_of(tmp_path)
+    monkeypatch.setattr(upload, "_check_content", lambda *_: None)
+    app = assemble_app(settings, upload.create_router(settings))
+    app.state.jobs = Mock(**{"submit.return_value": {"id": 1}})
+    api = TestClient(app)
+    about = {"name": "a.mp4", "bytes": 1, "dataset": "clips"}
+    begun = api.post("/api/uploads", json=about, headers=BOB.format_headers()).json()
+    write_bytes(settings.data / "clips/cat/RGB/00000.jpg", b"")
+    api.patch(f"/api/uploads/{begun['id']}", content=b"x", headers={"upload-offset": "0"})
+    assert app.state.jobs.submit.call_args.args[2:] == (BOB, True)
+
+
 @pytest.fixture
 def run_as(server, vsodpipe, monkeypatch):
     home = Path.cwd()
@@ -129,12 +159,12 @@ def test_two_users_with_one_name(server, run_as, monkeypatch):
     assert (list_videos("copy"), list_videos("clips")) == (["cat"], ["cat", "dog"])
     assert server.get("/api/jobs").json["jobs"][0]["sender"] == "bob@desk"
 
-    upload = client.Server.upload_files
+    upload_files = client.Server.upload_files
 
     def let_ann_finish_first(self, *arguments):
-        monkeypatch.setattr(client.Server, "upload_files", upload)
+        monkeypatch.setattr(client.Server, "upload_files", upload_files)
         run_as(ANN, "pack", "./clips", *SMALL, "--out", "mine.zarr")
-        return upload(self, *arguments)
+        return upload_files(self, *arguments)
 
     write_file(Path("clips/eel.mp4"), render_shot(2, 3))
     monkeypatch.setattr(client.Server, "upload_files", let_ann_finish_first)

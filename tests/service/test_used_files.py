@@ -10,13 +10,16 @@ import numpy as np
 import pytest
 
 from helpers import write_video
+from helpers.routed import settings_of
 from helpers.serving import format_coco
 from helpers.videos import read_store, render_shot, write_file, write_masks
 from vsodpipe.errors import DataError
 from vsodpipe.io.files import write_bytes
 from vsodpipe.runtime.progress import Reporter
+from vsodpipe.service.data.job_inputs import describe_inputs
 from vsodpipe.service.input_files import JobInputs, ServerVideo
 from vsodpipe.service.jobs.kinds import KINDS
+from vsodpipe.service.jobs.requests import validate_request
 from vsodpipe.service.used_files import find_used_files
 from vsodpipe.store.reader import Store
 
@@ -81,12 +84,47 @@ def test_a_recording_without_a_row_sends_only_its_name():
     write_project()
     Path("cuts.csv").write_text("video,start,end\ndog,0,1\n")
     inputs = JobInputs(segments=[str(Path("cuts.csv").absolute())])
+    inputs.maps = [f"edge={Path('edges').absolute()}"]
     assert find("pack", ["clips"], inputs, masks="drawn", segments="cuts.csv") == {
+        "MAP": name_frames("edges/dog"),
         "VIDEO": {"clips/dog.mp4"},
         "NAME": {"clips/cat.mp4"},
         "MASK": name_frames("drawn/dog"),
         "TABLE": {"cuts.csv"},
     }
+
+
+def test_an_update_uses_what_its_store_keeps(vsodpipe, tmp_path, monkeypatch):
+    settings = settings_of(tmp_path)
+    (copies := settings.inputs / f"a-{'0' * 16}").mkdir(parents=True)
+    monkeypatch.chdir(copies)
+    write_project()
+    store = settings.data / "a.zarr"
+    words = ("--masks", "drawn", "--class", "255", "--size", "32", "--remove", "dog")
+    assert vsodpipe("pack", "clips", *words, "--out", store)[0] == 0
+
+    def ask(**more):
+        arguments = {"name": str(copies / "clips"), "out": "a.zarr", **more}
+        return describe_inputs(validate_request("pack", arguments, settings), settings)
+
+    assert ask().classes == ["255"]
+    assert find("pack", ["clips"], ask()) == {
+        "VIDEO": {"clips/cat.mp4"},
+        "NAME": {"clips/dog.mp4"},
+        "MASK": name_frames("drawn/cat"),
+    }
+    assert find("pack", ["clips/dog.mp4"], ask())["VIDEO"] == {"clips/dog.mp4"}
+    assert "NAME" not in find("pack", ["clips"], ask(force=True))
+
+
+def test_a_dataset_sends_all_its_flow_and_no_unwanted_masks():
+    write_video(Path("mine/ant"), 1, 3)
+    folders = [f"mine/ant/FLOW{suffix}" for suffix in ("", "_BACKWARD", "_OCCLUSION")]
+    for folder in folders:
+        write_masks(Path(folder), range(3), (48, 64))
+    used = find("pack", ["mine"])
+    assert used["FLOW"] == name_frames(*folders) and used["MASK"]
+    assert find("pack", ["mine"], JobInputs(masks="none"), engine="dis").keys() == {"FRAME"}
 
 
 def test_all_label_files_of_a_mask_are_used_with_their_class_names():
@@ -266,3 +304,22 @@ def test_an_update_follows_corrected_and_emptied_labels(server, vsodpipe):
     Path("clips/cat.json").write_text("{}")
     count_foreground()
     assert not list(server.log.parent.glob("datasets/.sources/+inputs/**/cat.json"))
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("masks", ["drawn", "labels"])
+def test_a_removed_video_is_not_sent_again(server, vsodpipe, masks):
+    def pack(*words):
+        code, _, err = vsodpipe("pack", *words, "--out", "a.zarr", "--server", server.url)
+        assert code == 0, err
+        return list(Store(f"{server.url}/data/a.zarr").videos)
+
+    write_project()
+    for name in ("cat", "dog"):
+        write_bytes(Path(f"labels/{name}.json"), format_coco(name).encode())
+    assert pack("clips", "--masks", masks, "--size", "32", "--remove", "dog") == ["cat"]
+    (row,) = server.get("/api/inputs").json["copies"]
+    assert server.ask("DELETE", f"/api/inputs/{row['folder']}").status == 204
+    assert pack("clips", "--masks", masks) == ["cat"]
+    assert [f.stat().st_size for f in server.log.parent.glob("datasets/**/dog.mp4")] == [0]
+    assert pack("clips/dog.mp4", "--masks", masks) == ["cat", "dog"]

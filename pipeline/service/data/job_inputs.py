@@ -14,6 +14,7 @@ from vsodpipe.datasets.importing.import_types import ImportSettings
 from vsodpipe.datasets.masks.mask_options import MaskReading
 from vsodpipe.io import archive
 from vsodpipe.provenance.records import mask_choices, source_list
+from vsodpipe.provenance.records.removed_videos import read_removed
 from vsodpipe.provenance.records.segment_tables import read_tables
 from vsodpipe.provenance.records.source_arguments import read_arguments
 from vsodpipe.provenance.records.stored_maps import read_stored_maps
@@ -54,6 +55,9 @@ def describe_inputs(request: Request, settings: Settings) -> JobInputs:
         inputs.masks, inputs.classes, inputs.maps = kept.masks, [*kept.classes], [*kept.maps]
     elif stores.locate_metadata(target).is_file():
         _add_kept_by_store(inputs, target, sources)
+        if not (values.get("force") or inputs.segments):  # a recording may have further rows
+            removed = read_removed(stores.open_store(target).attributes)
+            inputs.removed = [v.url for v in removed if str(settings.inputs) in v.url]
     labels = [inputs.masks or "", *inputs.maps]
     own_sources = [name for name in sources if not Path(name).is_relative_to(settings.inputs)]
     if own_sources and any(str(settings.inputs) in label for label in labels):
