@@ -171,11 +171,11 @@ class _FileSearch:
         self._archives[archive.choose_target(folder)] = file
         return folder
 
-    def _add_frames(self, frames: Sequence[FrameFiles], kinds: Iterable[str] | None = None) -> None:
-        """Note the files of a video's frames: those of some `kinds`, or all."""
+    def _add_frames(self, frames: Sequence[FrameFiles], *, with_masks: bool = True) -> None:
+        """Note the files of a video's frames, including maps such as depth."""
         for frame in frames:
             for kind, file in frame.files().items():
-                if kinds is None or kind in kinds:
+                if with_masks or kind != "gt":
                     self._add(_KIND_OF_ARRAY.get(kind, Kind.MAP), [file])
         self._add(Kind.METADATA, (f.img.with_name(record_files.INHERITED) for f in frames[:1]))
 
@@ -322,7 +322,7 @@ class _FileSearch:
                 self._add(Kind.NAME, [frame.img for frame in video.frames] or [video.url])
                 continue
             self._add(Kind.VIDEO, () if video.frames else [video.url])
-            self._add_frames(video.frames, ["img"] if inputs.masks == NO_MASKS else None)
+            self._add_frames(video.frames, with_masks=inputs.masks != NO_MASKS)
         if inputs.masks != NO_MASKS and discovery.videos:
             self._add_masks(discovery, inputs.masks, inputs.classes)
             self._add(Kind.MASK, filter(os.path.isabs, inputs.stored_masks))

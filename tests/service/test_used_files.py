@@ -124,7 +124,8 @@ def test_a_dataset_sends_all_its_flow_and_no_unwanted_masks():
         write_masks(Path(folder), range(3), (48, 64))
     used = find("pack", ["mine"])
     assert used["FLOW"] == name_frames(*folders) and used["MASK"]
-    assert find("pack", ["mine"], JobInputs(masks="none"), engine="dis").keys() == {"FRAME"}
+    write_masks(Path("mine/ant/depth"), range(3), (48, 64))
+    assert find("pack", ["mine"], JobInputs(masks="none"), engine="dis").keys() == {"FRAME", "MAP"}
 
 
 def test_all_label_files_of_a_mask_are_used_with_their_class_names():
