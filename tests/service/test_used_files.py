@@ -324,3 +324,5 @@ def test_a_removed_video_is_not_sent_again(server, vsodpipe, masks):
     assert pack("clips", "--masks", masks) == ["cat"]
     assert [f.stat().st_size for f in server.log.parent.glob("datasets/**/dog.mp4")] == [0]
     assert pack("clips/dog.mp4", "--masks", masks) == ["cat", "dog"]
+    code, _, err = vsodpipe("pack", "a.zarr", "--remove", "cat", "--server", server.url)
+    assert code == 0 and Store(f"{server.url}/data/a.zarr").videos == ["dog"], err

@@ -132,7 +132,7 @@ def confine_value(text: Any, rule: Rule, settings: Settings) -> Any:
             Path(text).suffix.lower() == ".json"
         ):  # an uploaded one could name any file
             return _resolve_inside(text, settings, [settings.manifests])
-        case Rule.DATA if _has_folder(text) or _is_pattern(settings.data / text):
+        case Rule.DATA if _is_path(text, settings.data):
             path = _resolve_inside(text, settings, [settings.data])
             if _is_uploaded_store(Path(path), settings):
                 raise UsageError(f"{text}: an uploaded store could name any file. Send its videos.")
@@ -209,6 +209,14 @@ def _list_targets(path: Path) -> list[Path]:
 def _has_folder(text: str) -> bool:
     """Return whether `text` is a path of this system with a folder or a drive, not a bare name."""
     return os.path.basename(text) != text
+
+
+def _is_path(text: str, data: Path) -> bool:
+    """Return whether `text` is a path, a pattern or the file name of a store, and not a name."""
+    from vsodpipe.datasets.naming.folders import STORE_SUFFIXES  # too slow for --help
+
+    is_store = text.endswith(STORE_SUFFIXES) and os.path.exists(data / text)
+    return is_store or _has_folder(text) or _is_pattern(data / text)
 
 
 def _names_files(text: str, data: Path) -> bool:

@@ -285,6 +285,7 @@ class Runner:
             progress = self.progress[job] = {"job": job, **json.loads(line)["progress"]}
         except (ValueError, KeyError, TypeError):  # a partial line of a killed process
             return
+        progress["label"] = self.settings.hide_paths(progress["label"])
         if previous is not None and previous["label"] != progress["label"]:
             self.finished.setdefault(job, []).append(previous)
         self.hub.publish("progress", job)
