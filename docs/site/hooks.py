@@ -31,7 +31,7 @@ MENU = {
     ),
     "Reference": (
         *("commands", "environment", "api/names", "formats"),
-        *("benchmarks", "limits", "changelog"),
+        *("benchmarks", "limits", "upgrading", "changelog"),
     ),
 }
 """All pages in the order in which a newcomer needs them."""
