@@ -2,7 +2,7 @@
 
     python docs/make_figures.py ~/Downloads/DAVIS [WEIGHTS OF RAFT-SMALL]
 
-`overview.webp` has a frame, its RAFT flow and its ground truth.
+`overview.webp` is an animation of frames, their RAFT flow, and the masks that `objects` predicts.
 `result.webp` has frames, their optical flow, and the segmentation by `objects`;
 `failures.webp` shows where it fails.
 """
@@ -23,7 +23,9 @@ from vsodpipe.predict.outputs.overlay import paint_saliency
 RgbImage = NDArray[np.uint8]
 """(H, W, 3) RGB."""
 
-OVERVIEW = ("horsejump-high", 20)
+OVERVIEW = "horsejump-high"
+OVERVIEW_FRAME_MS = 80
+OVERVIEW_PANEL_SIZE = (320, 180)
 RESULTS = {"car-shadow": 20, "dog": 20}
 FAILURES = {"motocross-jump": 18, "kite-surf": 20, "bmx-trees": 40}
 """Video -> frame."""
@@ -36,9 +38,9 @@ GAP = 6
 
 
 def main(davis: Path, weights: str | None = None) -> None:
-    save_figure("overview", render_overview(davis, weights))
     predict = vp.Predictor()
     videos = davis / "JPEGImages/480p"
+    save_animation("overview", render_overview(predict, videos / OVERVIEW, weights))
     for name, frames in (("result", RESULTS), ("failures", FAILURES)):
         rows = [render_row(predict, videos / video, number) for video, number in frames.items()]
         save_figure(name, join_images(rows, axis=0))
@@ -49,14 +51,23 @@ def save_figure(name: str, figure: RgbImage) -> None:
     Image.fromarray(figure).save(Path(__file__).parent / f"{name}.webp", quality=80, method=6)
 
 
-def render_overview(davis: Path, weights: str | None) -> RgbImage:
-    """Return the three columns of a manifest: a frame, its flow and its ground truth."""
-    video, number = OVERVIEW
-    pair = list(islice(vp.read_frames(davis / "JPEGImages/480p" / video), number, number + 2))
+def save_animation(name: str, figures: list[RgbImage]) -> None:
+    """Write an animation beside the pages."""
+    first, *others = map(Image.fromarray, figures)
+    file = Path(__file__).parent / f"{name}.webp"
+    first.save(file, save_all=True, append_images=others, duration=OVERVIEW_FRAME_MS, quality=65)
+
+
+def render_overview(predict: vp.Predictor, video: Path, weights: str | None) -> list[RgbImage]:
+    """Return each frame of a video but the last, beside its flow and its predicted mask."""
+    frames = list(vp.read_frames(video))
     options = {"weights": weights} if weights else {}
-    flow = list(vp.optical_flow(pair, engine="raft_small", **options))[0]
-    mask = cv2.imread(f"{davis}/Annotations/480p/{video}/{number:05d}.png")
-    return join_panels((pair[0], flow_to_picture(flow), mask))
+    flows = vp.optical_flow(frames, engine="raft_small", max_side=640, tolerance=0.1, **options)
+    masks = (np.dstack([saliency > 0.5] * 3) * np.uint8(255) for saliency in predict(frames))
+    return [
+        join_panels((frame, flow_to_picture(flow), mask), OVERVIEW_PANEL_SIZE)
+        for frame, flow, mask in zip(frames, flows, masks, strict=False)
+    ]
 
 
 def render_row(predict: vp.Predictor, video: Path, number: int) -> RgbImage:
@@ -69,9 +80,9 @@ def render_row(predict: vp.Predictor, video: Path, number: int) -> RgbImage:
     return join_panels((frame, flow_to_picture(flow), paint_saliency(frame, saliency)))
 
 
-def join_panels(panels: tuple[RgbImage, ...]) -> RgbImage:
-    """Return the images side by side, each at PANEL_SIZE."""
-    small = [cv2.resize(panel, PANEL_SIZE, interpolation=cv2.INTER_AREA) for panel in panels]
+def join_panels(panels: tuple[RgbImage, ...], size: tuple[int, int] = PANEL_SIZE) -> RgbImage:
+    """Return the images side by side, each resized to `size`."""
+    small = [cv2.resize(panel, size, interpolation=cv2.INTER_AREA) for panel in panels]
     return join_images([np.uint8(panel) for panel in small], axis=1)
 
 

@@ -122,13 +122,24 @@ def test_a_page_gets_only_the_files_that_its_prose_names(tmp_path: Path) -> None
 
 
 @pytest.mark.slow
-def test_the_readme_leads_to_a_network_a_report_and_a_store(tmp_path, monkeypatch) -> None:
-    read("README.md", tmp_path, monkeypatch)
-    for file in ("runs/first/checkpoints/last.pt", "runs/first/maps"):
-        assert (tmp_path / file).exists(), file
+def test_the_readme_leads_from_a_video_to_batches(tmp_path, monkeypatch, capsys) -> None:
+    read("README.md", tmp_path, monkeypatch, "Use it from Python")
+    assert re.match(r"\S*\[2, 4, 3, .*\[2, 4, 2, ", capsys.readouterr().out)
+
+
+@pytest.mark.slow
+def test_the_three_commands_of_the_readme_train_a_network(tmp_path, monkeypatch) -> None:
+    read("README.md", tmp_path, monkeypatch, "Use it from the shell")
+    assert list(tmp_path.glob("runs/*/checkpoints/last.pt"))
     assert list(tmp_path.glob("datasets/DAVIS_train.*.zarr"))
     flow = read_manifest(tmp_path / "manifests/davis.json").split("DAVIS_train").flow
     assert flow["engine"]["engine"] == "raft_large"
+
+
+@pytest.mark.slow
+def test_the_readme_leads_to_a_report_without_a_gpu(tmp_path, monkeypatch) -> None:
+    read("README.md", tmp_path, monkeypatch, "Train without a GPU")
+    assert (tmp_path / "runs/first/maps/DAVIS_test").is_dir()
     assert "DAVIS_test" in (tmp_path / "report.html").read_text(encoding="utf-8")
 
 

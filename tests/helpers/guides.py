@@ -15,7 +15,9 @@ from typing import Any
 
 import numpy as np
 import pytest
+import torch
 from PIL import Image
+from torchvision.models.optical_flow import raft_small
 
 from helpers import ROOT, backbone, write_video
 from vsodpipe import flows, models, synthetic
@@ -114,7 +116,7 @@ def small(monkeypatch: pytest.MonkeyPatch) -> None:
 
     def small_engine(name: Any, **options: Any) -> flows.Engine:
         if str(name).startswith("raft"):
-            options = {**options, "updates": 1, "untrained": True}
+            options = {**options, "updates": 1, "untrained": not options.get("weights")}
         return create(name, **options)
 
     def few(name: str, videos: int, *rest: Any, **more: Any) -> Any:
@@ -246,6 +248,8 @@ MATERIAL = {
     "painted/": partial(write_dog, kind="GT"),
     "edges/": partial(write_dog, kind="GT"),
     "surf.mp4": write_mp4,
+    "vsodpipe-demo/video.mp4": write_mp4,
+    "raft-small.pth": lambda file: torch.save(raft_small().state_dict(), file),
     "clips/": write_clips,
     "masks/": write_masks_of_clips,
     "labels.json": write_labels,
