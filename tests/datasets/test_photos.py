@@ -19,6 +19,13 @@ CARDS = {
         ["a", "b"],
         "2 photos",
     ),
+    "DCIM/100CANON/a.mov DCIM/100CANON/IMG_0002.JPG MISC/a.ctg": (["a"], "1 photo"),
+    "DCIM/Camera/a.mp4 DCIM/Edited/1.jpg Screenshots/1.jpg Screenshots/2.jpg": (["a"], "1 photo"),
+    "M4ROOT/CLIP/a.mp4 M4ROOT/SUB/aS03.mp4 M4ROOT/THMBNL/aT01.jpg": (["a"], "1 photo"),
+    "DCIM/100MSDCF/1.jpg PRIVATE/AVCHD/BDMV/STREAM/a.mts PRIVATE/M4ROOT/CLIP/b.mp4": (
+        ["a", "b"],
+        "left out: DCIM",
+    ),
     "source.mp4 img_00001.jpg img_00002.jpg": (["card"], "left out: source.mp4"),
     "cat/1.jpg cat/2.jpg cat/cat.mp4 dog/1.jpg dog/2.jpg": (["cat", "dog"], "out: cat/cat.mp4"),
     "a.mp4 lapse/IMG_0001.JPG lapse/IMG_0002.JPG": (["a", "lapse"], ""),

@@ -23,8 +23,10 @@ from vsodpipe.runtime.progress import Reporter
 
 _CAMERA_NAME = re.compile(r"(IMG|_MG|_?DSC[FN]?|DJI|GOPR|G|PXL|PICT|MVIMG|P)_?[0-9]{4,}")
 """How cameras begin the names of photos. Programs that extract frames write no capitals."""
-_CAMERA_FOLDER = re.compile(r"[1-9][0-9]{2}[A-Z_][0-9A-Z_]{4}")
-"""A folder in DCIM, such as 100MEDIA."""
+_ALBUM = re.compile(r"[1-9][0-9]{2}[A-Z_][0-9A-Z_]{4}|THMBNL|Screenshots")
+"""A camera's folder of photos, such as 100MEDIA, of thumbnails, or of screenshots."""
+_CARD_FOLDERS = frozenset({"DCIM", "PRIVATE", "AVCHD", "BDMV", "M4ROOT"})
+"""The folders of a camera's card that lie above those with its videos."""
 _SAMPLED_IMAGES = 3
 
 
@@ -70,7 +72,7 @@ def find_in_folder(folder: Path, name: str, reporter: Reporter) -> list[DatasetF
         if (frame_folder := folders.find_frame_folder(path)) and not has_photos_beside_videos(path)
     }
     # A camera puts photos into folders beside those with its videos.
-    albums = [path for path in clips if _CAMERA_FOLDER.fullmatch(path.name)]
+    albums = [path for path in clips if folder.name == "DCIM" or _ALBUM.fullmatch(path.name)]
     if albums and any(has_video_files(path) for path in entries if path not in clips):
         photos += [image for path in albums for image in folders.list_images(path)]
         clips = {path: frames for path, frames in clips.items() if path not in albums}
@@ -123,6 +125,8 @@ def _search_one_level_down(
         _report_ignored(folder, entries, subfolders, reporter)
         return find_in_folder(subfolders[0], subfolders[0].name, reporter)
     class_folders = [path for path in subfolders if has_video_files(path)]  # as in Kinetics
+    if folder / "CLIP" in class_folders and folder.name == "M4ROOT":  # SUB has small copies
+        class_folders = [folder / "CLIP"]
     if not class_folders:
         raise DataError(
             f"{folder}: no videos found. Expected frames, video files, or folders of frames."
@@ -177,9 +181,14 @@ def _list_video_files(folder: Path) -> list[Path]:
 
 
 def has_video_files(folder: Path, depth: int = 1) -> bool:
-    """Return whether `folder` has video files, within `depth` levels; masks and results aside."""
+    """Return whether `folder` has video files, within `depth` levels; masks and results aside.
+
+    The upper folders of a camera's card, such as DCIM, do not count as levels.
+    """
     if _list_video_files(folder):
         return True
+    if folder.name in _CARD_FOLDERS:
+        depth += 1
     paths = folders.list_entries(folder)
     return depth > 1 and any(has_video_files(p, depth - 1) for p in paths if not _is_sidecar(p))
 
