@@ -25,6 +25,7 @@ from vsodpipe.datasets.masks.mask_values import (
     VOID,
     Histogram,
     MaskStats,
+    is_lossy_file,
     merge_histograms,
 )
 from vsodpipe.errors import DataError
@@ -114,6 +115,16 @@ def _fills_areas(histogram: Histogram) -> bool:
     )
 
 
+def _is_noisy_binary(histogram: Histogram, stats: Sequence[MaskStats]) -> bool:
+    """Return whether the levels are black and white, which compression has shifted in blocks.
+
+    Exact IDs beside a white void have no level just below white.
+    """
+    levels = histogram.codes[histogram.codes > NOISE_LEVELS]
+    is_nearly_white = len(levels) > 0 and 255 - NOISE_LEVELS <= levels[0] < 255
+    return bool(is_nearly_white) and all(is_lossy_file(file.file) for file in stats)
+
+
 def _detect_level_encoding(
     by: Literal["grey", "alpha"], stats: Sequence[MaskStats], choice: str | None
 ) -> tuple[MaskEncoding, int]:
@@ -137,6 +148,7 @@ def _detect_level_encoding(
             is_voc = set(merged.codes.tolist()) - {0, VOID_GREY} <= VOC_GREYS
             has_several_objects = len(merged.codes) > 2 and _fills_areas(merged)
             has_several_objects = has_several_objects or any(file.is_numbered for file in stats)
+            has_several_objects = has_several_objects and not _is_noisy_binary(merged, stats)
             if choice == "objects" or high <= MAX_OBJECT_ID or is_voc or has_several_objects:
                 return _detect_id_encoding(by, histograms, choice)
         elif high <= 255:

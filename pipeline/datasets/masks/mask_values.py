@@ -236,6 +236,11 @@ def merge_histograms(histograms: Sequence[Histogram]) -> Histogram:
     return Histogram(codes, *counts).regroup(codes)
 
 
+def is_lossy_file(file: str | Path) -> bool:
+    """Return whether compression may have changed a mask. Frames of mask videos are WebP files."""
+    return str(file).lower().endswith((*images.JPEG_SUFFIXES, ".webp"))
+
+
 def detect_cut_outs(
     files: Sequence[str | Path], frames: Sequence[str | Path]
 ) -> mask_decoding.MaskEncoding | None:
@@ -243,7 +248,7 @@ def detect_cut_outs(
 
     All sampled files that have an object must be cut-outs with the same background colour.
     """
-    is_lossy = str(files[0]).lower().endswith((*images.JPEG_SUFFIXES, ".webp"))
+    is_lossy = is_lossy_file(files[0])
     backgrounds = set()
     step = math.ceil(len(files) / CUT_OUT_SAMPLE_SIZE)
     for position in range(0, len(files), step):

@@ -129,6 +129,21 @@ def test_a_mask_video_keeps_its_alpha_channel(vsodpipe, tmp_path, name, codec, p
     assert (np.array(imported) != masks).mean() < 0.005
 
 
+@pytest.mark.parametrize(("white", "foreground"), [(253, slice(8, 24)), (255, slice(0, 8))])
+def test_noise_in_a_mask_video_is_no_object(vsodpipe, white, foreground):
+    mask = np.zeros((32, 48, 3), np.uint8)
+    mask[:8, 8:40] = 1  # noise if white has some too, else an object beside void
+    mask[8:16, 8:40] = white
+    mask[16:24, 8:40] = 255
+    encode("cat.mp4", render_frames(2))
+    encode("matte.mov", [mask, mask], "png", pix_fmt="rgb24")
+    code, _, err = vsodpipe(*"pack cat.mp4 --masks matte.mov --size native --out a.zarr".split())
+    assert code == 0, err
+    expected = np.zeros((32, 48), bool)
+    expected[foreground, 8:40] = True
+    assert np.array_equal(Store("a.zarr").read(0, 0, "gt"), expected)
+
+
 def test_the_alpha_channel_is_upright(tmp_path):
     image = np.dstack([render_frames(1)[0], np.zeros((32, 48), np.uint8)])
     image[:8, :16, 3] = 255
