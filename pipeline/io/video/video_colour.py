@@ -1,6 +1,7 @@
 """Conversion of video frames to upright RGB images with the colours that their tags specify."""
 
 import functools
+import math
 import re
 from collections.abc import Callable
 from pathlib import Path
@@ -53,6 +54,8 @@ _HDR = frozenset({ColorTrc.SMPTE2084, ColorTrc.ARIB_STD_B67})
 _TO_LUMINANCE = np.array([[0.2627, 0.6780, 0.0593]], np.float32)
 _SHRINKING = Interpolation.AREA | Interpolation.FULL_CHR_H_INT
 """Without the second flag, two neighbouring pixels of the small frame would share their colour."""
+MIN_SHRUNK_PIXELS = 320**2
+"""HDR frames keep this many pixels until they are tone-mapped, or their colours would change."""
 _BAND_PIXELS = 2**15
 """Pixels that are converted at once, so that all steps work in the cache of the processor."""
 
@@ -89,6 +92,8 @@ class RgbConverter:
         if needed_size and first.color_trc in _HDR:
             is_turned = self._rotate(np.empty((1, 2, 1), np.uint8)).shape[0] == 2
             height, width = needed_size[::-1] if is_turned else needed_size
+            factor = math.ceil(math.sqrt(MIN_SHRUNK_PIXELS / (height * width)))
+            height, width = height * factor, width * factor
             if height * width < first.height * first.width / 2:
                 self._needed_size = min(height, first.height), min(width, first.width)
         self._levels = None if self._is_wide_gamut else levels

@@ -10,7 +10,7 @@ import pytest
 
 from helpers.h264_fields import get_level, write_with_fields
 from vsodpipe.io import video
-from vsodpipe.io.video import alpha, recording, video_index
+from vsodpipe.io.video import alpha, recording, video_colour, video_index
 from vsodpipe.store.reader import Store
 
 OPEN_GOPS = {
@@ -183,7 +183,8 @@ def encode_hdr(file, count, transfer, rotation=0):
     return encode(file, frames, options={"preset": "ultrafast"}, rotation=rotation, **tags)
 
 
-def test_an_engine_gets_whole_hdr_frames(vsodpipe, tmp_path):
+def test_an_engine_gets_whole_hdr_frames(vsodpipe, tmp_path, monkeypatch):
+    monkeypatch.setattr(video_colour, "MIN_SHRUNK_PIXELS", 1)
     encode_hdr("a.mp4", 2, 18)
     for size in ("96x160", "native"):
         code, _, err = vsodpipe(*f"pack a.mp4 --engine dis --size {size} --out {size}.zarr".split())
@@ -193,7 +194,8 @@ def test_an_engine_gets_whole_hdr_frames(vsodpipe, tmp_path):
 
 
 @pytest.mark.parametrize(("transfer", "rotation"), [(16, 0), (18, 90)])
-def test_hdr_that_is_shrunk_first_keeps_its_colours(tmp_path, transfer, rotation):
+def test_hdr_that_is_shrunk_first_keeps_its_colours(tmp_path, monkeypatch, transfer, rotation):
+    monkeypatch.setattr(video_colour, "MIN_SHRUNK_PIXELS", 96 * 128)
     file = encode_hdr(tmp_path / "a.mp4", 1, transfer, rotation)
     (native,), (small,) = (video_index.read_frames(file, [0], None, s) for s in (None, (96, 128)))
     assert (native.shape, small.shape) == (
@@ -202,3 +204,5 @@ def test_hdr_that_is_shrunk_first_keeps_its_colours(tmp_path, transfer, rotation
     )
     expected = cv2.resize(native, (128, 96), interpolation=cv2.INTER_AREA)
     assert cv2.absdiff(expected, small).mean() < 1
+    (for_tiny_store,) = video_index.read_frames(file, [0], None, (24, 32))
+    assert np.array_equal(for_tiny_store, small)
