@@ -90,6 +90,11 @@ def test_loss_sees_annotated_frames_at_the_size_of_their_masks(tmp_path: Path) -
     heads = {"saliency": logits, "side": logits}
     assert torch.isclose(plain(heads, sample), 2 * one)
 
+    void = torch.zeros(3, 1, 8, 8)
+    void[0, :, :2], void[1, :, :, :3], void[2, :, 4:] = 1, 1, 1
+    with_void = {**sample, "gt": 1 - void, "ignore": void}
+    assert torch.isclose(plain(logits, with_void), one), "each frame leaves out its own void"
+
 
 @pytest.mark.slow
 @pytest.mark.parametrize(

@@ -43,10 +43,15 @@ def test_equal_ids_count_and_a_missing_object_is_empty():
 def test_proposals_are_assigned_and_void_is_left_out():
     preds = np.uint8([0, 7, 0, 2])[TRUTH]
     void = np.zeros_like(TRUTH)
-    preds[:, 35:], void[:, 35:] = 7, 1
+    void[0::2, 35:], void[1::2, :, 56:] = 1, 1
+    preds[void == 1] = 7
     rows = evaluate("davis17-unsupervised", preds, ignore=void).per_object()
     assert [(row["proposal"], row["jf"]) for row in rows.values()] == [(7, 1), (2, 1)]
-    assert evaluate("davis17-unsupervised", preds).per_object()["v_1"]["j_mean"] == 0.25
+    # The core of object 3 has the higher J, and its outline the higher sum of J and F.
+    preds[:, 21:29, 31:49] = np.pad(np.full((6, 16), 5), 1)
+    rows = evaluate("davis17-unsupervised", preds).per_object()
+    assert rows["v_1"]["j_mean"] == pytest.approx((100 / 400 + 100 / 260) / 2)
+    assert (rows["v_3"]["proposal"], rows["v_3"]["j_mean"]) == (2, 56 / 200)
 
 
 def test_objects_and_ids_that_do_not_count_are_named():

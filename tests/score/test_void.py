@@ -67,8 +67,8 @@ def test_a_void_margin_scores_like_a_crop():
     saliency = (np.roll(gt, 2, 1) * 150 + noise + 20).astype(np.uint8)
     saliency[:3], saliency[-3:] = 255, 0
     scores = vp.Scores("pysod", skip_void=True)
-    scores.update(saliency, LABEL > 0, ignore=void)
-    scores.update(saliency, gt, ignore=np.ones_like(void))  # which is no frame
+    voids = np.stack([void, np.ones_like(void)])  # the second leaves no frame
+    scores.update(np.stack([saliency, 255 - saliency]), np.stack([LABEL > 0, gt]), ignore=voids)
     frame = reference_metrics.measure_frame(saliency[3:-3, 4:-4], gt[3:-3, 4:-4], "pysod")
     expected = reference_metrics.summarise_curves(frame)
     assert {key: scores.compute()[key] for key in expected} == pytest.approx(expected, abs=1e-6)
