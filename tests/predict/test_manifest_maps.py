@@ -9,7 +9,7 @@ from scipy.special import expit
 
 import vsodpipe as vp
 from helpers.map_sets import make_source
-from vsodpipe import flows, models
+from vsodpipe import flows, models, record_files
 from vsodpipe.flows.colour import flow_to_picture
 from vsodpipe.flows.flow_options import FlowOptions
 from vsodpipe.io import images
@@ -126,10 +126,14 @@ def test_maps_are_kept_unless_one_is_missing_or_the_code_is_new(
     weightless, stored, tmp_path, monkeypatch
 ):
     def list_written(**options):
+        scores.touch()
         levels, _ = predict(weightless, stored, **options)
         blacken_maps(tmp_path)
+        assert scores.exists() != levels.any(), "the scores of a run go with any of its old maps"
         return [name for name, rows in VIDEOS.items() if levels[rows].any()]
 
+    scores = tmp_path / record_files.SCORES
+    (tmp_path / record_files.RUN).write_text("{}")
     assert list_written() == ["ant", "bee"]
     assert list_written() == []
     next(tmp_path.glob("maps/*/bee/*.png")).unlink()

@@ -38,6 +38,7 @@ def packed_once(flow_once, tmp_path_factory):
         folder = shutil.copytree(flow_once / video, root / NAME / Path(video).name)
         for frame in (folder / "RGB").iterdir():
             write_bytes(folder / f"DEPTH/{frame.stem}.png", encode_png(np.zeros(size, np.uint8)))
+    (root / NAME / "dice/GT/00000.png").unlink()
     for size in ("native", 16, 24):
         commands.pack(NAME, size=size, data=root, out=root.parent / f"{size}.zarr", quiet=True)
     return root
@@ -83,6 +84,10 @@ def test_a_store_is_compared_with_the_dataset(store, dataset):
     assert compare(videos=(dice,), is_part=True, features=True) == [], "5 of 9 frames"
     assert compare(videos=(cube,), is_part=True, features=True) == [(Kind.MORE_FRAMES, ("dice",))]
     assert compare(videos=(cube, dice.model_copy(update={"cuts": (2,)}))) == [(Kind.FEWER_CUTS, ())]
+    first, second, *rest = dice.frames
+    moved = replace(first, gt=second.gt), replace(second, gt=None)
+    relabelled = dice.model_copy(update={"frames": (*moved, *rest)})
+    assert compare(videos=(cube, relabelled)) == [(Kind.OTHER_MASKS, ())], "as many masks as before"
     assert compare(dataset="other") == [(Kind.FEWER_FRAMES, ())]
     assert compare(flow={**dataset.split.flow, "fingerprint": "0"}) == [(Kind.OTHER_FLOW, ())]
 
@@ -174,3 +179,6 @@ def test_a_stage_requires_only_flow_that_can_exist(frame_count, has_flow_images,
     need = derive_requirements(split, data)
     assert (need.arrays, need.size) == (expected, (16, 24))
     assert derive_requirements(split, replace(data, inputs=("img",))).arrays == []
+    for unlike_packing in ({"resize": "bicubic"}, {"masks": "soft"}):
+        exact = derive_requirements(split, replace(data, **unlike_packing))
+        assert (exact.arrays, exact.size, exact.accepts) == (expected, None, frozenset())

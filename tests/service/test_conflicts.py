@@ -1,5 +1,6 @@
 """A job waits only for jobs that it conflicts with, and none waits for ever."""
 
+import itertools
 import random
 
 import pytest
@@ -8,7 +9,7 @@ import vsodpipe as vp
 from helpers.routed import settings_of
 from helpers.videos import render_shot, write_file
 from vsodpipe.service.jobs import conflicts
-from vsodpipe.service.jobs.conflicts import ADD, OpenJob, find_blockers
+from vsodpipe.service.jobs.conflicts import ADD, GROW, READ, SNAPSHOT, OpenJob, find_blockers
 from vsodpipe.service.jobs.requests import validate_request
 
 
@@ -49,9 +50,14 @@ def test_every_job_starts_and_writers_never_meet():
         for job, blockers in find_blockers(jobs.values()).items():
             jobs[job] = jobs[job]._replace(is_running=not blockers)
         running = [job for job in jobs.values() if job.is_running]
-        reading = (conflicts.READ, conflicts.SNAPSHOT)
+        reading = (READ, SNAPSHOT)
         written = [name for job in running for name in job.locks if job.locks[name] not in reading]
         assert len(set(written)) == len(written) and ("*" not in written or written == ["*"])
+        # A job that reads a dataset by name gets the videos that earlier jobs add to it.
+        for reader, earlier in itertools.product(running, jobs.values()):
+            for name in reader.locks.keys() & earlier.locks.keys() - {"*"}:
+                modes = reader.locks[name], earlier.locks[name]
+                assert earlier.id >= reader.id or modes not in ((READ, ADD), (READ, GROW))
         assert step - min(jobs) < 100
         if step % 2:
             del jobs[draw.choice(running).id]
