@@ -59,7 +59,7 @@ def read_references(dataset: Path) -> set[str]:
         return set()
     texts = [json.dumps(dict(Store(str(dataset), allow_damage=True).attributes), default=str)]
     for video in source_list.load_videos(str(dataset)) if stores.is_decoded(dataset) else ():
-        texts += [video.url, *stores.list_label_files(video)]
+        texts += [video.url, *stores.list_label_files(video.labels)]
     return find_folder_names(texts)
 
 

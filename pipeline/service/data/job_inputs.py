@@ -90,7 +90,7 @@ def _add_kept_by_store(inputs: JobInputs, store: Path, sources: list[str]) -> No
                 mask_choices.contains(source, video.url) or source == video.pattern
                 for source in sources
             ):
-                inputs.stored_masks += stores.list_label_files(video)
+                inputs.stored_masks += stores.list_label_files(video.labels)
 
 
 def _list_videos(names: list[str], settings: Settings) -> list[ServerVideo]:

@@ -12,7 +12,7 @@ from vsodpipe import record_files
 from vsodpipe.datasets.masks.objects import colour_objects
 from vsodpipe.io import images
 from vsodpipe.pack.sources.decoded.label_arrays import to_file_list
-from vsodpipe.provenance.records.scanned import ScannedVideo
+from vsodpipe.provenance.records.scanned import Labels
 from vsodpipe.store.reader import Store
 
 JPEG_QUALITY = 88
@@ -33,9 +33,9 @@ def is_decoded(store: Path) -> bool:
     return (store / record_files.SOURCE_LIST).is_file()
 
 
-def list_label_files(video: ScannedVideo) -> list[str]:
+def list_label_files(labels: Labels) -> list[str]:
     """Return the masks and maps of a stored video, behind the links that `pack` has made."""
-    entries = (entry for files in video.labels.list_files().values() for entry in files)
+    entries = (entry for files in labels.list_files().values() for entry in files)
     files = (file for entry in entries for file in to_file_list(entry or ()))
     return list(map(_follow_link, files))
 
