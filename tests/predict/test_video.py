@@ -347,8 +347,8 @@ def test_a_video_file_is_decoded_once(
     decoded: list[int] = []
     real = video.decode
 
-    def counted(*given: Any) -> Any:
-        for frame in real(*given):
+    def counted(*given: Any, **options: Any) -> Any:
+        for frame in real(*given, **options):
             decoded.append(1)
             yield frame
 

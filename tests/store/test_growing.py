@@ -72,7 +72,7 @@ def test_a_manifest_gives_the_same_batches_whatever_other_videos_do(
         update()
         assert (read_epoch(), read_epoch(keys=["img", "object_ids"])) == expected
     code, _, err = vsodpipe("stats", MINE)
-    (note,) = (line for line in err.splitlines() if "lacks: unusual, v5" in line)
+    (note,) = (line for line in err.splitlines() if "lacks: v5." in line)  # as --video chooses
     assert code == 0 and vsodpipe(*shlex.split(note.partition("run: vsodpipe")[2]))[0] == 0
     assert len(vp.VideoDataset(MINE)) == 4 + 5 + 6 + 2
     assert "lacks" not in vsodpipe("stats", MINE)[2]
