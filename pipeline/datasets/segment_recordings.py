@@ -24,7 +24,7 @@ class Match(NamedTuple):
     """Whether only the end of the path fits, as in a table from another machine."""
 
 
-class RecordingIndex:
+class RecordingFinder:
     """Finds `recordings`, given as URL -> name, by their names and by the ends of their paths."""
 
     def __init__(self, recordings: Mapping[str, str]) -> None:

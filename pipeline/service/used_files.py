@@ -31,7 +31,7 @@ from vsodpipe.datasets.importing import official
 from vsodpipe.datasets.importing.annotations import yolo
 from vsodpipe.datasets.importing.official_frames import collect_split
 from vsodpipe.datasets.naming import folders
-from vsodpipe.datasets.segment_recordings import RecordingIndex
+from vsodpipe.datasets.segment_recordings import RecordingFinder
 from vsodpipe.errors import DataError, few
 from vsodpipe.flows.compute import video_plan
 from vsodpipe.flows.flow_options import OUTPUT_FORMATS, FlowOptions
@@ -340,7 +340,7 @@ class _FileSearch:
         if not inputs.segments or not all(map(_is_local, inputs.segments)):
             return set()
         names = name_recordings(self._discovery.videos)
-        index = RecordingIndex(names)
+        index = RecordingFinder(names)
         unused_urls = set(names)
         for table in inputs.segments:
             cells = {row.segment.recording for row in segments.read_table(table)}

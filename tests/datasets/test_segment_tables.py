@@ -5,7 +5,7 @@ from fractions import Fraction
 import numpy as np
 import pytest
 
-from vsodpipe.datasets.segment_recordings import RecordingIndex
+from vsodpipe.datasets.segment_recordings import RecordingFinder
 from vsodpipe.datasets.segments import Segment, read_table
 from vsodpipe.errors import DataError
 
@@ -114,7 +114,7 @@ def test_a_rounded_time_means_its_frame(rate):
 
 
 def test_paths_of_another_machine_fit_by_their_end():
-    index = RecordingIndex({"/here/day2/a.mp4": "a", "/here/day2/b.mp4": "b"})
+    index = RecordingFinder({"/here/day2/a.mp4": "a", "/here/day2/b.mp4": "b"})
     cells = ["C:\\x\\day1\\a.mp4", "/gone/day2/a.mp4", "day1/b.mp4", "b.eaf"]
     matches = index.match_cells("/here/table.csv", cells)
     assert [m.urls for m in matches.values()] == [

@@ -14,7 +14,7 @@ from typing import NamedTuple
 import numpy as np
 
 from vsodpipe.datasets.discovery import locations
-from vsodpipe.datasets.segment_recordings import Match, RecordingIndex
+from vsodpipe.datasets.segment_recordings import Match, RecordingFinder
 from vsodpipe.datasets.segments import SegmentRow
 from vsodpipe.errors import DataError, counted, few, similar
 from vsodpipe.io import video as video_files
@@ -220,7 +220,7 @@ class SegmentedSource(WatchedSource):
     ) -> Iterator[tuple[str, SegmentRow]]:
         """Yield each row of a table with the URL of its recording. Raises DataError."""
         row_counts = Counter(row.segment.recording for row in table.rows)
-        index = RecordingIndex(recordings)
+        index = RecordingFinder(recordings)
         matches = index.match_cells(table.file, row_counts)
         title = index.find_video_column(cell for row in table.rows for cell in row.cells)
         if title is not None:
