@@ -86,7 +86,8 @@ def test_every_task_of_a_job_is_reported_to_its_end(data_root: Path) -> None:
     """Also if all of them start and end between two polls."""
     runner = Runner(settings_of(data_root.parent), Hub())
     job = runner.submit("flow", {"names": ["TINY_train", "TINY_test"], "engine": "dis"})["id"]
-    for label, done in (("one", 0), ("one", 9), ("two", 0), ("two", 9), ("three", 9)):
+    path = (runner.settings.data / "three").as_posix()  # which no client may see
+    for label, done in (("one", 0), ("one", 9), ("two", 0), ("two", 9), (path, 9)):
         runner._update_progress(
             job, json.dumps({"progress": {"label": label, "done": done}}).encode()
         )
@@ -96,8 +97,8 @@ def test_every_task_of_a_job_is_reported_to_its_end(data_root: Path) -> None:
         return "".join([part.decode() async for part in events.stream_job(runner, job, 0)])
 
     before_its_end = asyncio.run(told()).partition("event: job")[0]
-    ends = re.findall(r'"label": "(\w+)", "done": (\d)', before_its_end)
-    assert ends == [("one", "9"), ("two", "9"), ("three", "9")]
+    ends = re.findall(r'"label": "([\w/]+)", "done": (\d)', before_its_end)
+    assert ends == [("one", "9"), ("two", "9"), (f"{runner.settings.data.name}/three", "9")]
     runner.queue.close()
 
 
