@@ -5,14 +5,24 @@ import gc
 import os
 import sys
 import tempfile
+from contextlib import suppress
 
 import pytest
+
+MEMORY_FOLDER = "/dev/shm"
+MIN_FREE_MEMORY = 2**31
+"""Bytes that `MEMORY_FOLDER` must have free, which is more than a container has by default."""
 
 # No test may look for credentials on the network, even if it opens an S3 address by mistake.
 os.environ["AWS_EC2_METADATA_DISABLED"] = "true"
 
 # Waiting threads of torch sleep, as they would take the cores from other tests.
 os.environ.setdefault("OMP_WAIT_POLICY", "PASSIVE")
+
+# With this policy, Linux lets a thread run on after it has woken another one, which could only
+# wait for the GIL.
+with suppress(AttributeError, OSError):
+    os.sched_setscheduler(0, os.SCHED_BATCH, os.sched_param(0))
 
 # Every process starts seconds faster with compiled modules. If these are not wanted in the
 # checkout, they are kept elsewhere.
@@ -45,6 +55,15 @@ def pytest_unconfigure() -> None:
     atexit.register(gc.unfreeze if sys.modules.get("triton") else gc.freeze)
 
 
+def move_temporary_files_to_memory() -> None:
+    """Spare the disk some 100,000 small files, unless TMPDIR names a place for them."""
+    if "TMPDIR" in os.environ or not os.access(MEMORY_FOLDER, os.W_OK):
+        return
+    mount = os.statvfs(MEMORY_FOLDER)
+    if mount.f_bavail * mount.f_frsize >= MIN_FREE_MEMORY and not mount.f_flag & os.ST_NOEXEC:
+        os.environ["TMPDIR"] = tempfile.tempdir = MEMORY_FOLDER
+
+
 def pytest_configure(config: pytest.Config) -> None:
     """Load the fixtures, except where tests are only handed out to workers (`-n`).
 
@@ -55,5 +74,7 @@ def pytest_configure(config: pytest.Config) -> None:
         raise pytest.UsageError(
             f"VSODPIPE_TEST_DATA={real_data}: no such folder. See CONTRIBUTING.md, or unset it."
         )
+    if sys.platform == "linux" and config.getoption("markexpr").startswith("not slow"):
+        move_temporary_files_to_memory()
     if hasattr(config, "workerinput") or not config.getoption("numprocesses", None):
         config.pluginmanager.import_plugin("helpers.fixtures")

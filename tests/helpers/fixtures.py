@@ -5,11 +5,12 @@ import re
 import shutil
 import signal
 import sys
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Generator, Iterator
 from functools import cache
 from importlib.metadata import entry_points
 from itertools import count
 from pathlib import Path
+from typing import Any
 
 import pytest
 import torch
@@ -64,13 +65,31 @@ if not HAS_GPU:  # as in a CPU build of torch; see `pytest_unconfigure` in conft
     sys.modules.setdefault("triton", None)
 
 _folder_numbers = count()
+_OWN_FOLDER = pytest.StashKey[Path]()
 
 
 @pytest.fixture
 def tmp_path(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Path:
     """An empty folder. To number it, pytest's own fixture lists those of all earlier tests."""
     name = re.sub(r"\W", "_", request.node.name)[:26]
-    return tmp_path_factory.mktemp(f"{name}_{next(_folder_numbers)}", numbered=False)
+    folder = tmp_path_factory.mktemp(f"{name}_{next(_folder_numbers)}", numbered=False)
+    request.node.stash[_OWN_FOLDER] = folder
+    return folder
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_makereport(item: pytest.Item) -> Generator[None, Any, pytest.TestReport]:
+    """Delete the folder of a test that has not failed, once its patches are undone.
+
+    The folders of a run would take 650 MB, in memory if conftest.py has put them there.
+    """
+    report: pytest.TestReport = yield
+    if _OWN_FOLDER in item.stash:
+        if report.failed:
+            del item.stash[_OWN_FOLDER]
+        elif report.when == "teardown":
+            shutil.rmtree(item.stash[_OWN_FOLDER], ignore_errors=True)
+    return report
 
 
 @pytest.fixture(autouse=True)
