@@ -12,6 +12,10 @@ from vsodpipe.runtime.progress import Reporter
 
 CARDS = {
     "A/DJI_0001.MP4 A/DJI_0002.JPG A/DJI_0003.JPG A/DJI_0004.JPG": (["DJI_0001"], "3 photos"),
+    "DJI_0042.MP4 DJI_0042_0.jpg DJI_0042_1.jpg": (["card"], "left out: DJI_0042.MP4"),
+    "DJI_0043.MP4 DJI_0042_0000.jpg DJI_0042_0001.jpg": (["card"], "left out: DJI_0043.MP4"),
+    "PXL_20260101_1.mp4 PXL_20260101_1-f1.jpg PXL_20260101_1-f2.jpg": (["card"], "left out: PXL"),
+    "a.mp4 IMG_20260101_120000.jpg IMG_20260101_120005.jpg": (["a"], "2 photos"),
     "a.mp4 cover.jpg": (["a"], "1 photo"),
     "a1.mp4 a1.jpg a2.mp4 a2.jpg": (["a1", "a2"], "2 photos"),
     "a.mp4 exif1.jpg exif2.jpg": (["a"], "2 photos"),

@@ -23,6 +23,8 @@ from vsodpipe.runtime.progress import Reporter
 
 _CAMERA_NAME = re.compile(r"(IMG|_MG|_?DSC[FN]?|DJI|GOPR|G|PXL|PICT|MVIMG|P)_?[0-9]{4,}")
 """How cameras begin the names of photos. Programs that extract frames write no capitals."""
+_CAMERA_FRAME = re.compile(r"_?[A-Z]+_?[0-9]{4,5}[-_.][A-Za-z_-]*[0-9]{3,}")
+"""A camera's short name of a video, followed by a frame number, as in DJI_0042_0007."""
 _ALBUM = re.compile(r"[1-9][0-9]{2}[A-Z_][0-9A-Z_]{4}|THMBNL|Screenshots")
 """A camera's folder of photos, such as 100MEDIA, of thumbnails, or of screenshots."""
 _CARD_FOLDERS = frozenset({"DCIM", "PRIVATE", "AVCHD", "BDMV", "M4ROOT"})
@@ -154,13 +156,18 @@ def has_photos_beside_videos(folder: Path) -> bool:
         return False
     video_stems = {path.stem for path in videos}
     are_thumbnails = all(path.stem in video_stems for path in stills)
-    return len(stills) < max(2, len(videos)) or are_thumbnails or _are_from_camera(stills)
+    is_too_short = len(stills) < max(2, len(videos))
+    return is_too_short or are_thumbnails or _are_from_camera(stills, video_stems)
 
 
-def _are_from_camera(files: Sequence[Path]) -> bool:
+def _are_from_camera(files: Sequence[Path], video_stems: Collection[str]) -> bool:
     """Return whether most of some images have a camera's names, or its make in their EXIF data."""
 
     def is_photo(file: Path) -> bool:
+        endings = (file.stem.removeprefix(s) for s in video_stems if file.stem.startswith(s))
+        is_named_after_video = any(re.fullmatch(r"[-_. ].*[0-9]|[0-9]{3,}", e) for e in endings)
+        if is_named_after_video or _CAMERA_FRAME.fullmatch(file.stem):
+            return False
         if _CAMERA_NAME.match(file.stem):
             return True
         with suppress(OSError, ValueError, Image.DecompressionBombError), Image.open(file) as image:
