@@ -73,6 +73,7 @@ class PictureOrder:
         """Timestamp, period and POC of each picture."""
         self._hidden_stamps: list[int] = []
         """The timestamps of the pictures that an edit list cuts."""
+        self._last_key_stamp = 0
         if codec in ("h264", "hevc"):
             self._read_units(self._split_extradata(extradata), pts=0)
 
@@ -80,6 +81,8 @@ class PictureOrder:
         if self._is_regular and self._codec in ("h264", "hevc"):
             has_picture = self._read_units(self._split_packet(bytes(packet)), pts)
             self._is_regular &= has_picture
+            if packet.is_keyframe:
+                self._last_key_stamp = pts
             if packet.is_discard:
                 self._hidden_stamps.append(pts)
 
@@ -88,10 +91,15 @@ class PictureOrder:
         rows = np.array(self._rows).reshape(-1, 3)
         # Of the pictures that it trims, a phone keeps only those that others refer to.
         rows = rows[~np.isin(rows[:, 0], self._hidden_stamps)]
-        _, period_steps, poc_steps = np.diff(rows[np.argsort(rows[:, 0])], axis=0).T
+        rows = rows[np.argsort(rows[:, 0])]
+        _, period_steps, poc_steps = np.diff(rows, axis=0).T
         steps = poc_steps[period_steps == 0]
         # HEVC has no frame numbers, so only a jump of the POC shows that pictures are missing.
-        has_jumps = self._codec == "hevc" and len(np.unique(steps)) > 1
+        # A file that just ends early lacks its last B-frames, to which no picture refers.
+        is_checked = (period_steps == 0) & (rows[1:, 0] <= self._last_key_stamp)
+        has_jumps = self._codec == "hevc" and bool(
+            (poc_steps[is_checked] != steps.min(initial=2**62)).any()
+        )
         is_in_order = (period_steps >= 0).all() and (steps > 0).all()
         return self._is_regular and bool(is_in_order) and not has_jumps
 

@@ -94,6 +94,18 @@ def test_a_video_that_a_phone_has_trimmed_is_sought(tmp_path):
     assert np.array_equal(list(video_index.read_frames(cut, [7, 8], point)), expected)
 
 
+def test_hevc_without_its_last_b_frames_is_sought(tmp_path):
+    whole = encode(tmp_path / "a.mkv", render_frames(19, (64, 64)), "libx265", OPEN_GOPS["libx265"])
+    with av.open(str(whole)) as source, av.open(cut := f"{tmp_path}/cut.mkv", "w") as target:
+        stream = target.add_stream_from_template(source.streams.video[0])
+        for packet in [packet for packet in source.demux(video=0) if packet.size][:-2]:
+            packet.stream = stream
+            target.mux(packet)
+    opened = open_recording(cut)
+    assert opened.is_sought and np.diff(opened.times).max() > 0.05
+    assert len(opened.index_part(range(12, 17)).times) == 5
+
+
 def test_a_seek_knows_the_build_of_x264(tmp_path):
     """The decoder repeats the faults of old builds, so a false name changes the pixels."""
     options = {"qp": "0", "g": "3", "x264-params": "partitions=i8x8:8x8dct=1"}
