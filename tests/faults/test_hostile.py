@@ -29,7 +29,7 @@ from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
 from fuzz.engine import judged, mutated
-from fuzz.targets import TARGETS
+from fuzz.targets import SERVERS, TARGETS
 from helpers import files_below, map_sets, write_video
 from vsodpipe import models
 from vsodpipe.cli import main as cli_main
@@ -94,7 +94,8 @@ def void(value: object) -> None:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("name", TARGETS)
-def test_mutated_files_are_accepted_or_refused(name: str, tmp_path: Path) -> None:
+def test_mutated_files_are_accepted_or_refused(name: str, tmp_path: Path, request) -> None:
+    request.addfinalizer(SERVERS.close)
     seeds, parse = TARGETS[name].make(tmp_path)
     for data in seeds:
         assert judged(parse, data) == "", "a valid file is refused"

@@ -7,11 +7,13 @@ from __future__ import annotations
 
 import io
 import json
+import random
 import re
 import shutil
 import tarfile
 import zipfile
 from collections.abc import Callable, Sequence
+from contextlib import ExitStack
 from dataclasses import dataclass
 from importlib import resources
 from itertools import islice
@@ -25,6 +27,7 @@ import torch
 from PIL import Image
 from safetensors.torch import save
 
+from fuzz import http_requests
 from fuzz.engine import Parser
 from vsodpipe import models
 from vsodpipe.datasets import card, catalogue
@@ -84,6 +87,8 @@ class Target:
 
 
 TARGETS: dict[str, Target] = {}
+SERVERS = ExitStack()
+"""What targets have started. A process that goes on afterwards closes it."""
 
 
 def target(*words: bytes) -> Callable[[Callable[[Path], Made]], Callable[[Path], Made]]:
@@ -639,3 +644,18 @@ def weights_file(folder: Path) -> Made:
     state = {"a.weight": torch.zeros(2, 3)}
     seeds = [_saved({"state_dict": state, "epoch": 3}), _saved({"model": {"net": state}})]
     return seeds, through(folder / "x.pth", identify.identify_weights)
+
+
+# ---- HTTP ----
+
+
+@target(b"\r\n", b"Range: bytes=1-2\r\n", b"%2e", b"%2f", b"/../", b"\t", b"Content-Length: 1\r\n")
+def range_request(folder: Path) -> Made:
+    """Requests for a range, which the server's short way has to answer as its application does."""
+    compare = SERVERS.enter_context(http_requests.serve_both_ways(folder))
+
+    def parse(data: bytes) -> None:
+        if data.startswith(b"GET /data"):  # the short way takes no other
+            compare(data.partition(b"\r\n\r\n")[0][:8000] + b"\r\n\r\n")
+
+    return [http_requests.generate_request(random.Random(seed)) for seed in range(20)], parse

@@ -25,7 +25,7 @@ def served(app: Any, **options: Any) -> Iterator[str]:
     """Serve an application over HTTP, with `options` of uvicorn; yield its URL."""
     config = uvicorn.Config(app, port=0, log_level="error", timeout_graceful_shutdown=1, **options)
     server = uvicorn.Server(config)
-    thread = threading.Thread(target=server.run)
+    thread = threading.Thread(target=server.run, daemon=True)
     thread.start()
     try:
         while not server.started and thread.is_alive():

@@ -1,13 +1,17 @@
 """The short way for ranges answers as the application does, and blocks nobody."""
 
+import errno
 import http.client
 import os
+import random
 import socket
 import threading
 from contextlib import closing
+from importlib.util import find_spec
 
 import pytest
 
+from fuzz.http_requests import generate_request, serve_both_ways
 from helpers.routed import served, settings_of
 from vsodpipe.io.files import write_bytes
 from vsodpipe.service.jobs.hub import Hub
@@ -119,3 +123,29 @@ def test_a_slow_disk_blocks_no_other_request(running, data, get, monkeypatch):
         finally:
             may_go_on.set()
         assert stuck.getresponse().read() == b"lo"
+
+
+@pytest.mark.parametrize("count", [60, pytest.param(3000, marks=pytest.mark.slow)])
+def test_generated_requests_get_the_answers_of_the_application(tmp_path, count):
+    chance = random.Random(count)
+    with serve_both_ways(tmp_path) as compare:
+        statuses = {compare(generate_request(chance)) for _ in range(count)}
+    assert statuses >= {206, 400, 401, 404, 416}
+
+
+def test_a_range_arrives_where_sendfile_fails(data, get, monkeypatch):
+    def refuse(*_):
+        raise OSError(errno.EINVAL, "Invalid argument")
+
+    monkeypatch.setattr(os, "sendfile", refuse)
+    assert get("5-9000000")[::2] == (206, BODY[5:9_000_001])
+
+
+def test_the_application_answers_if_uvicorn_lacks_its_private_method(tmp_path, monkeypatch):
+    settings = settings_of(tmp_path)
+    monkeypatch.delattr(connections.AutoHTTPProtocol, "_unset_keepalive_if_required")
+    assert connections.choose_protocol(None, settings) is connections.LimitedHttpProtocol
+
+
+def test_the_tests_have_the_parser_and_the_loop_of_users():
+    assert "httptools" in connections.AutoHTTPProtocol.__module__ and find_spec("uvloop")

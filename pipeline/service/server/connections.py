@@ -75,7 +75,8 @@ class LimitedHttpProtocol(AutoHTTPProtocol):  # type: ignore[misc, valid-type]
 
 def choose_protocol(guard: Guard, settings: Settings) -> type[asyncio.Protocol]:
     """Return a `LimitedHttpProtocol` that leaves streams to threads, if this system can."""
-    if not IS_AVAILABLE:
+    # Without this private method, uvicorn's timer would close a lent connection.
+    if not (IS_AVAILABLE and hasattr(LimitedHttpProtocol, "_unset_keepalive_if_required")):
         return LimitedHttpProtocol
     urls = [url for url, is_separate in list_data_urls(settings).items() if is_separate]
     ranges = RangeServer(ServedFolder(settings.data), urls, guard)

@@ -26,6 +26,7 @@ STALL_MS = 60_000
 KNOWN_FILES = 4096
 """Files for which the rules for paths are not applied again, while they stay the same."""
 _HEAD_BYTES = 16 * 2**10
+_READ_BYTES = 2**19
 _MORE = getattr(socket, "MSG_MORE", 0)
 _REQUEST = re.compile(
     rb"GET (?P<target>/[!$->@-~]+) HTTP/1\.(?P<minor>[01])\r\n"  # without a query
@@ -143,7 +144,7 @@ class RangeServer:
                 head = head[_write(connection, connection.send, head, _MORE) :]
             while sent < count:
                 span = (first + sent, count - sent)
-                sent += _write(connection, os.sendfile, connection.fileno(), descriptor, *span)
+                sent += _write(connection, _send_part, connection, descriptor, *span)
             return True
         finally:
             self._guard.meters.end_request(status=status_code or None, sent=sent)
@@ -175,6 +176,8 @@ class RangeServer:
         # Hidden files are served only during an update, so their rules are applied each time.
         if any(part[:1] in ("", ".") for part in path.split("/")):
             return
+        if "\n" in path:  # which no route of the application matches
+            return
         real_path, status = self._folder.lookup_path(path)
         if status is None or not stat.S_ISREG(status.st_mode):
             return
@@ -193,6 +196,16 @@ def _get_version(status: os.stat_result) -> tuple[int, ...]:
 
 def _format_headers(headers: Mapping[str, str]) -> bytes:
     return "".join(f"{name}: {value}\r\n" for name, value in headers.items()).encode()
+
+
+def _send_part(connection: socket.socket, descriptor: int, offset: int, count: int) -> int:
+    """Send up to `count` bytes of a file, and return their number."""
+    try:
+        return os.sendfile(connection.fileno(), descriptor, offset, count)
+    except (BlockingIOError, ConnectionError):
+        raise
+    except OSError:  # some versions of GPFS and ZFS refuse `sendfile`
+        return connection.send(os.pread(descriptor, min(count, _READ_BYTES), offset))
 
 
 def _write(connection: socket.socket, write: Callable[..., int], *arguments: object) -> int:
