@@ -36,6 +36,8 @@ class JobRecord(TypedDict):
     """The latest progress event."""
     message: str | None
     """The last line of its log, or why it has failed or is queued again."""
+    warnings: list[str]
+    """Its first warnings, once it has ended."""
     summary: Any
     """The result of the command, as with --json."""
 

@@ -9,6 +9,7 @@ import sqlite3
 import sys
 import time
 import weakref
+from collections.abc import Sequence
 from dataclasses import asdict, astuple
 from pathlib import Path
 from typing import Any, cast
@@ -28,10 +29,10 @@ _SCHEMA = Path(__file__).with_suffix(".sql").read_text()
 _VERSION = 1
 _PUBLIC_COLUMNS = (
     "id, kind, arguments, command, locks, state, code, created, started, ended, progress, "
-    "message, summary, NULLIF(sender, '') AS sender"
+    "message, summary, COALESCE(warnings, '[]') AS warnings, NULLIF(sender, '') AS sender"
 )
-_PUBLIC_TABLES = "jobs LEFT JOIN senders ON job = id"
-_JSON_COLUMNS = ("arguments", "locks", "progress", "summary")
+_PUBLIC_TABLES = "jobs LEFT JOIN senders ON senders.job = id LEFT JOIN warned ON warned.job = id"
+_JSON_COLUMNS = ("arguments", "locks", "progress", "summary", "warnings")
 
 
 class Queue:
@@ -221,8 +222,11 @@ class Queue:
         message: str | None = None,
         progress: dict[str, Any] | None = None,
         summary: Any = None,
+        warnings: Sequence[str] = (),
     ) -> None:
         """Store the result of a job."""
+        if warnings:
+            self._db.execute("REPLACE INTO warned VALUES (?, ?)", (job, json.dumps(warnings)))
         self._db.execute(
             "UPDATE jobs SET state = ?, code = ?, ended = MAX(COALESCE(started, created), ?), "
             "message = ?, progress = ?, "
@@ -237,6 +241,7 @@ class Queue:
     def delete(self, job: int) -> None:
         """Remove a job. Its number is never used again, so its link shows no other result."""
         self._db.execute("DELETE FROM jobs WHERE id = ?", (job,))
+        self._db.execute("DELETE FROM warned WHERE job = ?", (job,))
 
     def find_unfinished(self) -> dict[int, bool]:
         """Return the jobs left running by a killed server, and whether they were cancelled."""

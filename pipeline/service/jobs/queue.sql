@@ -39,3 +39,5 @@ CREATE TABLE IF NOT EXISTS owners (
     sender TEXT NOT NULL,
     sender_id TEXT NOT NULL
 );
+-- the first warnings of a job that has ended, as JSON
+CREATE TABLE IF NOT EXISTS warned (job INTEGER PRIMARY KEY, warnings TEXT NOT NULL);

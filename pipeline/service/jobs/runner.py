@@ -31,6 +31,8 @@ RETRY_SECONDS = 2.0
 """Pause before trying again to write to the queue."""
 SUMMARY_BYTES = 256 * 2**10
 """Size limit of results in job records; /output returns any."""
+MAX_WARNINGS = 20
+"""Warnings in a job record; its log has all."""
 
 
 class Runner:
@@ -314,7 +316,8 @@ class Runner:
         self.progress.pop(job, None)
 
     def _end_job(self, job: int, state: str, code: int | None, message: str | None) -> None:
-        self.queue.end(job, state, code, message, self.progress.get(job), self._read_summary(job))
+        summary, warnings = self._read_summary(job), self._read_warnings(job)
+        self.queue.end(job, state, code, message, self.progress.get(job), summary, warnings)
         self.progress.pop(job, None)
         for old in [number for number in self.finished if number not in self._active][
             :-MAX_REMEMBERED_JOBS
@@ -330,6 +333,14 @@ class Runner:
         level = logging.WARNING if state == "failed" or "signal" in facts else logging.INFO
         LOG.log(level, "job", extra={"job": job, "state": state, **facts})
         self.hub.publish("job", job)
+
+    def _read_warnings(self, job: int) -> list[str]:
+        try:
+            lines = self.get_log_file(job).read_text("utf-8", "replace").split("\n")
+        except OSError:  # it has never started
+            return []
+        texts = (line.removeprefix("warning: ") for line in lines if line.startswith("warning: "))
+        return list(dict.fromkeys(texts))[:MAX_WARNINGS]
 
     def _read_summary(self, job: int) -> Any:
         """Return the result printed with --json, None if there is none."""

@@ -2,13 +2,11 @@
 import { openCommandForm } from "./command_form.js";
 import { startCopies } from "./copies.js";
 import { ask, at, attempt, count, createButton, createFault, duration, h, locate, name, redraw, table, when } from "./dom.js";
-import { cancelJob, complain, emit, isOpen, listJobs, loadJobs, noteJob, on, state } from "./state.js";
+import { cancelJob, complain, isOpen, listJobs, loadJobs, noteJob, on, state } from "./state.js";
 import { sendFile } from "./upload.js";
 
 const MAX_CARDS = 8; // further open jobs are folded away
 const MAX_LOG_LINES = 5000;
-const MAX_WARNINGS = 10; // on a card; the log has all
-const warnings = new Map(); // by the number of the job
 const shownCommands = new Set(); // the numbers of the jobs whose command is unfolded
 let isUnfolded = false;
 
@@ -33,17 +31,7 @@ export const describeProgress = (job) => {
   return [`${now.label}: ${count(now.done)} of ${count(now.total)} ${now.unit}s`, rate, left, now.note].filter(Boolean).join(", ");
 };
 
-// The warnings in the log of a job that has ended; they are loaded when first asked for.
-const listWarnings = (job) => {
-  if (job.state === "done" && !warnings.has(job.id)) {
-    warnings.set(job.id, []);
-    ask(`/api/jobs/${job.id}/log`).then((log) => {
-      warnings.set(job.id, log.split("\n").filter((line) => line.startsWith("warning: ")).slice(0, MAX_WARNINGS));
-      emit("change");
-    }, complain);
-  }
-  return warnings.get(job.id) ?? [];
-};
+const createWarnings = (job) => job.warnings.map((warning) => h("p", { class: "warning words" }, `warning: ${warning}`));
 
 // A job with its command, and its progress or last words. `title` says what it is for.
 export const createJobCard = (job, title = job.title) => {
@@ -57,7 +45,7 @@ export const createJobCard = (job, title = job.title) => {
     // a bar without a value is animated: the job runs but has not reported progress yet
     job.state === "running" && h("progress", { max: now?.total || 1, value: now?.total ? now.done : null, "aria-label": `progress of job ${job.id}` }),
     job.state === "failed" ? createFault(job.message) : h("p", { class: "note status" }, isOpen(job) ? describeProgress(job) : job.message),
-    listWarnings(job).map((warning) => h("p", { class: "warning" }, warning)));
+    createWarnings(job));
 };
 
 // Only update the cards of the job that moved, to keep a page with many jobs fast.
@@ -91,7 +79,7 @@ export const drawJobs = () => {
     ["state", createBadge],
     ["ended", (job) => when(job.ended)],
     ["took", (job) => (job.started ? duration(job.ended - job.started) : "-")],
-    ["message", (job) => h("span", { class: job.state === "failed" ? "words fault" : "words" }, job.message ?? "-")],
+    ["message", (job) => [h("span", { class: job.state === "failed" ? "words fault" : "words" }, job.message ?? "-"), ...createWarnings(job)]],
     ["", (job) => [createLogButton(job),
       createButton("Again", `again-${job.id}`, () => openCommandForm(job.kind, job.arguments), { "aria-label": `fill in the form like job ${job.id}` })]],
   ];

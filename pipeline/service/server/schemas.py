@@ -62,6 +62,8 @@ class Job(_Body):
     ended: float | None
     progress: dict[str, Any] | None
     message: str | None
+    warnings: list[str]
+    """The first warnings of a job that has ended. Its log has all."""
     summary: Any
     """What the command prints with --json."""
 
