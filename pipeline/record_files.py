@@ -66,6 +66,14 @@ Reader: every command, through the links of datasets; updates of stores.
 If deleted: **data is lost**, since datasets link to these files, and uploads have no other copy.
 """
 
+SET_ASIDE = ".set-aside"
+"""Beside a store or dataset: its old videos that may exist nowhere else, as stores or datasets.
+
+Writer: `pack`, `import` and `write_store`, through `datasets.keeping`.
+Reader: only a command that names one of them by its path.
+If deleted: **these videos are lost.**
+"""
+
 UNPACKED_ARCHIVE = ".archive.json"
 """In an unpacked folder: the digest of its archive.
 

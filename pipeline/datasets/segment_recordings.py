@@ -31,8 +31,10 @@ class RecordingFinder:
         self._recordings = recordings
         self._urls_by_alias: dict[str, set[str]] = defaultdict(set)
         for url, name in recordings.items():
-            parts = locations.to_path(url).parts
-            for alias in (url, name, *("/".join(parts[n:]) for n in range(1, len(parts)))):
+            path = locations.to_path(url)
+            ends = ("/".join(path.parts[n:]) for n in range(1, len(path.parts)))
+            short_name = path.stem if name.endswith((f"-{path.stem}", f"-{path.name}")) else name
+            for alias in (url, name, short_name, *ends):
                 self._urls_by_alias[make_name_key(alias)].add(url)
 
     def match_cells(self, table: str, cells: Iterable[str]) -> dict[str, Match]:

@@ -102,6 +102,11 @@ def read_table(file: str, say: Callable[[str], None] = lambda _: None) -> list[S
     return rows if columns.video is not None else _make_labels_unique(rows)
 
 
+def is_for_one_recording(rows: Sequence[SegmentRow]) -> bool:
+    """Return whether the rows are those of a table without the column `video`."""
+    return not rows[0].segment.recording
+
+
 def _list_lines(file: str, rows: Sequence[SegmentRow], reason: str) -> str:
     lines = few([row.place.rpartition(", ")[2] for row in rows], 3)
     return f"{file}: left out {counted(len(rows), 'row')} {reason}: {lines}"

@@ -17,6 +17,7 @@ from vsodpipe.errors import DataError, VsodpipeError, has_drive
 from vsodpipe.io import derived
 from vsodpipe.io.files import make_read_error, summarise_error
 from vsodpipe.io.fingerprints import compute_digests
+from vsodpipe.io.links import hand_over_folder
 from vsodpipe.runtime.progress import Reporter
 
 MAX_BYTES = 2**39
@@ -149,6 +150,7 @@ def extract_archive(path: Path, target: Path, reporter: Reporter, *, force: bool
                     with open_member(file.entry) as source, destination.open("xb") as copy:
                         shutil.copyfileobj(source, copy, 2**20)  # raises for a wrong size
                     counter.advance()
+        hand_over_folder(target)
 
 
 @contextmanager

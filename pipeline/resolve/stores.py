@@ -36,6 +36,11 @@ _STAGE_STORE = re.compile(r".+\.\d+x\d+(\.decoded|\.\d+)?")
 """The name of a store that a training has packed for the size of its stage."""
 
 
+def is_stage_store(url: str) -> bool:
+    """Return whether a store has the name that a training gives to its resized copy."""
+    return bool(_STAGE_STORE.fullmatch(Path(url).stem))
+
+
 def open_stores(root: Path, only: Collection[str] = ()) -> dict[str, Store]:
     """Open the stores that count as datasets of the data root.
 

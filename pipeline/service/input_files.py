@@ -12,6 +12,7 @@ from vsodpipe import errors, record_files
 from vsodpipe.datasets.naming import folders
 from vsodpipe.io import images
 from vsodpipe.io.text import LIST_SUFFIXES
+from vsodpipe.service.plain_text import is_plain_line
 
 ARCHIVE_SUFFIXES = (".zip", ".tar", ".tgz", ".tar.gz", ".tbz2", ".tar.bz2", ".txz", ".tar.xz")
 TEMPORARY = "_flow_"
@@ -53,7 +54,7 @@ def compute_checksum(*files: Path) -> str:
 
 def is_inner_path(path: str) -> bool:
     """Return whether a path with slashes stays inside the folder to which it is appended."""
-    if not path.isprintable() or (errors.IS_WINDOWS and set(path) & set(":\\")):
+    if not is_plain_line(path) or (errors.IS_WINDOWS and set(path) & set(":\\")):
         return False
     parts = path.split("/")
     return all(part not in ("", ".", "..") and len(part.encode()) <= 255 for part in parts)
@@ -94,6 +95,18 @@ class ServerVideo(BaseModel):
     """The file stems of its frames; empty for a video file."""
 
 
+class ClientFiles(BaseModel):
+    """What a server cannot know about the files of a client before they are sent."""
+
+    model_config = ConfigDict(use_attribute_docstrings=True)
+    folder: str = ""
+    """The folder of inputs that the client is going to fill."""
+    gone: list[str] = []
+    """The tables and masks of an earlier answer that the client no longer has."""
+    lacks_video_column: bool = False
+    """Whether the table of `--segments` is for a single recording."""
+
+
 class JobInputs(BaseModel):
     """What a client cannot know about the inputs of a job. Paths are those of the copies."""
 
@@ -103,6 +116,10 @@ class JobInputs(BaseModel):
     classes: list[str] = []
     maps: list[str] = []
     segments: list[str] = []
+    sources: list[str] = []
+    """Further videos, which the other rows of these tables need."""
+    recording_keys: list[str] = []
+    """The size or first image of each stored recording that the job looks for under any name."""
     stored_masks: list[str] = []
     """The masks of stored videos, which an update reads again."""
     removed: list[str] = []

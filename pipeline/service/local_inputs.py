@@ -16,7 +16,7 @@ from contextlib import contextmanager, suppress
 from functools import cache, partial
 from pathlib import Path
 from typing import Any
-from urllib.parse import quote, unquote
+from urllib.parse import quote, unquote, urlencode
 
 from vsodpipe import errors, record_files
 from vsodpipe.datasets.discovery import video_lists
@@ -25,11 +25,13 @@ from vsodpipe.datasets.naming import folders
 from vsodpipe.errors import DataError, UsageError, VsodpipeError, counted, few, shell
 from vsodpipe.io import images, remote
 from vsodpipe.io.files import shorten_path
+from vsodpipe.pack.planner.kept_segments import lacks_video_column
 from vsodpipe.runtime.outcome import Outcome
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.service import client
 from vsodpipe.service.input_files import (
     TEMPORARY,
+    ClientFiles,
     InputFile,
     JobInputs,
     is_data_file,
@@ -84,18 +86,29 @@ def run_with_inputs(
         server.check_is_running()
         request = {"kind": kind, "arguments": locate_copies(arguments)}
         server.ask("POST", "/api/jobs/check", reporter, request)
+        table = arguments.get("segments", "")
+        is_single = table in labels and lacks_video_column(table)
         if kind != "flow":
-            inputs = folder.ask_for_inputs(request)
-        with reporter.remember_lines():
-            used = find_used_files(kind, arguments, videos, inputs, reporter)
+            inputs = folder.ask_for_inputs(request, is_single)
+        for _ in range(2):
+            with reporter.remember_lines():
+                used = find_used_files(kind, arguments, videos, inputs, reporter)
+            files = _describe_files(used)
+            if kind == "flow":  # a folder for each state of the files, so none has outdated results
+                state = _hash([arguments, [file.model_dump() for file in files.values()]])
+                folder = _InputFolder(server, TEMPORARY + state, reporter)
+            else:
+                kept = [*inputs.list_label_sources(), *filter(os.path.isabs, inputs.sources)]
+                folder.delete_missing([*videos, *labels, *kept, *folder.gone], files)
+            folder.send_files(files, used)
+            # Only with a moved recording at hand can the server tell which table it belongs to.
+            if inputs.is_new or not inputs.segments:
+                break
+            earlier, inputs = inputs, folder.ask_for_inputs(request, is_single)
+            if (inputs.segments, inputs.masks) == (earlier.segments, earlier.masks):
+                break
+            folder.list_earlier_files.cache_clear()
         arguments = _drop_unused_names(arguments, _VIDEO_OPTIONS[kind], videos, used)
-        files = _describe_files(used)
-        if kind == "flow":  # a folder for each state of the files, so none has outdated results
-            state = _hash([arguments, [file.model_dump() for file in files.values()]])
-            folder = _InputFolder(server, TEMPORARY + state, reporter)
-        else:
-            folder.delete_missing([*videos, *labels, *inputs.list_label_sources()], files)
-        folder.send_files(files, used)
         arguments = locate_copies(arguments)
 
     # 3. Run the job, and say where its results are.
@@ -163,14 +176,29 @@ class _InputFolder:
         self._url = f"/api/inputs/{self._name}"
         self._prefix = f"{record_files.SOURCES_FOLDER}/{INPUTS}/{self._name}/"
         self.list_earlier_files = cache(self._list_files)
+        self.gone: list[str] = []
+        """The tables and masks that the dataset remembers, and this machine lacks."""
+
+    def ask_for_names(self, names: Sequence[str], takes_datasets: bool) -> list[str]:
+        """Return the `names` that mean data of the server."""
+        asked = {"names": names, "meaning": "datasets" if takes_datasets else "paths"}
+        self.server.check_is_running()
+        url = f"/api/names?folder={self._name}"
+        return list(self.server.ask("POST", url, self.reporter, asked)["names"])
 
     def _list_files(self) -> Files:
         rows = self.server.ask("GET", self._url, self.reporter)["files"]
         return {row["path"]: InputFile(**row) for row in rows}
 
-    def ask_for_inputs(self, request: dict[str, Any]) -> JobInputs:
-        """Return the labels of a job: the copies by their local paths, others by relative ones."""
-        inputs = JobInputs(**self.server.ask("POST", "/api/jobs/inputs", self.reporter, request))
+    def ask_for_inputs(self, request: dict[str, Any], is_single: bool) -> JobInputs:
+        """Return the labels of a job: the copies by their local paths, others by relative ones.
+
+        `is_single` says whether the table of the command lacks the column `video`.
+        """
+        gone = list(map(self.locate, self.gone))
+        facts = ClientFiles(folder=self._name, gone=gone, lacks_video_column=is_single)
+        url = f"/api/jobs/inputs?{urlencode(facts.model_dump(), doseq=True)}"
+        inputs = JobInputs(**self.server.ask("POST", url, self.reporter, request))
 
         def restore(path: str) -> str:
             return str(self.restore_paths(path)) if self._prefix in path else Path(path).name
@@ -180,6 +208,12 @@ class _InputFolder:
         inputs.segments = list(map(restore, inputs.segments))
         inputs.stored_masks = list(map(restore, inputs.stored_masks))
         inputs.removed = list(map(restore, inputs.removed))
+        inputs.sources = list(map(restore, inputs.sources))
+        if inputs.segments:  # what is gone changes the choice among the tables
+            paths = filter(os.path.isabs, [inputs.masks or "", *inputs.segments])
+            if newly_gone := [p for p in paths if p not in self.gone and not match_paths(p)]:
+                self.gone += newly_gone
+                return self.ask_for_inputs(request, is_single)
         return inputs
 
     def locate(self, name: str) -> str:
@@ -199,8 +233,8 @@ class _InputFolder:
     def delete_missing(self, names: Sequence[str], files: Files) -> None:
         """Delete the copies that the job would read although their originals are gone.
 
-        Others stay: an import links to its frames, which the user need not keep. A label file is
-        also gone if it has changed, and no longer has labels of these videos.
+        A dataset that links to such a copy gets the file itself. A label file is also gone if it
+        has changed, and no longer has labels of these videos.
         """
         bases = set(map(_locate_base, names))
         outside = {base.parent for base in bases}
@@ -228,7 +262,7 @@ class _InputFolder:
                 gone.append(str(shorten_path(file)))
         if gone:
             self.reporter.say(
-                f"note: gone or without labels here, so deleted on the server: {few(gone)}"
+                f"note: gone or without labels here, so the server drops its copy: {few(gone)}"
             )
 
     def send_files(self, files: Files, kinds: dict[Path, Kind]) -> None:
@@ -360,9 +394,7 @@ def _choose_local(
     names = [name for name in _list_paths(arguments, options) if match_paths(name)]
     ambiguous = [name for name in names if not name.startswith(_LOCAL_STARTS)]
     if ambiguous:
-        asked = {"names": ambiguous, "meaning": "datasets" if takes_datasets else "paths"}
-        folder.server.check_is_running()
-        ambiguous = folder.server.ask("POST", "/api/names", folder.reporter, asked)["names"]
+        ambiguous = folder.ask_for_names(ambiguous, takes_datasets)
     for name in ambiguous:
         # The same command sends again, also once it has made a dataset of that name.
         start = f"{_to_sent_path(name)}/"

@@ -39,7 +39,8 @@ from vsodpipe.flows.foreign import adoption
 from vsodpipe.io import archive, images
 from vsodpipe.io.files import write_bytes
 from vsodpipe.manifest.layouts import read as layouts
-from vsodpipe.pack.sources.decoded import listing
+from vsodpipe.pack.planner.kept_segments import add_sources
+from vsodpipe.pack.sources.decoded import listing, recordings
 from vsodpipe.pack.sources.decoded.naming import name_recordings
 from vsodpipe.provenance import video_search
 from vsodpipe.provenance.records.mask_choices import NO_MASKS
@@ -92,6 +93,8 @@ def find_used_files(
         inputs: The labels of the job, with the paths of this machine.
         reporter: Receives the notes of discovery, as the server cannot see what is left out.
     """
+    if kept_sources := list(filter(_is_local, inputs.sources)):
+        names = add_sources(names, kept_sources)
     with TemporaryDirectory(prefix="vsodpipe-") as work, archive.unpack_temporarily():
         return _FileSearch(command, arguments, names, Path(work), reporter).list_files(inputs)
 
@@ -346,6 +349,11 @@ class _FileSearch:
             cells = {row.segment.recording for row in segments.read_table(table)}
             for match in index.match_cells(table, cells).values():
                 unused_urls.difference_update(match.urls)
+        stored_keys = set(inputs.recording_keys)
+        for video in self._discovery.videos if stored_keys else ():
+            with suppress(DataError):  # a missing file cannot be sent
+                if video.url in unused_urls and recordings.read_search_key(video) in stored_keys:
+                    unused_urls.remove(video.url)
         return unused_urls
 
     def _make_stand_in(self, video: ServerVideo) -> FoundVideo:

@@ -19,6 +19,7 @@ from sequences.edits import play_edits  # noqa: E402
 from sequences.journey import travel  # noqa: E402
 from sequences.machine import play_sequences  # noqa: E402
 from sequences.table import TABLE  # noqa: E402
+from sequences.tidying import play_tidying  # noqa: E402
 
 SEQUENCES_PER_SEED = 10
 
@@ -34,7 +35,7 @@ def main() -> int:
     parser.add_argument(
         "--edits",
         action="store_true",
-        help="edit a project and compare it with a fresh one instead",
+        help="edit a project instead: it must equal a fresh one, and lose no frame",
     )
     parser.add_argument(
         "--pairs",
@@ -55,6 +56,7 @@ def main() -> int:
                 travel(TABLE.sample(seed))
             elif asked.edits:
                 play_edits(seed)
+                play_tidying(seed)
             else:
                 play_sequences(seed, SEQUENCES_PER_SEED)
         except Exception as error:

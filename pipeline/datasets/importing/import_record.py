@@ -241,6 +241,12 @@ def replace_calls(folder: Path, calls: Sequence[ImportCall]) -> None:
     )
 
 
+def copy_without_calls(folder: Path, copy: Path) -> None:
+    """Give a `copy` of imported videos their stride and object names, but no sources."""
+    if is_imported(folder):
+        _write_calls(copy, read_json(folder / record_files.IMPORT, "Delete it."), [])
+
+
 def _write_calls(folder: Path, record: Mapping[str, object], calls: Sequence[ImportCall]) -> None:
     """Write `record` and `calls` as import.json. Paths inside the project become relative."""
     relative_calls = (

@@ -7,23 +7,32 @@ The rules are:
 2. Without `--masks`, it takes the masks of the table. A new table takes those of the last table
    for the same recordings or folders.
 3. A remembered table also gets its earlier sources, as its other rows need their recordings.
+4. A table without the column `video` has no other rows. If `--segments` gives it for another
+   recording, it counts as a new table.
 
 `SegmentedSource` then decides which stored segments the tables speak for.
 """
 
 import os
-from collections.abc import Collection, Iterable, Sequence
+from collections.abc import Callable, Collection, Iterable, Sequence
+from contextlib import suppress
 from dataclasses import replace
 from itertools import zip_longest
 from typing import NamedTuple
 
+from vsodpipe.datasets import segments
 from vsodpipe.datasets.importing import source_record
-from vsodpipe.errors import DataError, shell
+from vsodpipe.errors import DataError, UsageError, shell
 from vsodpipe.io.files import shorten_location
-from vsodpipe.pack.planner.command import PackCommand
+from vsodpipe.pack.planner.command import PackCommand, Target
+from vsodpipe.pack.sources.decoded import recordings
+from vsodpipe.pack.sources.decoded.row_assignment import OpenTable
 from vsodpipe.provenance.records.mask_choices import NO_MASKS, contains
-from vsodpipe.provenance.records.segment_tables import SegmentTable
+from vsodpipe.provenance.records.relocation import Relocator
+from vsodpipe.provenance.records.segment_tables import SegmentTable, read_tables
+from vsodpipe.provenance.records.source_list import load_videos
 from vsodpipe.provenance.source_checksums import hash_file
+from vsodpipe.provenance.video_search import SilentReporter
 from vsodpipe.redaction import redact
 from vsodpipe.runtime.option_fields import format_flags
 
@@ -34,14 +43,52 @@ class ChosenTables(NamedTuple):
     command: PackCommand
     """The command with the sources and masks of its tables."""
     tables: dict[str, SegmentTable]
-    """The file to read, as messages name it -> what the store will record of it."""
+    """The file to read, as messages name it -> its record, still with the stored `content`."""
+    named: Sequence[str]
+    """The sources that the user has named, as absolute paths."""
+    added: Sequence[str]
+    """The further sources of remembered tables."""
+
+    def is_named(self, url: str) -> bool:
+        """Return whether the user has named a recording, be it through a list or a pattern."""
+        url = redact(url)
+        is_added = any(contains(source, url) for source in self.added)
+        return not is_added or any(contains(source, url) for source in self.named)
+
+    def open_tables(self) -> list[OpenTable]:
+        """Read the rows. Raises DataError."""
+        opened = []
+        for file, table in self.tables.items():
+            content = "" if "://" in file else hash_file(file)
+            rows = segments.read_table(file, self.command.reporter.say)
+            record = table.model_copy(update={"content": content})
+            opened.append(OpenTable(file, record, rows, is_edited=content != table.content))
+        return opened
 
 
-def choose_tables(command: PackCommand, stored: Sequence[SegmentTable]) -> ChosenTables:
-    """Return the tables that a command reads. Raises DataError if a remembered one is gone."""
+def is_available(name: str) -> bool:
+    return "://" in name or source_record.has_match(name)
+
+
+def lacks_video_column(file: str) -> bool:
+    return segments.is_for_one_recording(segments.read_table(file))
+
+
+def choose_tables(
+    command: PackCommand,
+    target: Target,
+    is_available: Callable[[str], bool] = is_available,
+    lacks_video_column: Callable[[str], bool] = lacks_video_column,
+) -> ChosenTables:
+    """Return the tables that a command reads. Raises DataError if a remembered one is gone.
+
+    A server replaces the two functions, as it plans before it has the files of its client.
+    """
     options = command.options
     names = [str(command.root / options.name)] if options.is_dataset else options.names
-    related = _find_related_tables(stored, [_make_absolute(name) for name in names])
+    named = [_make_absolute(name) for name in names]
+    stored = _recall_tables(command, target)
+    related = _find_related_tables(stored, named)
     kept: dict[str, str] = {}
 
     # Rule 1
@@ -49,8 +96,10 @@ def choose_tables(command: PackCommand, stored: Sequence[SegmentTable]) -> Chose
         file = _make_absolute(options.segments)
         remembered = [table for table in stored if table.file == file]
         files = [options.segments]
+        if remembered and lacks_video_column(options.segments):  # Rule 4
+            remembered = [t.model_copy(update={"sources": []}) for t in remembered if t in related]
     else:
-        remembered = _keep_readable(related or stored[-1:], command)
+        remembered = _keep_readable(related or stored[-1:], command, is_available)
         files = [shorten_location(table.file) for table in remembered]
         kept["segments"] = files[-1]
 
@@ -58,27 +107,42 @@ def choose_tables(command: PackCommand, stored: Sequence[SegmentTable]) -> Chose
     masks = options.masks
     if not masks and (earlier := remembered or related):
         earlier_masks = earlier[-1].masks
-        if earlier_masks and _is_available(earlier_masks):
+        if earlier_masks and is_available(earlier_masks):
             masks = kept["masks"] = shorten_location(earlier_masks)
     if kept:
         others = f", and also reads {', '.join(files[:-1])}" if len(files) > 1 else ""
         command.reporter.say(f"note: the store keeps {shell(*format_flags(kept))}{others}")
 
     # Rule 3
-    names = _add_sources(names, [source for table in remembered for source in table.sources])
+    added = [source for table in remembered for source in table.sources if is_available(source)]
+    names = add_sources(names, added)
 
     tables = {}
     for file, old in zip_longest(files, remembered):
         sources = old.sources if old and len(files) > 1 else names
         tables[file] = SegmentTable(
             file=_make_absolute(file),
-            content="" if "://" in file else hash_file(file),
+            content=old.content if old else "",
             sources=sorted(map(_make_absolute, sources)),
             masks=_make_absolute(masks) if masks and masks != NO_MASKS else None,
             recordings=old.recordings if old else [],
         )
     options = replace(options, name=names[0], more=names[1:], segments=files[-1], masks=masks)
-    return ChosenTables(PackCommand(options, command.stage, command.reporter), tables)
+    return ChosenTables(PackCommand(options, command.stage, command.reporter), tables, named, added)
+
+
+def _recall_tables(command: PackCommand, target: Target) -> list[SegmentTable]:
+    """Return the tables of the store, with the new paths of recordings that the command names."""
+    tables = read_tables(target.url, target.attributes)
+    urls = (url for table in tables for url in table.recordings or ())
+    if all("://" in url or os.path.exists(url) for url in urls):
+        return tables
+    with suppress(DataError, UsageError):  # packing reports bad sources, and a damaged store
+        stored = Relocator(target.url).locate_videos(load_videos(target.url))
+        listed = PackCommand(command.options, None, SilentReporter()).discovery.videos
+        moves = recordings.list_moves(stored, recordings.locate_recordings(stored, listed))
+        return [table.follow_moves(moves) for table in tables]
+    return tables
 
 
 def _find_related_tables(
@@ -100,9 +164,11 @@ def _find_related_tables(
     return list(filter(has_named_recording, tables)) or list(filter(shares_a_source, tables))
 
 
-def _keep_readable(tables: Sequence[SegmentTable], command: PackCommand) -> list[SegmentTable]:
+def _keep_readable(
+    tables: Sequence[SegmentTable], command: PackCommand, is_available: Callable[[str], bool]
+) -> list[SegmentTable]:
     """Return the `tables` that still exist and that one command can read: those with its masks."""
-    available = [table for table in tables if _is_available(table.file)]
+    available = [table for table in tables if is_available(table.file)]
     if not available:
         raise DataError(
             f"{shorten_location(tables[-1].file)}: is gone, but lists the segments of the store. "
@@ -122,10 +188,10 @@ def _keep_readable(tables: Sequence[SegmentTable], command: PackCommand) -> list
     return readable
 
 
-def _add_sources(names: Sequence[str], sources: Iterable[str]) -> list[str]:
-    """Return `names` and the `sources` that still exist, without those that lie within others."""
+def add_sources(names: Sequence[str], sources: Iterable[str]) -> list[str]:
+    """Return `names` and `sources`, without those that lie within others."""
     name_by_path = {_make_absolute(name): name for name in names}
-    for source in filter(_is_available, sources):
+    for source in sources:
         if not any(contains(path, source) for path in name_by_path):
             name_by_path = {p: name for p, name in name_by_path.items() if not contains(source, p)}
             name_by_path[source] = source
@@ -134,7 +200,3 @@ def _add_sources(names: Sequence[str], sources: Iterable[str]) -> list[str]:
 
 def _make_absolute(name: str) -> str:
     return redact(name) if "://" in name else os.path.abspath(name)
-
-
-def _is_available(name: str) -> bool:
-    return "://" in name or source_record.has_match(name)

@@ -22,9 +22,9 @@ class PackRequest(Generic[V]):
     remove: Sequence[str] = ()
     """Names of videos to remove; see `datasets.removal`."""
     root: Path | None = None
-    """The data root. A video may be dropped from the store if its dataset there still has it."""
+    """The data root, in which the files of a dropped video are looked for."""
     is_disposable: bool = False
-    """Whether the store is only a cache for a training, so that it may lose videos and arrays."""
+    """Whether the store is packed for a training, and so mirrors its dataset."""
     announce: Callable[[Sequence[ShardTask], ShardLayout[V]], None] | None = None
     """Called with the tasks of the missing shards before they start."""
     maps: Mapping[MapName, Path] = field(default_factory=dict)

@@ -1,24 +1,20 @@
 """What the update of a store refuses or warns of. Nothing here changes what is written.
 
-Users may delete their files after packing, so a store can hold the only copy of a video or an
-array. `layout` is always the planned content, `attributes` describe the existing store, and `store`
-is its path for messages.
+Users may delete their files after packing, so a store can hold the only copy of an array. Whole
+videos are protected by `outgoing`. `layout` is always the planned content, `attributes` describe
+the existing store, and `store` is its path for messages.
 """
 
 import math
-from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
-from contextlib import suppress
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from itertools import compress
-from pathlib import Path
 from typing import Any
 
 from vsodpipe.arrays import SOFT_MASKS, Array, find_array, get_array
-from vsodpipe.datasets import catalogue
+from vsodpipe.datasets.keeping import OutgoingVideo
 from vsodpipe.datasets.left_out import ArrayCount
-from vsodpipe.datasets.removal import Removal
-from vsodpipe.errors import DataError, UsageError, counted, few, shell
+from vsodpipe.errors import DataError, UsageError, counted, shell
 from vsodpipe.pack.source import Listing, PackVideo
-from vsodpipe.pack.sources.stored_segments import list_recoverable_segments
 from vsodpipe.pack.writer.layout import ShardLayout, StoredState
 from vsodpipe.pack.writer.request import PackRequest
 from vsodpipe.provenance.records.store_record import (
@@ -43,31 +39,18 @@ def check_not_empty(store: str, listing: Listing[Any]) -> None:
     raise UsageError(f"{store}: would have no videos left. Delete the store instead.")
 
 
-def check_losses(
+def check_lost_arrays(
     request: PackRequest[Any],
     attributes: Mapping[str, Any],
     stored_videos: Sequence[PackVideo],
     layout: ShardLayout[Any],
+    outgoing: Sequence[OutgoingVideo],
     reporter: Reporter,
-) -> list[str]:
-    """Return the stored videos that the update drops, first those of `--remove`.
-
-    Raises DataError if it would delete the only copy of another video, or of an array.
-    """
+) -> None:
+    """Raise DataError if the videos that stay would lose the only copy of an array."""
     store = request.url.rstrip("/")
-    stored_names = list_stored_names(attributes)
-    removed = list(filter(Removal(request.remove).is_removed, stored_names))
-    dropped = _find_dropped(sorted(set(stored_names) - set(removed)), stored_videos, layout)
-    if request.is_disposable:
-        return removed + dropped
-    segments = list_recoverable_segments(stored_videos) if dropped else ()
-    if whole_videos := [name for name in dropped if name not in segments]:
-        dataset = str(attributes.get("dataset"))
-        # The videos of another dataset count as recoverable only with `--force`.
-        root = request.root if request.force or dataset == request.source.dataset else None
-        _check_recoverable(store, whole_videos, dataset, root)
     if not request.force:
-        _check_arrays(store, stored_videos, layout)
+        _check_arrays(store, stored_videos, layout, outgoing)
     elif lost_arrays := _find_lost_arrays(attributes, stored_videos, layout):
         lost_content = f"all its {' and '.join(lost_arrays)}, whose files are gone"
         settings = layout.settings
@@ -82,7 +65,6 @@ def check_losses(
                 f"copy of the store: {copy_command}"
             ) from None
         reporter.warn(f"{store}: loses {lost_content}.")
-    return removed + dropped
 
 
 def count_deleted(
@@ -107,49 +89,22 @@ def count_deleted(
                 yield ArrayCount(old.name, array.key, deleted=len(lost))
 
 
-def _find_dropped(
-    names: Iterable[str], stored_videos: Sequence[PackVideo], layout: ShardLayout[Any]
-) -> list[str]:
-    """Return the `names` of stored videos that `layout` lacks. A renamed video is not dropped."""
-    planned_names = {video.name for video in layout.videos}
-    missing_names = [name for name in names if name not in planned_names]
-    if not missing_names:
-        return []
-
-    def hash_frames(video: PackVideo) -> str:
-        return video.hash_arrays(layout.settings)["img"]
-
-    planned_hashes = set(map(hash_frames, layout.videos))
-    surviving_names = {
-        video.name for video in stored_videos if hash_frames(video) in planned_hashes
-    }
-    return [name for name in missing_names if name not in surviving_names]
-
-
-def _check_recoverable(store: str, dropped: Sequence[str], dataset: str, root: Path | None) -> None:
-    """Raise DataError if a dropped video could not be packed again from its files.
-
-    The files are looked for in `root/dataset`. If `root` is None, no video is recoverable.
-    """
-    available: Collection[str] = ()
-    if root is not None and catalogue.is_plain_name(dataset) and (root / dataset).is_dir():
-        with suppress(DataError, UsageError):
-            available = {video.name for video in catalogue.find(dataset, root).videos}
-    if lost := [name for name in dropped if name not in available]:
-        options = shell(*(word for name in lost[:MAX_NAMED_VIDEOS] for word in ("--remove", name)))
-        more = " and so on (* stands for any text)" if len(lost) > MAX_NAMED_VIDEOS else ""
-        raise DataError(
-            f"{store}: would lose {counted(len(lost), 'video')} that cannot be rebuilt, as the "
-            f"files are gone or not named: {few(lost)}. Restore or name them, choose another store "
-            f"with --out, or add {options}{more}."
-        )
-
-
-def _check_arrays(store: str, stored_videos: Sequence[PackVideo], layout: ShardLayout[Any]) -> None:
+def _check_arrays(
+    store: str,
+    stored_videos: Sequence[PackVideo],
+    layout: ShardLayout[Any],
+    outgoing: Sequence[OutgoingVideo],
+) -> None:
     """Raise DataError if the videos that stay in a store would lose an array altogether."""
+
+    def list_lost(names: set[str]) -> list[str]:
+        staying = ShardLayout([v for v in stored_videos if v.name in names], layout.settings)
+        return _list_unplanned_arrays(staying.arrays, layout)
+
     names = {video.name for video in layout.videos}
-    staying = ShardLayout([v for v in stored_videos if v.name in names], layout.settings)
-    if lost := _list_unplanned_arrays(staying.arrays, layout):
+    if list_lost(names):  # a video that is set aside keeps its arrays there
+        names -= {video.name for video in outgoing if video.is_endangered()}
+    if lost := list_lost(names):
         raise DataError(
             f"{store}: would lose all its {' and '.join(lost)}, whose files are gone. Restore "
             "them, or use --force to pack it without."

@@ -6,8 +6,10 @@ The journal, a hidden folder in the store, lets an interrupted job resume.
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import asdict, replace
+from functools import partial
 from typing import Any, Generic
 
+from vsodpipe.datasets import keeping
 from vsodpipe.datasets.left_out import report_losses
 from vsodpipe.datasets.removal import Removal
 from vsodpipe.errors import DataError, VsodpipeError, counted, few
@@ -23,6 +25,7 @@ from vsodpipe.pack.transaction.destination import Destination
 from vsodpipe.pack.transaction.journal import PackJournal
 from vsodpipe.pack.writer import review
 from vsodpipe.pack.writer.layout import ShardLayout, StoredState, describe_stored
+from vsodpipe.pack.writer.outgoing import copy_aside, list_outgoing
 from vsodpipe.pack.writer.request import PackRequest, PackResult
 from vsodpipe.pack.writer.shard_writer import ShardWriter, TaskPlanner
 from vsodpipe.provenance.records import removed_videos, store_record
@@ -46,7 +49,7 @@ def pack_store(request: PackRequest[V], cluster: Cluster, reporter: Reporter) ->
     Only the missing frames are read, and an interrupted job continues.
 
     Raises:
-        DataError: For a bad video, for a store with other settings unless `force`, for videos that
+        DataError: For a bad video, for a store with other settings unless `force`, for arrays that
             would be lost, and for a path that holds something other than a store.
     """
     name = request.url.rstrip("/")
@@ -61,7 +64,11 @@ def pack_store(request: PackRequest[V], cluster: Cluster, reporter: Reporter) ->
 
         review.check_not_empty(name, listing)
         check_frame_count(layout.offsets[-1])
-        removed = review.check_losses(request, attributes, stored_videos, layout, reporter)
+        outgoing = list_outgoing(request, attributes, stored_videos, layout)
+        planned_names = {video.name for video in layout.videos}
+        removed = [video.name for video in outgoing if video.name not in planned_names]
+        if not request.is_disposable:
+            review.check_lost_arrays(request, attributes, stored_videos, layout, outgoing, reporter)
 
         # At a URL, listing all shards takes many requests; so do it only if no video has changed.
         stored = update.find_damage(
@@ -80,6 +87,9 @@ def pack_store(request: PackRequest[V], cluster: Cluster, reporter: Reporter) ->
             provenance = update.describe_source(listing, stored)
             with update.commit_afterwards(layout, provenance, stored) as journal:
                 update.write_shards(journal, layout, stored)
+                write_copy = partial(pack_store, cluster=cluster, reporter=reporter)
+                set_aside = partial(copy_aside, name, write_copy)
+                keeping.release_videos(name, outgoing, set_aside, reporter)
             attributes = store_record.read_attributes(target.url) or {}
 
         update.source.report_videos(layout.videos, reporter)

@@ -87,6 +87,11 @@ class Frames:
         return range(*self.span) if self.span else range(self.total)
 
     @property
+    def recording_hash(self) -> str:
+        """For a segment: a hash that all segments of its recording share. It may be empty."""
+        return self.first_image if self.files else self.content
+
+    @property
     def inherited(self) -> FolderRecord:
         """What `unpack` or `export` has recorded in the folder of the frames."""
         return FolderRecord.model_validate_json(self.record or "{}")
@@ -216,8 +221,7 @@ class ScannedVideo:
         span = measure_span(frames.list_names(), default=frames.span)
         if inherited:  # the folder is itself a segment, which was unpacked
             return replace(inherited, span=span)
-        checksum = frames.first_image if frames.files else frames.content
-        return Extent(self.segment.recording, span, checksum or None)
+        return Extent(self.segment.recording, span, frames.recording_hash or None)
 
     def hash_arrays(self, settings: PackSettings) -> Mapping[str, str]:
         """Return array name -> a hash of its inputs, by which `pack` notices outdated arrays."""

@@ -2,7 +2,7 @@
 
 import os
 from collections.abc import Mapping
-from typing import Any
+from typing import Any, Self
 
 from pydantic import BaseModel, TypeAdapter, ValidationError
 
@@ -28,6 +28,12 @@ class SegmentTable(BaseModel):
 
     def is_edited(self) -> bool:
         return os.path.isfile(self.file) and hash_file(self.file) != self.content
+
+    def follow_moves(self, moves: Mapping[str, str]) -> Self:
+        """Return the table after its recordings have moved, given old URL -> new URL."""
+        recordings = self.recordings and sorted(moves.get(url, url) for url in self.recordings)
+        sources = [moves.get(source, source) for source in self.sources]
+        return self.model_copy(update={"recordings": recordings, "sources": sources})
 
 
 def read_tables(url: str, attributes: Mapping[str, Any]) -> list[SegmentTable]:

@@ -4,11 +4,13 @@
 
 Files keep their whole path, so a command finds what it would find on the client. Each dataset has
 a folder of its own, so that sending files for one changes no other. Equal files are hard links.
+
+A copy may be all that is left of its original. So it stays as it is while a job needs it, and a
+dataset that links to it gets the file itself before the copy is deleted or replaced.
 """
 
 import glob
 import os
-import shutil
 from contextlib import suppress
 from pathlib import Path
 from typing import Annotated, Any, Literal
@@ -23,9 +25,11 @@ from starlette.responses import FileResponse, Response
 from vsodpipe.datasets import catalogue
 from vsodpipe.datasets.discovery import patterns
 from vsodpipe.errors import UsageError, VsodpipeError
+from vsodpipe.io.links import hand_over_files, share_file
+from vsodpipe.provenance.records.store_record import is_copy
 from vsodpipe.resolve.names import locate_datasets
-from vsodpipe.service.data import copies
-from vsodpipe.service.input_files import InputFile, is_data_file, is_inner_path
+from vsodpipe.service.data import copies, stores
+from vsodpipe.service.input_files import TEMPORARY, InputFile, is_data_file, is_inner_path
 from vsodpipe.service.jobs.kinds import Rule, confine_value
 from vsodpipe.service.senders import Sender
 from vsodpipe.service.server import schemas
@@ -64,13 +68,25 @@ def create_router(settings: Settings) -> APIRouter:
     router = APIRouter()
 
     @router.post("/api/names")
-    def find_names(asked: NameList) -> NameList:
-        """Return those of some names, paths, globs and patterns that exist on the server."""
+    async def find_names(
+        request: Request, asked: NameList, folder: FolderName | None = None
+    ) -> NameList:
+        """Return those of some names, paths, globs and patterns that exist on the server.
+
+        If the client has filled its `folder` of inputs for a store, it does not mean other stores.
+        """
+        has_sent = folder in request.app.state.jobs.queue.list_owners()
+        dataset = folder.rpartition("-")[0] if folder and has_sent else None
+        return await run_in_threadpool(select_known, asked, dataset)
+
+    def select_known(asked: NameList, sent_dataset: str | None) -> NameList:
         known = set()
         if asked.meaning == "datasets":
             known = set(locate_datasets(settings.data))
             plain_names = filter(catalogue.is_plain_name, asked.names)
             known.update(name for name in plain_names if catalogue.list_group(name, settings.data))
+            if sent_dataset and _is_packed_from_files(settings.data / f"{sent_dataset}.zarr"):
+                known = {name for name in known if not (settings.data / f"{name}.zarr").exists()}
         names = [
             name
             for name in asked.names
@@ -91,7 +107,7 @@ def create_router(settings: Settings) -> APIRouter:
         """Delete a folder of copies, unless an open job reads it or a dataset links to it."""
         if not (settings.inputs / folder).is_dir():
             raise HTTPException(404, "no such copies.")
-        if folder in copies.list_folders_in_use(request.app.state.jobs):
+        if _is_in_use(request, folder):
             raise HTTPException(409, "a job reads these copies. Cancel it, or wait for its end.")
         try:
             await run_in_threadpool(copies.delete_folder, folder, settings)
@@ -113,14 +129,19 @@ def create_router(settings: Settings) -> APIRouter:
     async def find_missing(request: Request, folder: FolderName, wanted: InputList) -> InputList:
         """Fill a folder with files that the client has sent before; return those to upload."""
         request.app.state.jobs.queue.set_owner(folder, Sender.read_headers(request.headers))
-        return await run_in_threadpool(reuse_files, folder, wanted)
+        return await run_in_threadpool(reuse_files, folder, wanted, _is_in_use(request, folder))
 
-    def reuse_files(folder: str, wanted: InputList) -> InputList:
+    def reuse_files(folder: str, wanted: InputList, is_in_use: bool) -> InputList:
         root = settings.inputs / folder
         root.mkdir(parents=True, exist_ok=True)
         os.utime(root)  # its copies expire from now on
         others = list(settings.inputs.glob(f"*-{folder.rpartition('-')[2]}"))
+        outdated = [root / f.path for f in wanted.files if not _is_copy(root / f.path, f)]
+        is_needed = is_in_use and not folder.startswith(TEMPORARY)  # `flow` changes its own files
+        if is_needed and any(os.path.isfile(file) and file.stat().st_size for file in outdated):
+            raise _make_busy_error()
         try:
+            hand_over_files(settings.data, outdated)
             return InputList(files=[f for f in wanted.files if not _reuse_file(f, root, others)])
         except OSError as error:
             raise UsageError(f"{error.filename}: cannot be written: {error.strerror}.") from None
@@ -139,10 +160,17 @@ def create_router(settings: Settings) -> APIRouter:
         return FileResponse(locate_file(folder, path), media_type="application/octet-stream")
 
     @router.delete("/api/inputs/{folder}/{path:path}", status_code=204)
-    def delete_input(folder: FolderName, path: str) -> None:
-        """Delete a file that the client no longer has."""
+    async def delete_input(request: Request, folder: FolderName, path: str) -> None:
+        """Delete a file that the client no longer has. A dataset that links to it keeps it."""
+        if _is_in_use(request, folder):
+            raise _make_busy_error()
+        await run_in_threadpool(delete_file, folder, path)
+
+    def delete_file(folder: str, path: str) -> None:
         with suppress(HTTPException):  # a repeated request
-            locate_file(folder, path).unlink()
+            file = locate_file(folder, path)
+            hand_over_files(settings.data, [file])
+            file.unlink()
         with suppress(OSError):  # it is not empty
             for parent in Path(path).parents[:-1]:
                 (settings.inputs / folder / parent).rmdir()
@@ -152,6 +180,8 @@ def create_router(settings: Settings) -> APIRouter:
 
 def add_batch(upload: Path, batch: InputBatch, settings: Settings) -> None:
     """Cut a complete upload into its files."""
+    root = settings.inputs / batch.folder
+    hand_over_files(settings.data, (root / entry.path for entry in batch.files))
     offset = 0
     for entry in batch.files:
         draft = upload.with_name(".draft")
@@ -164,9 +194,30 @@ def add_batch(upload: Path, batch: InputBatch, settings: Settings) -> None:
                     copy.write(source.read(min(_COPY_BYTES, entry.bytes - start)))
         offset += entry.bytes
         os.utime(draft, ns=(entry.modified, entry.modified))
-        target = settings.inputs / batch.folder / entry.path
+        target = root / entry.path
         target.parent.mkdir(parents=True, exist_ok=True)
         draft.replace(target)
+
+
+def _is_in_use(request: Request, folder: str) -> bool:
+    return folder in copies.list_folders_in_use(request.app.state.jobs)
+
+
+def _make_busy_error() -> UsageError:
+    return UsageError(
+        "an earlier job still needs files that you have changed or deleted since. Wait for its "
+        "end or cancel it, and run the command again."
+    )
+
+
+def _is_packed_from_files(store: Path) -> bool:
+    with suppress(VsodpipeError, OSError):
+        return not is_copy(stores.open_store(store))
+    return False
+
+
+def _is_copy(file: Path, entry: InputFile) -> bool:
+    return os.path.isfile(file) and InputFile.describe(entry.path, file).is_copy_of(entry)
 
 
 def _has_files(name: str, meaning: str, settings: Settings) -> bool:
@@ -182,14 +233,11 @@ def _has_files(name: str, meaning: str, settings: Settings) -> bool:
 
 def _reuse_file(entry: InputFile, root: Path, others: list[Path]) -> bool:
     """Put a file into `root` if that needs no upload; return whether it is there."""
-
-    def is_copy(file: Path) -> bool:
-        return os.path.isfile(file) and InputFile.describe(entry.path, file).is_copy_of(entry)
-
     target = root / entry.path
-    if is_copy(target):
+    if _is_copy(target, entry):
         return True
-    source = next(filter(is_copy, (other / entry.path for other in others)), None)
+    files = (other / entry.path for other in others)
+    source = next((file for file in files if _is_copy(file, entry)), None)
     if source is None and entry.bytes:
         return False
     target.parent.mkdir(parents=True, exist_ok=True)
@@ -198,8 +246,5 @@ def _reuse_file(entry: InputFile, root: Path, others: list[Path]) -> bool:
         target.touch()
         os.utime(target, ns=(entry.modified, entry.modified))
         return True
-    try:
-        os.link(source, target)
-    except OSError:  # a file system without hard links
-        shutil.copy2(source, target)
+    share_file(source, target)
     return True

@@ -1,33 +1,39 @@
 """What the server knows about the inputs of a job, so that a client finds the files to send.
 
-An update reads the masks, maps and tables that its dataset keeps. They come from the same metadata
-as in a local run.
+An update reads the masks, maps and tables that its dataset keeps. The planners of `pack` and
+`import` choose them, as they will for the job.
 """
 
+import os
 from pathlib import Path
+from typing import Any
 
 from vsodpipe.arrays import get_array
 from vsodpipe.datasets import card
 from vsodpipe.datasets.discovery import search
 from vsodpipe.datasets.importing import update
 from vsodpipe.datasets.importing.import_types import ImportSettings
-from vsodpipe.datasets.masks.mask_options import MaskReading
 from vsodpipe.io import archive
+from vsodpipe.pack.options import PackOptions
+from vsodpipe.pack.planner import kept_segments
+from vsodpipe.pack.planner.command import PackCommand, Target
+from vsodpipe.pack.sources.decoded import recordings
 from vsodpipe.provenance.records import mask_choices, source_list
 from vsodpipe.provenance.records.removed_videos import read_removed
 from vsodpipe.provenance.records.segment_tables import read_tables
-from vsodpipe.provenance.records.source_arguments import read_arguments
 from vsodpipe.provenance.records.stored_maps import read_stored_maps
 from vsodpipe.provenance.video_search import SilentReporter
 from vsodpipe.service.data import stores
-from vsodpipe.service.input_files import JobInputs, ServerVideo
+from vsodpipe.service.input_files import ClientFiles, JobInputs, ServerVideo
 from vsodpipe.service.jobs.ownership import is_target_new
 from vsodpipe.service.jobs.requests import Request
 from vsodpipe.service.server.settings import Settings
 from vsodpipe.service.targets import list_sources, name_target
 
 
-def describe_inputs(request: Request, settings: Settings) -> JobInputs:
+def describe_inputs(
+    request: Request, settings: Settings, client: ClientFiles | None = None
+) -> JobInputs:
     """Return the inputs of a `pack` or `import`. Raises VsodpipeError as the job would."""
     values = request.values
     inputs = JobInputs(
@@ -54,10 +60,7 @@ def describe_inputs(request: Request, settings: Settings) -> JobInputs:
         kept = update.inherit_settings(given, target, sources, SilentReporter())
         inputs.masks, inputs.classes, inputs.maps = kept.masks, [*kept.classes], [*kept.maps]
     elif stores.locate_metadata(target).is_file():
-        _add_kept_by_store(inputs, target, sources)
-        if not (values.get("force") or inputs.segments):  # a recording may have further rows
-            removed = read_removed(stores.open_store(target).attributes)
-            inputs.removed = [v.url for v in removed if str(settings.inputs) in v.url]
+        _plan_update(inputs, values, Target.inspect(str(target)), settings, client or ClientFiles())
     labels = [inputs.masks or "", *inputs.maps]
     own_sources = [name for name in sources if not Path(name).is_relative_to(settings.inputs)]
     if own_sources and any(str(settings.inputs) in label for label in labels):
@@ -65,32 +68,59 @@ def describe_inputs(request: Request, settings: Settings) -> JobInputs:
     return inputs
 
 
-def _add_kept_by_store(inputs: JobInputs, store: Path, sources: list[str]) -> None:
-    url, attributes = str(store), stores.open_store(store).attributes
-    choice = mask_choices.inherit_choice(
-        mask_choices.read_choices(url, attributes),
-        sources,
-        inputs.masks,
-        None,
-        MaskReading(classes=tuple(inputs.classes)),
-        read_arguments(url, attributes),
+def _plan_update(
+    inputs: JobInputs,
+    values: dict[str, Any],
+    target: Target,
+    settings: Settings,
+    client: ClientFiles,
+) -> None:
+    """Complete `inputs` with what the planner of `pack` takes from the existing store."""
+    options = PackOptions(
+        values["name"],
+        values.get("more", ()),
+        classes=tuple(inputs.classes),
+        data=settings.data,
+        **{key: values[key] for key in ("masks", "masks_as", "segments") if key in values},
     )
-    tables = read_tables(url, attributes)
-    table_masks = next((table.masks for table in reversed(tables) if table.masks), None)
-    kept_masks = mask_choices.NO_MASKS if choice.ignores_nearby else choice.pattern or table_masks
-    inputs.masks = inputs.masks or kept_masks
+    command = PackCommand(options, None, SilentReporter())
+    inputs.is_decoded = stores.is_decoded(Path(target.url))
+    stored_videos = source_list.load_videos(target.url) if inputs.is_decoded else []
+    gone = {str(settings.data / path) for path in client.gone}
+
+    def is_available(name: str) -> bool:
+        is_sent = client.folder and Path(name).is_relative_to(settings.inputs / client.folder)
+        return name not in gone if is_sent else kept_segments.is_available(name)
+
+    if target.has_segments:
+        tables = kept_segments.choose_tables(
+            command, target, is_available, lambda _: client.lacks_video_column
+        )
+        command = tables.command
+        inputs.segments = [table.file for table in tables.tables.values()]
+        inputs.sources = list(tables.added)
+        unread = (
+            t for t in read_tables(target.url, target.attributes) if t.file not in inputs.segments
+        )
+        unread_urls = {url for table in unread for url in table.recordings or ()}
+        stored_videos = [v for v in stored_videos if v.segment and v.url not in unread_urls]
+        inputs.recording_keys = sorted(set(map(recordings.get_search_key, stored_videos)))
+    elif not (values.get("force") or inputs.segments):  # a recording may have further rows
+        removed = read_removed(target.attributes)
+        inputs.removed = [video.url for video in removed if str(settings.inputs) in video.url]
+
+    choice = command.choose_masks(target)
+    masks = command.locate_masks(choice)
+    inputs.masks = os.path.abspath(masks) if masks and masks != mask_choices.NO_MASKS else masks
     inputs.classes = list(choice.reading.classes)
-    inputs.segments = inputs.segments or [table.file for table in tables]
-    for array, stored_map in read_stored_maps(attributes).items():
+    for array, stored_map in read_stored_maps(target.attributes).items():
         inputs.maps += [f"{get_array(array).key}={folder}" for folder in stored_map.folders]
-    inputs.is_decoded = stores.is_decoded(store)
-    if inputs.is_decoded:
-        for video in source_list.load_videos(url):
-            if any(
-                mask_choices.contains(source, video.url) or source == video.pattern
-                for source in sources
-            ):
-                inputs.stored_masks += stores.list_label_files(video.labels)
+    for video in stored_videos:
+        if any(
+            mask_choices.contains(source, video.url) or source == video.pattern
+            for source in command.options.names
+        ):
+            inputs.stored_masks += stores.list_label_files(video.labels)
 
 
 def _list_videos(names: list[str], settings: Settings) -> list[ServerVideo]:

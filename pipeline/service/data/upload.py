@@ -43,6 +43,7 @@ from vsodpipe.service.data.inputs import InputBatch
 from vsodpipe.service.input_files import ARCHIVE_SUFFIXES, compute_checksum
 from vsodpipe.service.jobs import ownership, processes, requests
 from vsodpipe.service.jobs.queue import OPEN
+from vsodpipe.service.plain_text import is_plain_line
 from vsodpipe.service.senders import Sender
 from vsodpipe.service.server import schemas
 from vsodpipe.service.server.settings import Settings
@@ -359,7 +360,7 @@ def _get_job_state(jobs: Any, job: int | None) -> str | None:
 
 def _check_name(about: UploadRequest, settings: Settings) -> None:
     name = about.name
-    is_plain = name.isprintable() and not name.startswith(".") and not re.search(r"[/\\]", name)
+    is_plain = is_plain_line(name) and not name.startswith(".") and not re.search(r"[/\\]", name)
     if not is_plain or name in ("", record_files.UPLOAD, PART) or len(name.encode()) > 200:
         raise UsageError(f"{name[:80]!r}: expected a file name without a path.")
     suffixes = (*ARCHIVE_SUFFIXES, *(sorting.EXPORT_SUFFIXES if about.sources else ()))

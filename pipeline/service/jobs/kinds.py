@@ -19,6 +19,7 @@ from typing import Any
 from vsodpipe.cli.parameters import Parameter, list_parameters
 from vsodpipe.errors import UsageError
 from vsodpipe.io.text import LIST_SUFFIXES, read_toml
+from vsodpipe.service.plain_text import is_plain_line
 from vsodpipe.service.server.settings import Settings
 
 
@@ -112,7 +113,7 @@ def confine_value(text: Any, rule: Rule, settings: Settings) -> Any:
         return [confine_value(item, rule, settings) for item in text]
     if not isinstance(text, str):
         return text
-    if not text or len(text) > 4096 or not text.isprintable():
+    if not text or len(text) > 4096 or not is_plain_line(text):
         raise UsageError(f"{text[:80]!r}: expected up to 4096 printable characters.")
     if rule in _PATTERNS and not re.fullmatch(_PATTERNS[rule], text):
         raise UsageError(f"{text}: expected {rule.value}.")

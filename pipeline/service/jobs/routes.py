@@ -16,7 +16,7 @@ from starlette.responses import FileResponse, Response, StreamingResponse
 
 from vsodpipe.errors import UsageError
 from vsodpipe.service.data.job_inputs import describe_inputs
-from vsodpipe.service.input_files import JobInputs
+from vsodpipe.service.input_files import ClientFiles, JobInputs
 from vsodpipe.service.jobs import events, ownership, requests
 from vsodpipe.service.jobs import results as job_results
 from vsodpipe.service.jobs.job_record import JobRecord
@@ -119,12 +119,14 @@ async def check_job(request: Request, asked: Annotated[Submission, Body(), _AS_A
 
 @router.post("/api/jobs/inputs")
 def describe_job_inputs(
-    request: Request, asked: Annotated[Submission, Body(), _AS_ANY_KIND]
+    request: Request,
+    asked: Annotated[Submission, Body(), _AS_ANY_KIND],
+    client: Annotated[ClientFiles, Query()],
 ) -> JobInputs:
     """Return the masks, maps and tables that a `pack` or `import` would read, kept ones too."""
     settings = request.app.state.settings
     return describe_inputs(
-        requests.validate_request(asked.kind, asked.arguments, settings), settings
+        requests.validate_request(asked.kind, asked.arguments, settings), settings, client
     )
 
 

@@ -189,6 +189,9 @@ class FileSource:
         mask = maps.find_source(frame, array)
         return {f"{self.listed.root}/{mask}": 0} if mask else None
 
+    def has_video(self, name: str) -> bool:
+        return name in self._by_name
+
     def list_files(
         self, name: str, start: int = 0, stop: int | None = None
     ) -> dict[str, list[FrameFile]]:

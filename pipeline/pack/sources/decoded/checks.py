@@ -21,7 +21,8 @@ from vsodpipe.datasets.masks.mask_decoding import MaskEncoding
 from vsodpipe.datasets.masks.mask_options import describe_mixed_readings
 from vsodpipe.errors import DataError, UsageError, counted, few, shell
 from vsodpipe.flows import review as flow_review
-from vsodpipe.provenance.records.scanned import Labels, ScannedVideo
+from vsodpipe.pack.sources.decoded.recordings import has_unchanged_source
+from vsodpipe.provenance.records.scanned import ScannedVideo
 from vsodpipe.redaction import redact
 from vsodpipe.runtime.progress import Reporter
 
@@ -36,15 +37,18 @@ Group 1 is `train`, `val` or `test`.
 """
 
 
-def check_masks(videos: Sequence[ScannedVideo], stored_videos: Sequence[ScannedVideo]) -> None:
+def check_masks(
+    videos: Sequence[ScannedVideo], stored_videos: Sequence[ScannedVideo], is_forced: bool
+) -> None:
     """Raise DataError if a video would lose its masks, or share them with a different video."""
+    stored_by_name = {video.name: video for video in stored_videos}
     stored_labels = {video.name: video.labels for video in stored_videos}
     has_new_masks = any(v.labels.arrays and stored_labels.get(v.name) != v.labels for v in videos)
     video_by_first_mask: dict[str, ScannedVideo] = {}
     for video in videos:
         labels = video.labels
         if "gt" not in labels.arrays:
-            _check_no_masks_lost(video, stored_labels.get(video.name))
+            _check_no_masks_lost(video, stored_by_name.get(video.name), is_forced)
             continue
         if not has_new_masks:
             continue
@@ -60,14 +64,18 @@ def check_masks(videos: Sequence[ScannedVideo], stored_videos: Sequence[ScannedV
             )
 
 
-def _check_no_masks_lost(video: ScannedVideo, old_labels: Labels | None) -> None:
+def _check_no_masks_lost(video: ScannedVideo, old: ScannedVideo | None, is_forced: bool) -> None:
     """Raise DataError if a video that now has no masks was stored with masks.
 
-    That is allowed if the masks lay beside its frames, or if `--stride` or `--fps` skips them all.
+    That is allowed if the masks lay beside its frames, if `--stride` or `--fps` skips them all, or
+    if the old video is going to be set aside with them.
     """
-    if old_labels is None or "gt" not in old_labels.arrays:
+    if old is None or "gt" not in old.labels.arrays:
         return
-    if not old_labels.has_layout_masks and not video.labels.left_out:
+    is_replaced = old.frames.content != video.frames.content and not has_unchanged_source(old)
+    if is_replaced and not is_forced:
+        return
+    if not old.labels.has_layout_masks and not video.labels.left_out:
         raise DataError(
             f"{video.url}: its stored masks would be lost. Name their folder with --masks, "
             "or first take the video out with --remove."

@@ -43,6 +43,7 @@ from vsodpipe.pack.sources.decoded import (
 )
 from vsodpipe.pack.sources.decoded.credentials import Credentials, redact_video
 from vsodpipe.pack.sources.decoded.label_reading import MaskSettings
+from vsodpipe.pack.sources.decoded.recordings import locate_recordings
 from vsodpipe.pack.sources.kept_out import keep_out
 from vsodpipe.pack.writer.rows import ReadContext, RowReader
 from vsodpipe.provenance.records import source_list
@@ -104,6 +105,10 @@ class DecodedSource:
         """Return the videos of the existing store at `url`."""
         return source_list.load_videos(url)
 
+    def locate_sources(self, stored: Sequence[ScannedVideo]) -> list[ScannedVideo]:
+        """Return stored videos with the paths at which this command finds their recordings."""
+        return locate_recordings(list(map(self._credentials.restore_video, stored)), self.videos)
+
     def list_videos(self, context: ListContext[ScannedVideo]) -> Listing[ScannedVideo]:
         """Return the videos that the store is to have.
 
@@ -134,7 +139,7 @@ class DecodedSource:
 
         report_losses(checks.count_arrays(videos, self._by_url), context.reporter)
         if videos and not is_stored:
-            checks.check_masks(videos, context.stored)
+            checks.check_masks(videos, context.stored, context.is_forced)
             checks.check_moved_masks(videos, context.stored)
             checks.check_reused_names(videos, context.stored, context.reporter)
             checks.report_changes(videos, context.stored, context.reporter)

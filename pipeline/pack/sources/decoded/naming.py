@@ -6,7 +6,7 @@ new video gets a name that is unique in the store.
 
 import re
 from collections import deque
-from collections.abc import Callable, Collection, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from pathlib import PurePath
@@ -87,12 +87,21 @@ def _match_videos(
     return match_by_name, list(unmatched.values())
 
 
-def name_recordings(videos: Sequence[FoundVideo]) -> dict[str, str]:
-    """Return URL -> name of each recording. Equal names get their folders as a prefix."""
+def name_recordings(videos: Sequence[FoundVideo], kept: Mapping[str, str] = {}) -> dict[str, str]:
+    """Return URL -> name of each recording, including the `kept` ones of a store.
+
+    A new recording gets its folders as a prefix if another one has its name.
+    """
     names = [video.name for video in videos]
     if videos:
         names = folders.make_unique_names(names, [v.path.parent / v.name for v in videos])
-    return {video.url: clean_name(name) for video, name in zip(videos, names, strict=True)}
+    name_by_url = dict(kept)
+    used_names = set(kept.values())
+    for video, name in zip(videos, names, strict=True):
+        if video.url not in kept:
+            name_by_url[video.url] = _choose_name(replace(video, name=name), used_names)
+            used_names.add(name_by_url[video.url])
+    return name_by_url
 
 
 def clean_name(name: str) -> str:
@@ -105,7 +114,7 @@ def clean_name(name: str) -> str:
     return cleaned if cleaned.strip(".") else "video"
 
 
-def _choose_name(video: ScannedVideo, used_names: Collection[str]) -> str:
+def _choose_name(video: ScannedVideo | FoundVideo, used_names: Collection[str]) -> str:
     """Return the first unused name among `NAME`, `FOLDER-NAME`, `FOLDER-NAME-2` and so on."""
     name = clean_name(video.name)
     if name in used_names:

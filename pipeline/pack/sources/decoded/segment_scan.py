@@ -102,7 +102,10 @@ class RecordingScanner:
         stored_by_name = {video.name: video for video in stored}
         for _, name, segment, _ in good_rows:
             frames = frames_of[segment]
-            found = labels.scan_segment(frames, stored_by_name.get(name), self.is_rebuilt)
+            old = stored_by_name.get(name)
+            if old and old.frames.recording_hash not in ("", frames.recording_hash):
+                old = None  # the path holds another recording now, which must not inherit masks
+            found = labels.scan_segment(frames, old, self.is_rebuilt)
             videos.append(
                 ScannedVideo(source.url, name, stamp, frames, found, source.pattern, segment)
             )

@@ -2,27 +2,26 @@
 
 A table speaks only for the recordings that it names, or has named before. A stored segment of one
 of these is dropped once its row is gone, while the store's other videos stay. Each recording has
-one table: the last that was given with `--segments` and names it.
+one table: the last that was given with `--segments` and names it. A table without the column
+`video` has one recording; if it is given for another, the first one keeps its rows without a table.
 """
 
-from collections import Counter, defaultdict
-from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from collections import defaultdict
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from contextlib import closing
 from dataclasses import dataclass, field, replace
-from typing import NamedTuple
 
 import numpy as np
 
 from vsodpipe.datasets.discovery import locations
-from vsodpipe.datasets.segment_recordings import Match, RecordingFinder
-from vsodpipe.datasets.segments import SegmentRow
-from vsodpipe.errors import DataError, counted, few, similar
+from vsodpipe.datasets.segments import SegmentRow, is_for_one_recording
+from vsodpipe.errors import DataError, counted, few
 from vsodpipe.io import video as video_files
 from vsodpipe.io.files import shorten_location
 from vsodpipe.pack.source import BadVideo, ListContext, Listing, SourceSample
-from vsodpipe.pack.sources.decoded import listing, scan, segment_scan
+from vsodpipe.pack.sources.decoded import listing, recordings, scan, segment_scan
 from vsodpipe.pack.sources.decoded.decoded_source import CollectedVideos
-from vsodpipe.pack.sources.decoded.naming import clean_name, name_recordings
+from vsodpipe.pack.sources.decoded.row_assignment import AssignedRow, OpenTable, RowAssigner
 from vsodpipe.pack.sources.decoded.segment_scan import RecordingRequest, RecordingScanner
 from vsodpipe.pack.sources.decoded.watched_source import WatchedSource
 from vsodpipe.pack.sources.kept_out import keep_out
@@ -38,22 +37,6 @@ MAX_NOTES = 10
 """Notes on single rows and recordings that are shown."""
 
 
-class OpenTable(NamedTuple):
-    """A table that this command reads."""
-
-    file: str
-    record: SegmentTable
-    rows: Sequence[SegmentRow]
-
-
-class AssignedRow(NamedTuple):
-    """A row with its final names, the URL of its recording, and the absolute path of its table."""
-
-    url: str
-    row: SegmentRow
-    table: str
-
-
 @dataclass(frozen=True, kw_only=True)
 class SegmentedSource(WatchedSource):
     """`videos` are the recordings, of which the `opened` tables name the segments."""
@@ -61,6 +44,8 @@ class SegmentedSource(WatchedSource):
     opened: Sequence[OpenTable]
     is_table_named: bool
     """Whether the command has `--segments`, whose table may take recordings from other tables."""
+    is_named: Callable[[str], bool]
+    """Returns whether the user has named the recording at a URL, rather than a remembered table."""
     _new_tables: list[SegmentTable] = field(default_factory=list, init=False, compare=False)
     """What `describe` records in place of `tables`."""
 
@@ -73,13 +58,19 @@ class SegmentedSource(WatchedSource):
         return self._new_tables
 
     def _collect_videos(self, context: ListContext[ScannedVideo]) -> CollectedVideos:
-        tables = self._complete_old_tables(context.stored)
+        context, tables = self._follow_recordings(context)
         table_by_url = {url: table.file for table in tables for url in table.recordings or ()}
-        notes: list[str] = []
-        bad_rows: list[BadVideo] = []
-        assigned = list(self._assign_rows(context.stored, table_by_url, notes, bad_rows))
-        for note in notes:
+        assigner = self._make_assigner(table_by_url, context.stored, context.removed_earlier)
+        assigned = assigner.assign_rows(self.opened)
+        for note in assigner.notes:
             context.reporter.say(f"note: {note}")
+        single_files = {t.record.file for t in self.opened if is_for_one_recording(t.rows)}
+        assigned_urls = {redact(entry.url) for entry in assigned}
+        table_by_url = {
+            url: file
+            for url, file in table_by_url.items()
+            if url in assigned_urls or not (self.is_table_named and file in single_files)
+        }
         opened_files = {table.record.file for table in self.opened}
         described_urls = {entry.url for entry in assigned} | {
             url for url in self._by_url if table_by_url.get(redact(url)) in opened_files
@@ -88,7 +79,7 @@ class SegmentedSource(WatchedSource):
 
         removed = self._list_removed_rows(assigned, described_urls, context)
         wanted = [e for e in assigned if RemovedVideo(e.row.name, redact(e.url)) not in removed]
-        requests = self._plan_requests(wanted, described_urls, context)
+        requests = self._plan_requests(wanted, described_urls, table_by_url, context)
         scanned, skipped = self._scan_recordings(requests, context)
         described_urls -= {bad.url for bad in skipped}
         videos = self._merge_segments(scanned, wanted, described_urls, context)
@@ -100,7 +91,36 @@ class SegmentedSource(WatchedSource):
         self._new_tables[:] = self._update_tables(tables, table_by_url, map(redact, used_urls))
         if context.is_rebuilt:
             videos = self._rescan_unlisted(videos, context)
-        return CollectedVideos(videos, [*skipped, *bad_rows], removed)
+        return CollectedVideos(videos, [*skipped, *assigner.bad_rows], removed)
+
+    def _follow_recordings(
+        self, context: ListContext[ScannedVideo]
+    ) -> tuple[ListContext[ScannedVideo], list[SegmentTable]]:
+        """Return the context and the stored tables, with the new paths of moved recordings."""
+        segments = [video for video in context.stored if video.segment]
+        located = recordings.locate_recordings(segments, self.videos)
+        moves = recordings.list_moves(segments, located)
+        tables = [table.follow_moves(moves) for table in self._complete_old_tables(context.stored)]
+        by_name = {video.name: video for video in located}
+        stored = [by_name.get(video.name, video) for video in context.stored]
+        removed = {replace(v, url=moves.get(v.url, v.url)) for v in context.removed_earlier}
+        return replace(context, stored=stored, removed_earlier=removed), tables
+
+    def _make_assigner(
+        self,
+        table_by_url: Mapping[str, str],
+        stored: Sequence[ScannedVideo] = (),
+        removed: Collection[RemovedVideo] = (),
+    ) -> RowAssigner:
+        return RowAssigner(
+            videos=self._by_url,
+            named_urls=set(filter(self.is_named, self._by_url)),
+            table_by_url=table_by_url,
+            is_table_named=self.is_table_named,
+            skip_bad=self.skip_bad,
+            stored=stored,
+            removed=removed,
+        )
 
     def _complete_old_tables(self, stored: Sequence[ScannedVideo]) -> list[SegmentTable]:
         """Return the stored tables. Those of earlier releases get recordings by their sources."""
@@ -122,14 +142,14 @@ class SegmentedSource(WatchedSource):
         self, tables: Sequence[SegmentTable], table_by_url: Mapping[str, str], urls: Iterable[str]
     ) -> list[SegmentTable]:
         """Return the tables to record, each with its recordings among `urls`, if it has any."""
-        recordings = defaultdict(list)
+        urls_by_file = defaultdict(list)
         for url in sorted(table_by_url.keys() & urls):
-            recordings[table_by_url[url]].append(url)
+            urls_by_file[table_by_url[url]].append(url)
         by_file = {table.file: table for table in (*tables, *(t.record for t in self.opened))}
         updated = []
         for file, table in by_file.items():
-            if recordings[file]:
-                updated.append(table.model_copy(update={"recordings": recordings[file]}))
+            if urls_by_file[file]:
+                updated.append(table.model_copy(update={"recordings": urls_by_file[file]}))
             elif table.recordings is None:
                 updated.append(table)
         return updated
@@ -215,96 +235,11 @@ class SegmentedSource(WatchedSource):
                     "the rows of one recording into one table."
                 )
 
-    def _find_recordings(
-        self, table: OpenTable, recordings: Mapping[str, str], notes: list[str], bad: list[BadVideo]
-    ) -> Iterator[tuple[str, SegmentRow]]:
-        """Yield each row of a table with the URL of its recording. Raises DataError."""
-        row_counts = Counter(row.segment.recording for row in table.rows)
-        index = RecordingFinder(recordings)
-        matches = index.match_cells(table.file, row_counts)
-        title = index.find_video_column(cell for row in table.rows for cell in row.cells)
-        if title is not None:
-            raise DataError(
-                f"{table.file}: has no column video, but {title!r} seems to name several videos. "
-                "Rename that column to video, or add one."
-            )
-        if "" in matches:  # the table has no column for the video
-            earlier = [url for url in recordings if redact(url) in (table.record.recordings or ())]
-            matches[""] = Match(earlier if len(earlier) == 1 else list(self._by_url), True)
-        if assumed := [(cell, m.urls[0]) for cell, m in matches.items() if m.is_assumed and m.urls]:
-            pairs = [
-                f"{redact(shorten_location(url))} for {cell or 'all rows'}" for cell, url in assumed
-            ]
-            notes.append(f"{table.file}: taking {few(pairs, 2)}")
-        for row in table.rows:
-            cell = row.segment.recording
-            urls = matches[cell].urls
-            if len(urls) == 1:
-                yield urls[0], row
-            elif not cell:
-                raise DataError(
-                    f"{table.file}: has no column video, but there are {len(urls)} recordings. "
-                    "Name only its recording, or add that column."
-                )
-            elif urls:
-                raise DataError(f"{row.place}: {cell} may be {few(urls)}. Write its folder too.")
-            elif not self.skip_bad:
-                names = sorted(recordings.values())
-                hint = similar(locations.to_path(cell).stem, names) or f"There are {few(names)}."
-                raise DataError(
-                    f"{row.place}: {cell} is not among the recordings. {hint.strip()} To go on "
-                    "without such rows: --skip-bad."
-                )
-            elif count := row_counts.pop(cell, 0):
-                reason = f"{cell} is not among the recordings, and has {counted(count, 'row')}."
-                bad.append(BadVideo(row.place, f"{row.place}: {reason}"))
-
-    def _assign_rows(
-        self,
-        stored: Sequence[ScannedVideo],
-        table_by_url: Mapping[str, str],
-        notes: list[str],
-        bad: list[BadVideo],
-    ) -> Iterator[AssignedRow]:
-        """Yield the rows that count, with their recordings and names. Raises DataError.
-
-        `notes` gets what was assumed, and `bad` the videos whose rows `--skip-bad` leaves out.
-        """
-        # A recording may be deleted once its segments are packed.
-        named = name_recordings(self.videos)
-        taken_names = {*named.values(), *(video.name for video in self.videos)}
-        earlier = {video.url: video.segment.recording for video in stored if video.segment}
-        recordings = {url: name for url, name in earlier.items() if name not in taken_names} | named
-        stored_rows = {(video.name, video.segment) for video in stored}
-        places: dict[str, str] = {}
-        table_by_url = {} if self.is_table_named else dict(table_by_url)
-        table_rows = [
-            (table, url, row)
-            for table in self.opened
-            for url, row in self._find_recordings(table, recordings, notes, bad)
-        ]
-        for table, url, row in table_rows:
-            if table_by_url.setdefault(redact(url), table.record.file) != table.record.file:
-                continue  # a later table has taken this recording over
-            segment = replace(row.segment, recording=recordings[url])
-            name = clean_name(row.name or segment.default_name)
-            if url not in self._by_url and (name, segment) not in stored_rows:
-                reason = f"{row.place}: {url} is gone or not named."
-                if not self.skip_bad:
-                    raise DataError(f"{reason} Restore or name it, or add --skip-bad.")
-                bad.append(BadVideo(row.place, reason))
-                continue
-            if (first := places.setdefault(name, row.place)) != row.place:
-                line = first.removeprefix(f"{table.file}, ")
-                raise DataError(
-                    f"{row.place}: has the name {name} of {line}. Name each segment once."
-                )
-            yield AssignedRow(url, SegmentRow(row.place, name, segment), table.record.file)
-
     def _plan_requests(
         self,
         assigned: Sequence[AssignedRow],
         described_urls: Collection[str],
+        table_by_url: Mapping[str, str],
         context: ListContext[ScannedVideo],
     ) -> list[RecordingRequest]:
         rows, stored = defaultdict(list), defaultdict(list)
@@ -313,17 +248,24 @@ class SegmentedSource(WatchedSource):
         for video in context.stored:
             if video.segment and not context.is_removed(video.name):
                 stored[video.url].append(video)
+        for url in stored.keys() & self._by_url.keys():
+            has_table = url in described_urls or redact(url) in table_by_url
+            if not has_table and recordings.has_unchanged_source(stored[url][0]):
+                rows[url] = _restore_rows(stored[url])  # its masks may have been corrected
         requests = [
             RecordingRequest(v, rows[v.url], stored[v.url]) for v in self.videos if rows[v.url]
         ]
         if context.is_rebuilt:  # the segments of other tables get the new settings too
-            others = [videos[0] for url, videos in stored.items() if url not in described_urls]
+            others = [
+                videos[0]
+                for url, videos in stored.items()
+                if url not in described_urls and not (url in self._by_url and rows[url])
+            ]
             for source in listing.to_found_videos(others):
                 videos = stored[source.url]
-                own_rows = [SegmentRow(v.name, v.name, v.segment) for v in videos if v.segment]
                 if videos[0].labels.has_layout_masks:
                     source = listing.add_dataset_masks(source)
-                requests.append(RecordingRequest(source, own_rows, videos))
+                requests.append(RecordingRequest(source, _restore_rows(videos), videos))
         return requests
 
     def _scan_recordings(
@@ -373,7 +315,7 @@ class SegmentedSource(WatchedSource):
         """Return the sample of a dry run. The headers of the recordings give the frame counts."""
         rows_by_url = defaultdict(list)
         table_by_url = {url: t.file for t in self.tables for url in t.recordings or ()}
-        for url, row, _ in self._assign_rows((), table_by_url, [], []):
+        for url, row, _ in self._make_assigner(table_by_url).assign_rows(self.opened):
             rows_by_url[url].append(row)
         if not rows_by_url:
             raise DataError(
@@ -396,6 +338,10 @@ class SegmentedSource(WatchedSource):
             counts[size] += whole_count * sum(map(len, spans)) / max(1, length)
         row_count = sum(map(len, rows_by_url.values()))
         return SourceSample(row_count, counts, self.settings.computed_arrays, size, [reader])
+
+
+def _restore_rows(videos: Sequence[ScannedVideo]) -> list[SegmentRow]:
+    return [SegmentRow(video.name, video.name, video.segment) for video in videos if video.segment]
 
 
 def _warn_of_edited_rows(

@@ -1,0 +1,219 @@
+"""Give each row of the tables of segments its recording and its name in the store.
+
+What the store has comes first: a stored recording keeps its name and its rows, and a stored segment
+keeps its name. A newcomer gets the longer name.
+"""
+
+from collections import Counter, defaultdict
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field, replace
+from functools import cached_property
+from typing import NamedTuple
+
+from vsodpipe.datasets.discovery import locations
+from vsodpipe.datasets.discovery.found import FoundVideo
+from vsodpipe.datasets.segment_recordings import Match, RecordingFinder
+from vsodpipe.datasets.segments import Segment, SegmentRow, is_for_one_recording
+from vsodpipe.errors import DataError, counted, few, shell, similar
+from vsodpipe.io.files import shorten_location
+from vsodpipe.pack.source import BadVideo
+from vsodpipe.pack.sources.decoded.naming import clean_name, name_recordings
+from vsodpipe.provenance.records.removed_videos import RemovedVideo
+from vsodpipe.provenance.records.scanned import ScannedVideo
+from vsodpipe.provenance.records.segment_tables import SegmentTable
+from vsodpipe.redaction import redact
+
+
+class OpenTable(NamedTuple):
+    """A table that this command reads."""
+
+    file: str
+    record: SegmentTable
+    rows: Sequence[SegmentRow]
+    is_edited: bool
+    """Whether the store remembers this file with another content."""
+
+
+class AssignedRow(NamedTuple):
+    """A row with its final names, the URL of its recording, and the absolute path of its table."""
+
+    url: str
+    row: SegmentRow
+    table: str
+
+
+@dataclass(kw_only=True)
+class RowAssigner:
+    """Assigns the rows of one command. Its methods raise DataError."""
+
+    videos: Mapping[str, FoundVideo]
+    """The recordings that the command has found, by URL."""
+    named_urls: Collection[str]
+    """Those that the user has named. The others are there for the rows of remembered tables."""
+    table_by_url: Mapping[str, str]
+    """The table of each stored recording."""
+    is_table_named: bool
+    skip_bad: bool
+    stored: Sequence[ScannedVideo] = ()
+    removed: Collection[RemovedVideo] = ()
+    notes: list[str] = field(default_factory=list)
+    """What was assumed."""
+    bad_rows: list[BadVideo] = field(default_factory=list)
+    """What `--skip-bad` has left out."""
+
+    def assign_rows(self, tables: Sequence[OpenTable]) -> list[AssignedRow]:
+        """Return the rows that count."""
+        table_by_url = {} if self.is_table_named else dict(self.table_by_url)
+        entries = []
+        for table in tables:
+            for url, row in self._find_recordings(table):
+                if table_by_url.setdefault(redact(url), table.record.file) != table.record.file:
+                    continue  # a later table has taken this recording over
+                segment = replace(row.segment, recording=self._names[url])
+                name = clean_name(row.name or segment.default_name)
+                entries.append(
+                    AssignedRow(url, SegmentRow(row.place, name, segment), table.record.file)
+                )
+
+        stored_rows = {(video.name, video.segment) for video in self.stored}
+        places: dict[str, str] = {}
+        assigned = []
+        for entry in self._lengthen_shared_names(entries):
+            place, name, segment, _ = entry.row
+            if entry.url not in self.videos and (name, segment) not in stored_rows:
+                reason = f"{place}: {entry.url} is gone or not named."
+                if not self.skip_bad:
+                    raise DataError(f"{reason} Restore or name it, or add --skip-bad.")
+                self.bad_rows.append(BadVideo(place, reason))
+                continue
+            if (first := places.setdefault(name, place)) != place:
+                line = first.removeprefix(f"{place.rpartition(', ')[0]}, ")
+                raise DataError(f"{place}: has the name {name} of {line}. Name each segment once.")
+            assigned.append(entry)
+        return assigned
+
+    @cached_property
+    def _names(self) -> dict[str, str]:
+        """URL -> name of each recording, also of those that were deleted after packing."""
+        kept = {video.url: video.segment.recording for video in self.stored if video.segment}
+        return name_recordings(list(self.videos.values()), kept)
+
+    @cached_property
+    def _stored_segments(self) -> dict[str, set[Segment]]:
+        segments = defaultdict(set)
+        for video in self.stored:
+            if video.segment:
+                segments[video.url].add(replace(video.segment, recording=""))
+        return dict(segments)
+
+    def _lengthen_shared_names(self, entries: Sequence[AssignedRow]) -> Iterator[AssignedRow]:
+        """Put the name of its recording before a label that another recording has taken."""
+        claims = {(entry.row.name, redact(entry.url)) for entry in entries}
+        files = {entry.table for entry in entries}
+        rewritten_urls = {url for _, url in claims}
+        rewritten_urls.update(url for url, file in self.table_by_url.items() if file in files)
+        rewritten_urls &= set(map(redact, self.videos))
+        earlier = [(video.name, video.url) for video in self.removed]
+        earlier += [(video.name, redact(video.url)) for video in self.stored]
+        known = set(earlier)
+        owners = {n: url for n, url in earlier if (n, url) in claims or url not in rewritten_urls}
+        for entry in entries:
+            row, url = entry.row, redact(entry.url)
+            long_name = clean_name(f"{row.segment.recording}_{row.name}")
+            was_long = (long_name, url) in known and (long_name, url) not in claims
+            if was_long or owners.setdefault(row.name, url) != url:
+                entry = entry._replace(row=row._replace(name=long_name))
+            yield entry
+
+    def _find_recordings(self, table: OpenTable) -> Iterator[tuple[str, SegmentRow]]:
+        """Yield each row of a table with the URL of its recording."""
+        index = RecordingFinder(self._names)
+        title = index.find_video_column(cell for row in table.rows for cell in row.cells)
+        if title is not None:
+            raise DataError(
+                f"{table.file}: has no column video, but {title!r} seems to name several videos. "
+                "Rename that column to video, or add one."
+            )
+        row_counts = Counter(row.segment.recording for row in table.rows)
+        own_urls = {u for u in self._names if self.table_by_url.get(redact(u)) == table.record.file}
+        if is_for_one_recording(table.rows):
+            matches = {"": Match([self._choose_only_recording(table, own_urls)], is_assumed=True)}
+        else:
+            matches = index.match_cells(table.file, row_counts)
+            matches |= self._settle_open_cells(table, matches, own_urls)
+        if assumed := [(cell, m.urls[0]) for cell, m in matches.items() if m.is_assumed and m.urls]:
+            pairs = [
+                f"{redact(shorten_location(url))} for {cell or 'all rows'}" for cell, url in assumed
+            ]
+            self.notes.append(f"{table.file}: taking {few(pairs, 2)}")
+        for row in table.rows:
+            cell = row.segment.recording
+            urls = matches[cell].urls
+            if len(urls) == 1:
+                yield urls[0], row
+            elif urls:
+                raise DataError(f"{row.place}: {cell} may be {few(urls)}. Write its folder too.")
+            elif not self.skip_bad:
+                names = sorted(self._names.values())
+                hint = similar(locations.to_path(cell).stem, names) or f"There are {few(names)}."
+                raise DataError(
+                    f"{row.place}: {cell} is not among the recordings. {hint.strip()} To go on "
+                    "without such rows: --skip-bad."
+                )
+            elif count := row_counts.pop(cell, 0):
+                reason = f"{cell} is not among the recordings, and has {counted(count, 'row')}."
+                self.bad_rows.append(BadVideo(row.place, f"{row.place}: {reason}"))
+
+    def _choose_only_recording(self, table: OpenTable, own_urls: set[str]) -> str:
+        """Return the recording of a table without the column `video`: the one that is named."""
+        named = set(self.named_urls)
+        if len(named) == 1 and self.is_table_named:
+            return named.pop()
+        if len(own_urls) == 1:
+            # An edited table may have been written for a recording that has no table yet.
+            has_rival = any(redact(url) not in self.table_by_url for url in named)
+            is_named = own_urls <= named or not self.is_table_named
+            if is_named and not (table.is_edited and has_rival):
+                return next(iter(own_urls))
+        option = "" if self.is_table_named else f", with {shell('--segments', table.file)}"
+        raise DataError(
+            f"{table.file}: has no column video, but there are {len(named | own_urls)} recordings. "
+            f"Name only its recording{option}, or add that column."
+        )
+
+    def _settle_open_cells(
+        self, table: OpenTable, matches: Mapping[str, Match], own_urls: set[str]
+    ) -> dict[str, Match]:
+        """Match cells that fit several recordings or none, as one has moved or got a namesake."""
+        segments_by_cell = defaultdict(set)
+        for row in table.rows:
+            segments_by_cell[row.segment.recording].add(replace(row.segment, recording=""))
+        taken_urls = {match.urls[0] for match in matches.values() if len(match.urls) == 1}
+        free_urls = own_urls - taken_urls
+        urls_by_stem = defaultdict(list)
+        for url in free_urls:
+            # A long name begins with folders, and may end with the suffix.
+            words = self._names[url].removesuffix(locations.to_path(url).suffix).split("-")
+            for start in range(len(words)):
+                urls_by_stem["-".join(words[start:])].append(url)
+
+        settled = {}
+        for cell, match in matches.items():
+            if len(match.urls) == 1:
+                continue
+            stem = clean_name(locations.to_path(cell.replace("\\", "/")).stem)
+            earlier = [
+                url
+                for url in match.urls or urls_by_stem[stem]
+                if url in free_urls
+                and segments_by_cell[cell] & self._stored_segments.get(url, set())
+            ]
+            listed = [url for url in match.urls if url in self.videos]
+            named = [url for url in listed if url in self.named_urls and url not in taken_urls]
+            # A command that names only a namesake does not speak of the earlier recording.
+            if len(earlier) == 1 and (not named or earlier[0] in named):
+                settled[cell] = Match(earlier, is_assumed=True)
+                free_urls -= set(earlier)
+            elif len(listed) == 1:  # its namesakes are only in the store
+                settled[cell] = Match(listed)
+        return settled

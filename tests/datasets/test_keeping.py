@@ -1,0 +1,186 @@
+"""An update sets aside the frames that may exist nowhere else, and no others."""
+
+import json
+import re
+import shlex
+import shutil
+from pathlib import Path
+
+import pytest
+from sequences.shell import TRAIN, refuse, succeed
+
+import vsodpipe as vp
+from helpers import write_video
+from helpers.videos import read_store, render_shot, write_file, write_masks
+
+PACK = "pack card --size 16 --out lab_train.zarr"
+IMPORT = "import --own lab_train card"
+
+
+@pytest.fixture(autouse=True)
+def enter_empty_folder(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.delenv("VSODPIPE_DATA", raising=False)
+
+
+def record(name, seed):
+    write_file(f"card/{name}.mp4", render_shot(seed, 2 + seed % 3))
+
+
+def list_aside():
+    return sorted(Path().glob("**/.set-aside/[!.]*"))
+
+
+def read_folder(folder):
+    return {f.relative_to(folder): f.read_bytes() for f in Path(folder).rglob("*") if f.is_file()}
+
+
+def follow_advice(text):
+    """Run the command of the warning, and return the split and videos of each dataset."""
+    for command in re.search("together: (.*)", text)[1].split(" && "):
+        succeed(command.removeprefix("vsodpipe "))
+    datasets = json.loads(Path("manifests/all_lab_train.json").read_text())["datasets"]
+    return sorted((d["split"], [video["name"] for video in d["videos"]]) for d in datasets)
+
+
+@pytest.mark.parametrize(
+    "options",
+    [
+        "",
+        pytest.param("--compression jpeg --direction both --occlusion", marks=pytest.mark.slow),
+        pytest.param("--stride 2 --flow vectors --map edge=drawn", marks=pytest.mark.slow),
+    ],
+)
+def test_a_second_card_sets_the_first_aside_with_all_arrays(options):
+    record("a", 0), record("b", 1)
+    write_masks("drawn/b", [0, 2])
+    succeed(f"{PACK} --engine dis --masks drawn {options}")
+    first = read_store("lab_train.zarr")
+    record("b", 2)
+    text = succeed(PACK).text
+    (aside,) = list_aside()
+    assert read_store(aside) == {"b": first["b"]} and re.search(rf"{aside} \([0-9.]+ [kM]B\)", text)
+    assert read_store("lab_train.zarr")["b"]["img"] != first["b"]["img"]
+    record("a", 3)
+    datasets = follow_advice(succeed(PACK).text)
+    assert datasets == [("train", ["a"]), ("train", ["a", "b"]), ("train", ["b"])]
+
+
+def test_an_import_sets_aside_frames_masks_and_flow():
+    record("a", 0), record("b", 1)
+    write_masks("drawn/b", [0, 1])
+    succeed(f"{IMPORT} --masks drawn")
+    succeed("flow lab_train --engine dis")
+    first = read_folder("datasets/lab_train/b")
+    record("b", 2)
+    text = succeed(IMPORT).text
+    assert "but not the masks" in text
+    assert follow_advice(text) == [("train", ["a", "b"]), ("train", ["b"])]
+    (aside,) = list_aside()
+    assert "old-" not in succeed("manifest").text
+    shutil.copy("drawn/b/00001.png", "drawn/b/00000.png")
+    assert read_folder(aside / "b") == first
+
+    record("b", 3)  # its first mask is already that of the next video
+    assert "cannot set aside 1 file" in succeed(IMPORT).text
+    (second,) = set(list_aside()) - {aside}
+    assert [file.name for file in second.glob("b/GT/*.png")] == ["00001.png"]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("command", [f"{PACK} --engine dis --compression video", IMPORT])
+def test_old_and_new_videos_train_together(command):
+    write_masks("drawn/a", [0, 1])
+    record("a", 0)
+    succeed(f"{command} --masks drawn")
+    if command == IMPORT:
+        succeed("flow lab_train --engine dis")
+    record("a", 1)
+    follow_advice(succeed(f"{command} --masks drawn").text)
+    assert len(vp.VideoDataset("manifests/all_lab_train.json")) == 4
+    assert "old-" in succeed(f"{shlex.join(TRAIN)} --manifest manifests/all_lab_train.json").text
+
+
+@pytest.mark.parametrize("command", [PACK, IMPORT])
+def test_nothing_is_set_aside_that_is_given_up_or_still_there(command):
+    record("a", 0), record("b", 1)
+    succeed(command)
+    Path("card/a.mp4").rename("card/c.mp4")
+    record("a", 2)
+    succeed(command)
+    write_masks("drawn/b", [0])
+    succeed(f"{command} --masks drawn")
+    record("b", 3)
+    succeed(f"{command} --masks drawn --force")
+    record("b", 4)
+    succeed(f"{command} --remove b")
+    assert not list_aside()
+
+
+@pytest.mark.parametrize("command", [PACK, IMPORT])
+def test_an_update_that_cannot_set_aside_changes_nothing(command):
+    def read():
+        return (
+            read_store("lab_train.zarr") if command == PACK else read_folder("datasets/lab_train")
+        )
+
+    record("a", 0)
+    succeed(command)
+    before = read()
+    Path(".set-aside" if command == PACK else "datasets/.set-aside").touch()
+    record("a", 1)
+    assert "cannot be set aside" in refuse(command).error and read() == before
+
+
+def test_new_settings_do_not_give_up_a_video_whose_file_is_gone():
+    record("a", 0), record("b", 1)
+    succeed(PACK)
+    first = read_store("lab_train.zarr")
+    Path("card/a.mp4").unlink()
+    succeed(f"{PACK} --compression lossless --force")
+    assert [read_store(aside) for aside in list_aside()] == [{"a": first["a"]}]
+
+
+@pytest.mark.parametrize("options", ["", "--engine dis", "--format hdf5"])
+def test_a_folder_of_frames_may_grow_but_not_shrink(options):
+    write_video(Path("datasets/lab_train/a"), 1, 4)
+    files = sorted(Path("datasets/lab_train/a").glob("*/00003.*"))
+    for file in files:
+        file.rename(file.parent.name)
+    command = f"pack lab_train --size 16 {options}"
+    succeed(command)
+    for file in files:
+        Path(file.parent.name).rename(file)
+    result = succeed(command)
+    assert "1 video that can be made again" in result.text and not list_aside()
+    whole = read_store(result.value["path"])
+    list(map(Path.unlink, files))
+    succeed(command)
+    assert [read_store(aside) for aside in list_aside()] == [whole]
+
+
+def test_a_copy_of_a_store_loses_only_what_its_original_has():
+    videos = {name: {"img": render_shot(seed, 2)} for seed, name in enumerate("abc")}
+    vp.write_store("lab_train.zarr", videos, size=16)
+    for options in ("--video a --video b", "--video a"):
+        succeed(f"manifest lab_train.zarr {options} --name part")
+        succeed("pack manifests/part.json --out copy.zarr")
+    vp.write_store("lab_train.zarr", {"a": {"img": render_shot(7, 2)}})
+    assert not list_aside()
+    first = read_store("copy.zarr")
+    succeed("pack lab_train.zarr --out copy.zarr")
+    assert [read_store(aside) for aside in list_aside()] == [first]
+
+
+def test_a_new_archive_of_the_same_name_destroys_no_linked_frame():
+    def import_archive(**seeds):
+        shutil.rmtree("card", ignore_errors=True)
+        for name, seed in seeds.items():
+            write_video(Path("card", name), seed, 2)
+        succeed(f"import --own lab_train {shutil.make_archive('card', 'zip', 'card')}")
+        return {name: read_folder(f"datasets/lab_train/{name}") for name in "abc"}
+
+    first, second = import_archive(a=1, b=2, c=3), import_archive(b=4, c=3)
+    (aside,) = list_aside()
+    assert [second["a"], read_folder(aside / "b"), second["c"]] == list(first.values())
+    assert second["b"] != first["b"] and not (aside / "c").exists()

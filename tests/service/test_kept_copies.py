@@ -1,0 +1,88 @@
+"""A sent copy is not destroyed while a dataset or a job depends on it."""
+
+from pathlib import Path
+from unittest import mock
+
+import pytest
+from sequences.shell import succeed
+from starlette.testclient import TestClient
+
+from helpers import write_video
+from helpers.routed import settings_of
+from helpers.videos import render_shot, write_file, write_masks
+from vsodpipe.service.data import copies, inputs
+from vsodpipe.service.data.job_inputs import describe_inputs
+from vsodpipe.service.input_files import ClientFiles, is_inner_path
+from vsodpipe.service.jobs.hub import Hub
+from vsodpipe.service.jobs.requests import validate_request
+from vsodpipe.service.server.app import create_app
+from vsodpipe.store.reader import Store
+
+FOLDER = f"lab-{'0' * 16}"
+
+
+@pytest.fixture
+def settings(tmp_path, monkeypatch):
+    settings = settings_of(tmp_path)
+    (settings.inputs / FOLDER).mkdir(parents=True)
+    monkeypatch.chdir(settings.inputs / FOLDER)
+    return settings
+
+
+def test_a_dataset_keeps_the_copies_that_are_deleted_or_replaced(settings, tmp_path):
+    write_video(Path("cat"), 1, 3)
+    succeed(f"import --own lab cat --data {settings.data}")
+    links = sorted(settings.data.glob("lab/cat/RGB/*"))
+    before = [link.read_bytes() for link in links]
+    deleted, emptied, replaced = (f"cat/RGB/{link.name}" for link in links)
+    url = f"/api/inputs/{FOLDER}"
+    wanted = {"files": [{"path": emptied, "bytes": 0, "modified": 1}]}
+    with TestClient(create_app(settings, Hub()), "http://localhost") as client:
+        with mock.patch.object(copies, "list_folders_in_use", lambda _: {FOLDER}):
+            for answer in (client.delete(f"{url}/{deleted}"), client.post(url, json=wanted)):
+                assert "an earlier job still needs" in answer.json()["error"]
+        assert client.delete(f"{url}/{deleted}").is_success
+        assert client.post(url, json=wanted).is_success
+    (tmp_path / "upload").write_bytes(b"new")
+    batch = inputs.InputBatch(folder=FOLDER, files=[{"path": replaced, "bytes": 3, "modified": 1}])
+    inputs.add_batch(tmp_path / "upload", batch, settings)
+    assert [file.read_bytes() for file in sorted(Path("cat/RGB").iterdir())] == [b"", b"new"]
+    assert [link.read_bytes() for link in links] == before
+
+
+def test_the_planner_chooses_the_masks_and_sources_of_a_table(settings):
+    for seed, name in enumerate(("hall", "park")):
+        write_file(f"{name}s/{name}.mp4", render_shot(seed, 2))
+        write_masks(f"drawn_{name}/{name}", [0])
+        Path(f"{name}.csv").write_text(f"video,start_frame,end_frame\n{name},0,2\n")
+        options = f"--masks drawn_{name} --segments {name}.csv --size 16"
+        succeed(f"pack {name}s {options} --out {settings.data / 'lab.zarr'}")
+    here = Path.cwd()
+    Path("drawn_hall").rename("deleted")
+    arguments = {"name": str(here / "halls/hall.mp4"), "out": "lab.zarr"}
+    request = validate_request("pack", arguments, settings)
+    found = describe_inputs(request, settings, ClientFiles(folder=FOLDER))
+    paths = [found.masks, *found.segments, *found.sources]
+    assert paths == [str(here / name) for name in ("drawn_hall", "hall.csv", "halls")]
+    without_masks = ClientFiles(folder=FOLDER, gone=[found.masks])
+    assert describe_inputs(request, settings, without_masks).masks is None
+
+
+def test_a_name_may_have_any_letter_but_no_control_character():
+    assert all(is_inner_path(f"a{letter}b.mp4") for letter in "é猫\u202f\u3000\u200c\xa0🐈")
+    assert not any(is_inner_path(f"a{sign}b.mp4") for sign in "\0\n\x1b\x85\u2028\u202e\udce9")
+
+
+@pytest.mark.slow
+def test_the_same_command_works_after_its_copies_are_deleted(server, tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    command = f"pack clips --size 16 --server {server.url}"
+    write_file("clips/10.00\u202fAM.mp4", render_shot(0, 2))
+    succeed(command)
+    for row in server.get("/api/inputs").json["copies"]:
+        assert server.ask("DELETE", f"/api/inputs/{row['folder']}").status == 204
+    write_file("clips/猫\u3000[1].mp4", render_shot(1, 2))
+    succeed(command)
+    assert len(Store(str(server.log.parent / "datasets/clips.zarr")).videos) == 2
+    (job,) = server.get("/api/jobs?limit=1").json["jobs"]
+    assert job["warnings"][0].startswith("the store gets no flow")
