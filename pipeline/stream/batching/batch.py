@@ -312,7 +312,8 @@ class BatchBuilder:
             soft=self._soft,
             allocate=allocate,
         )
-        for key in arrays.keys() & FLOW_KEYS:
+        composed_keys = {*FLOW_KEYS, "occlusion"} if "flow" in arrays else FLOW_KEYS
+        for key in arrays.keys() & composed_keys:
             for plan, flow in zip(plans, arrays[key], strict=True):
                 _compose_flow(reader, plan, key, flow)
         if reads_in_place and not self._is_augmented:
@@ -389,7 +390,7 @@ class BatchBuilder:
 
 
 def _compose_flow(reader: Reader, plan: ClipPlan, key: str, flow: NDArray[Any]) -> None:
-    """Chain stored flow in place, so that it spans the frames that a clip skips."""
+    """Chain stored flow or occlusion in place, so that it spans the frames that a clip skips."""
     frames = plan.frames
     step = frames[1] - frames[0] if len(frames) > 1 else 1
     if plan.flow_span == "neighbour":

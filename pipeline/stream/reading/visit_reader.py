@@ -152,6 +152,7 @@ class VisitReader:
             data = replace(data, sample="clip")
         if vectors:
             inputs = tuple(VECTOR_KEYS[key] for key in spec.vector_keys)
+            inputs += ("occlusion",) * ("occlusion" in spec.keys)  # which follows the vectors
             data = replace(data, inputs=inputs, labels=False, flow="vectors")
         return BatchBuilder(
             spec.fastest_readers,
@@ -215,6 +216,8 @@ class VisitReader:
             size = self._get_size(samples[0].reader_index, samples[0].video)
             vectors = self._get_builder(purpose, uint8=True, vectors=True).build(samples, size)
             tensors |= {key: vectors[VECTOR_KEYS[key]] for key in self._spec.vector_keys}
+            if "occlusion" in tensors:
+                tensors["occlusion"] = vectors["occlusion"].to(tensors["occlusion"].dtype)
         sizes = batch.pop("size")
         return {
             **tensors,
