@@ -7,7 +7,7 @@ optional array, such as `object_ids`, that is read only on request.
 
 import logging
 import multiprocessing
-from collections.abc import Iterable, Sequence
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from multiprocessing.context import BaseContext
 from numbers import Integral
@@ -73,27 +73,27 @@ _REMEDY_BY_ARGUMENT = {
     "in_order": "Remove it: batches always come in order.",
 }
 """The arguments of torch's DataLoader that VideoLoader lacks, and what to do."""
+_DATALOADER_DEFAULTS: dict[str, tuple[object, ...]] = {
+    "collate_fn": (None, torch.utils.data.default_collate),
+    "pin_memory_device": ("",),
+    "prefetch_factor": (None, 2),
+    "timeout": (0,),
+    "in_order": (True,),
+}
+"""Their defaults in DataLoader, where None is not the only one."""
 
 
-def refuse_loader_arguments(names: Iterable[str]) -> None:
-    """Raise UsageError for an argument that only DataLoader has, and TypeError for any other."""
-    for name in names:
+def refuse_loader_arguments(arguments: Mapping[str, object]) -> None:
+    """Raise UsageError for an argument of DataLoader that is not its default; else TypeError."""
+    for name, value in arguments.items():
         if name not in _REMEDY_BY_ARGUMENT:
             raise TypeError(f"VideoLoader() got an unexpected keyword argument {name!r}")
-        raise UsageError(f"{name}: VideoLoader has no such argument. {_REMEDY_BY_ARGUMENT[name]}")
-
-
-def check_loader_habits(
-    pin_memory: bool | None, persistent_workers: bool | None, num_workers: int
-) -> None:
-    """Raise UsageError if an argument of DataLoader asks VideoLoader for what it never does."""
-    check_optional_flags(pin_memory=pin_memory, persistent_workers=persistent_workers)
-    if pin_memory is not None and not pin_memory and torch.cuda.is_available():
-        raise UsageError(f"pin_memory: cannot be False with a GPU. {_PINNING_REMEDY}")
-    if persistent_workers is not None and not persistent_workers and num_workers:
-        raise UsageError(
-            "persistent_workers: cannot be False. Remove it: workers always last across epochs."
-        )
+        defaults = _DATALOADER_DEFAULTS.get(name, (None,))
+        if not any(
+            value is d or (isinstance(value, int | float | str) and value == d) for d in defaults
+        ):
+            remedy = _REMEDY_BY_ARGUMENT[name]
+            raise UsageError(f"{name}: VideoLoader has no such argument. {remedy}")
 
 
 def check_workers(count: int, context: object) -> None:
@@ -379,10 +379,7 @@ def _explain_missing_key(reader: Reader, key: str, available_keys: set[str]) -> 
         )
         remedy = f"Leave flow out of keys, or compute it. {command}"
     if key == "occlusion":
-        remedy = (
-            "Pack it with --engine and --occlusion (write_store: engine and occlusion=True), or "
-            "leave occlusion out of keys."
-        )
+        remedy = "Write it with --engine and --occlusion, or leave occlusion out of keys."
     return DataError(
         f"{reader.dataset}: has no {key}, only {', '.join(sorted(available_keys))}. {remedy}"
     )

@@ -9,7 +9,7 @@ import time
 from collections.abc import Iterable, Iterator
 from dataclasses import replace
 from multiprocessing.context import BaseContext
-from typing import Any, Never, Self
+from typing import Any, Self
 
 from vsodpipe.errors import UsageError, check_whole
 from vsodpipe.stream import arguments
@@ -55,11 +55,11 @@ class VideoLoader(EpochSampler):
         clips_per_video: Take so many samples of each video in each epoch, evenly spaced over its
             distinct clips; with `shuffle`, from a random start. By default, all samples, or as in
             the recipe of `VideoDataset.from_recipe`.
-        pin_memory: As in DataLoader, but batches are always pinned for CUDA. So False is refused
-            on a machine that has it.
-        persistent_workers: As in DataLoader, but workers always last. So False is refused if there
-            are any.
-        **unsupported: Other arguments of torch's DataLoader raise a UsageError with what to use.
+        pin_memory: Accepted as in DataLoader. Batches are always pinned for CUDA.
+        persistent_workers: Accepted as in DataLoader. With False, each epoch starts new workers,
+            which see later changes of a transform. By default, workers last.
+        **unsupported: Other arguments of torch's DataLoader. Any value but their default raises a
+            UsageError with what to use.
 
     Raises:
         UsageError: If an argument is invalid.
@@ -88,7 +88,7 @@ class VideoLoader(EpochSampler):
         dataset: VideoDataset,
         batch_size: int = 1,
         *,
-        shuffle: bool = False,
+        shuffle: bool | None = False,
         seed: int = 0,
         drop_last: bool = False,
         threads: int = 2,
@@ -99,7 +99,7 @@ class VideoLoader(EpochSampler):
         clips_per_video: int | None = None,
         pin_memory: bool | None = None,
         persistent_workers: bool | None = None,
-        **unsupported: Never,
+        **unsupported: object,
     ) -> None:
         arguments.refuse_loader_arguments(unsupported)
         if not isinstance(dataset, VideoDataset):
@@ -112,10 +112,11 @@ class VideoLoader(EpochSampler):
         check_whole("threads", threads, 0)
         check_whole("rank", 0 if rank is None else rank, 0)
         check_whole("world_size", 1 if world_size is None else world_size, 1)
-        arguments.check_flag("shuffle", shuffle)
         arguments.check_flag("drop_last", drop_last)
         arguments.check_workers(num_workers, multiprocessing_context)
-        arguments.check_loader_habits(pin_memory, persistent_workers, num_workers)
+        arguments.check_optional_flags(
+            shuffle=shuffle, pin_memory=pin_memory, persistent_workers=persistent_workers
+        )
         check_whole("clips_per_video", 1 if clips_per_video is None else clips_per_video, 1)
         if clips_per_video is None:
             recipe_data, _ = dataset.describe_samples()
@@ -129,7 +130,7 @@ class VideoLoader(EpochSampler):
             dataset,
             batch_size,
             Ranks(rank, world_size),
-            shuffle=shuffle,
+            shuffle=bool(shuffle),
             seed=seed,
             drop_last=drop_last,
             clips_per_video=clips_per_video,
@@ -138,6 +139,7 @@ class VideoLoader(EpochSampler):
         self.num_workers = num_workers
         self._context = multiprocessing_context
         self._workers: Workers | None = None
+        self._keeps_workers = persistent_workers is None or bool(persistent_workers)
         self._has_hinted = False
         if (world_size is not None and rank is not None) or is_distributed():
             self.ranks.check_batch(batch_size)
@@ -180,6 +182,8 @@ class VideoLoader(EpochSampler):
 
     def _load_in_workers(self, visits: Iterable[list[Visit]]) -> Iterator[Any]:
         """Load batches in worker processes, which are restarted if they died or are outdated."""
+        if not self._keeps_workers:
+            self._workers = None
         if self._workers is None or not self._workers.is_usable(self.dataset, self.num_workers):
             self._workers = Workers(self.dataset, self.num_workers, self._context)
         return self._workers.load_batches(visits)

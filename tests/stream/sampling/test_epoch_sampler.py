@@ -1,5 +1,7 @@
 """The sampler of `train` and VideoLoader: seeds, saved states, and clips per video."""
 
+import inspect
+import multiprocessing
 from collections import Counter
 from dataclasses import replace
 from inspect import signature
@@ -9,6 +11,7 @@ from unittest.mock import Mock
 import numpy as np
 import pytest
 import torch
+from torch.utils.data import DataLoader
 
 from helpers.made_frames import Made
 from vsodpipe.errors import DataError, UsageError
@@ -142,7 +145,7 @@ def test_the_recipe_key_gives_the_same_clips(window):
         ({"multiprocessing_context": "thread"}, "expected one of .*spawn"),
         ({"sampler": [0]}, "sampler: .*clips_per_video"),
         ({"collate_fn": list}, "collate_fn: .*as_tuple"),
-        ({"persistent_workers": False, "num_workers": 1}, "persistent_workers: .*Remove it"),
+        ({"timeout": 5}, "timeout: .*Remove it"),
     ],
 )
 def test_wrong_arguments_say_what_to_use(options, words):
@@ -158,8 +161,21 @@ def test_arguments_of_dataloader_pass_where_they_change_nothing(monkeypatch):
     assert (
         len(VideoLoader(dataset, 2, num_workers=1, pin_memory=True, persistent_workers=True)) == 3
     )
-    with pytest.raises(UsageError, match="pin_memory: .*Remove it"):
-        VideoLoader(dataset, pin_memory=False)
+    _, *parameters = inspect.signature(DataLoader).parameters.values()
+    defaults = {parameter.name: parameter.default for parameter in parameters}
+    assert len(VideoLoader(dataset, **defaults | {"num_workers": 1})) == 5
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("persistent, count", [(False, 2), (None, 1)])
+def test_workers_last_unless_asked_otherwise(persistent, count):
+    batches = VideoLoader(make_dataset(Made((2,))), num_workers=1, persistent_workers=persistent)
+    earlier, workers = set(multiprocessing.active_children()), set()
+    for _ in range(2):
+        assert len(list(batches)) == 2
+        (worker,) = set(multiprocessing.active_children()) - earlier
+        workers.add(worker)
+    assert len(workers) == count
 
 
 def test_shards_are_numbered_across_datasets():
