@@ -9,6 +9,7 @@
     python benchmarks/pack.py hdr DAVIS/JPEGImages/480p/bear
     python benchmarks/pack.py arrays DAVIS/JPEGImages/480p/b*
     python benchmarks/pack.py chunks DAVIS/JPEGImages/480p/b*
+    python benchmarks/pack.py iterators DAVIS/JPEGImages/480p/bear 300 3000
 
 Each variant is a whole process, its start included. `against` compares this installation with
 another, on video files, on a dataset's files and on so many tiny videos. `requests` needs moto, and
@@ -22,6 +23,9 @@ It packs ten segments of five seconds with DIS, beside ten files that have only 
 `arrays` needs mosaicml-streaming. It times `write_store` and `MDSWriter` within this process, from
 frames and masks in memory until all files are synced to the disk. `chunks` times `write_store` from
 zarr and HDF5 arrays with their default chunks, beside one reading of these arrays.
+
+`iterators` enlarges the frames of a folder to 720p, and gives `write_store` so many of them from an
+iterator and from a lazy reader: without flow, with given flow and with DIS. It needs Linux.
 """
 
 import argparse
@@ -36,8 +40,10 @@ import sys
 import tempfile
 import time
 from collections import Counter
-from contextlib import chdir
+from concurrent.futures import ProcessPoolExecutor, ThreadPoolExecutor, wait
+from contextlib import chdir, suppress
 from functools import partial
+from itertools import product
 from pathlib import Path
 
 import av
@@ -357,6 +363,65 @@ def compare_chunked_sources(folders: list[str], rounds: int) -> None:
         )
 
 
+def measure_disk() -> int:
+    """Return the bytes of the files below the working folder, and of open files without a name."""
+    sizes = {}
+    with suppress(OSError):
+        for path in (*Path().rglob("*"), *Path("/proc/self/fd").iterdir()):
+            with suppress(OSError):
+                status = path.stat()
+                if path.is_file() and not (path.is_absolute() and status.st_nlink):
+                    sizes[status.st_ino] = status.st_size
+    return sum(sizes.values())
+
+
+class RepeatedFrames:
+    """A lazy reader that plays some frames back and forth."""
+
+    def __init__(self, frames: list[np.ndarray], count: int) -> None:
+        self.frames, self.count = frames + frames[-2:0:-1], count
+
+    def __len__(self) -> int:
+        return self.count
+
+    def __getitem__(self, index: int) -> np.ndarray:
+        return self.frames[range(self.count)[index] % len(self.frames)].copy()
+
+
+def write_repeated(folder: str, count: int, flow: str, is_lazy: bool) -> tuple[float, ...]:
+    """In a new process, return the CPU seconds, and the MB of store, most disk and most memory."""
+    files = sorted(Path(folder).glob("*.jpg"))[:8]
+    frames = [cv2.resize(np.asarray(Image.open(file)), (1280, 720)) for file in files]
+    readers = {"img": RepeatedFrames(frames, count)}
+    if flow == "given":
+        readers["flow"] = RepeatedFrames(list(vp.optical_flow(frames[:4], "dis")), count)
+    video = {key: reader if is_lazy else iter(reader) for key, reader in readers.items()}
+    options = {"engine": "dis", "preset": "ultrafast"} if flow == "dis" else {}
+    write = partial(vp.write_store, size="short:360", compression="jpeg", quiet=True, **options)
+    with tempfile.TemporaryDirectory() as work, chdir(work), ThreadPoolExecutor(1) as pool:
+        started, disk = time.process_time() - time.thread_time(), 0
+        writing = pool.submit(write, "s.zarr", {"walk": video})
+        while not wait([writing], 0.05).done:
+            disk = max(disk, measure_disk())
+        seconds = time.process_time() - time.thread_time() - started
+        memory = int(re.findall(r"VmHWM:\s*(\d+)", Path("/proc/self/status").read_text())[0])
+        return seconds, writing.result()["bytes"] / 1e6, disk / 1e6, memory / 1e3
+
+
+def compare_iterators(folder: str, counts: list[str], rounds: int) -> None:
+    """Print disk space, memory and CPU time of iterators, the last beside that of lazy readers."""
+    with ProcessPoolExecutor(1, max_tasks_per_child=1) as pool:
+        for count, flow in product(map(int, counts), ("none", "given", "dis")):
+            write = partial(write_repeated, folder, count, flow)
+            figures = [list(pool.map(write, (False, True))) for _ in range(rounds)]
+            (seconds, store, disk, memory), (lazy_seconds, *_) = np.median(figures, axis=0)
+            print(
+                f"{count:5} frames, flow {flow:5}: store {store:.0f} MB, disk {disk:.0f} MB, "
+                f"memory {memory:.0f} MB, {seconds:.1f} CPU s, {seconds / lazy_seconds:.2f} x lazy",
+                flush=True,
+            )
+
+
 def main() -> None:
     parser = argparse.ArgumentParser(
         description=__doc__, formatter_class=argparse.RawTextHelpFormatter
@@ -371,6 +436,7 @@ def main() -> None:
             "against",
             "arrays",
             "chunks",
+            "iterators",
             "segments",
             "hdr",
         ),
@@ -388,6 +454,8 @@ def main() -> None:
         return compare_writers(options.values, options.rounds)
     if options.what == "chunks":
         return compare_chunked_sources(options.values, options.rounds)
+    if options.what == "iterators":
+        return compare_iterators(options.values[0], options.values[1:], options.rounds)
     if options.what == "videos":
         return measure_videos(list(map(int, options.values)))
     if options.what == "against":

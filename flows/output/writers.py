@@ -152,6 +152,10 @@ class MotionLimiter:
     _counts: list[int] = field(default_factory=list)
     """Shortened vectors of each frame that has some."""
 
+    @property
+    def has_shortened(self) -> bool:
+        return bool(self._counts)
+
     def limit(self, flow: Flow) -> Flow:
         """Return `flow`, (H, W, 2) in pixels, within the range; all vectors keep their direction.
 

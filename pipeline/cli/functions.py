@@ -3,12 +3,11 @@
 import inspect
 import json
 import re
-import sys
 import textwrap
 from collections.abc import Callable, Iterable, Iterator, Mapping
-from contextlib import contextmanager, nullcontext
+from contextlib import AbstractContextManager, contextmanager, nullcontext
 from dataclasses import replace
-from importlib.machinery import ModuleSpec
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -19,14 +18,20 @@ from vsodpipe.cli.app import format_json, outcome_receiver
 from vsodpipe.cli.parameters import REQUIRED, Parameter, to_identifier
 from vsodpipe.cli.result import Result
 from vsodpipe.errors import Interrupted, UsageError, VsodpipeError, unknown, unwritable
-from vsodpipe.runtime.global_state import keep_global_state
+from vsodpipe.runtime.global_state import hide_main_script, keep_global_state
 from vsodpipe.runtime.outcome import Outcome
 from vsodpipe.runtime.progress import Reporter
+from vsodpipe.runtime.python_call import translate_messages
 
 DOCSTRING_WIDTH = 96
 """Columns of a docstring, without its indentation."""
 _OUTPUT_PARAMETERS = ("as_json", "form")
 """Parameters that choose how a result is printed; a function returns it instead."""
+_RUN_NETWORKS = ("train", "run", "demo", "pseudo-labels", "test", "export", "inspect", "download")
+"""The commands that seed the global generators, or draw from them, and choose thread counts.
+
+Nothing is restored after any other command: that would undo the effects of the caller's own code.
+"""
 _FLAG = re.compile(r"(?<![\w-])--([a-z][a-z-]*)")
 
 
@@ -56,7 +61,7 @@ def _build_function(command: str) -> Callable[..., Any]:
     declared = _list_keywords(command)
 
     def run_command(*arguments: Any, **options: Any) -> Any:
-        with _explain_parser_errors(command, declared):
+        with _translate_messages(command), _explain_parser_errors(command, declared):
             values = _bind_values(declared, arguments, options)
             return _run(parameters.format_command_line(command, {**values, "json": True}))
 
@@ -75,17 +80,22 @@ def parse_call(
 ) -> dict[str, Any]:
     """Check a call of a command without running it; return the value of each of its parameters."""
     declared = _list_keywords(command)
-    with _explain_parser_errors(command, declared):
+    with _translate_messages(command), _explain_parser_errors(command, declared):
         values = _bind_values(declared, arguments, options)
         _, *words = parameters.format_command_line(command, values)
         with parameters.load_program().commands[command].make_context(command, words) as context:
             return dict(context.params)
 
 
-def call_job(job: Callable[[Reporter], Outcome], reporter: Reporter) -> Any:
+def call_job(command: str, job: Callable[[Reporter], Outcome], quiet: bool) -> Any:
     """Run a job in this process, with the output, result and errors of a command's function."""
-    with _translate_job_errors(), _hide_main_script(), keep_global_state():
+    with _translate_messages(command), _translate_job_errors():
+        reporter = Reporter(quiet)
         return _report_outcome(job(reporter), reporter)
+
+
+def _translate_messages(command: str) -> AbstractContextManager[None]:
+    return translate_messages(partial(python_calls.translate_message, command=command))
 
 
 @contextmanager
@@ -140,8 +150,8 @@ def _run(words: list[str]) -> Any:
     try:
         with (
             _translate_job_errors(),
-            _hide_main_script(),
-            nullcontext() if words[0] == "doctor" else keep_global_state(),  # OpenCV may be broken
+            hide_main_script() if words[0] in _RUN_NETWORKS else nullcontext(),
+            keep_global_state() if words[0] in _RUN_NETWORKS else nullcontext(),
             program.make_context("vsodpipe", words) as context,
         ):
             program.invoke(context)
@@ -175,22 +185,6 @@ def _translate_job_errors() -> Iterator[None]:
         if message := main.explain_device_error(error):
             raise VsodpipeError(message) from error
         raise
-
-
-@contextmanager
-def _hide_main_script() -> Iterator[None]:
-    """Keep worker processes from running the caller's script again, which they do not need.
-
-    So a script works without `if __name__ == "__main__"`: multiprocessing imports no main module
-    of that name.
-    """
-    script = sys.modules["__main__"]
-    spec = getattr(script, "__spec__", None)
-    script.__spec__ = ModuleSpec("__main__", None)
-    try:
-        yield
-    finally:
-        script.__spec__ = spec
 
 
 # describing

@@ -1,7 +1,9 @@
-"""A proposed command line as calls of `vsodpipe.commands`."""
+"""Messages for a Python program: command lines become calls, and options become keywords."""
 
 import re
 import shlex
+from collections.abc import Mapping
+from contextlib import suppress
 from itertools import groupby
 from typing import Any
 
@@ -9,6 +11,98 @@ from vsodpipe.cli import help_page, main, parameters
 from vsodpipe.cli.parameters import Parameter, to_identifier
 
 _COMMANDS = re.compile(r"(?P<lead>|.*?: )(?P<commands>vsodpipe .*)")
+_WORD = r"""(?:(?<!\w)'[^']*'|(?<!\w)"[^"]*"|[^\s.,;:()]|[.,;:]+(?=[^\s).,;:]))++"""
+"""A word of a command within a sentence, without the punctuation that follows it."""
+_COMMAND_LINE = rf"(?: (?:\.\.?(?![^\s,])|{_WORD}))+"
+_PARTS = re.compile(
+    rf"""(?<![^\s(])(?:'[^']*'|(?:"[^"]*")"""  # a user's text
+    rf"|(?:vsodpipe|pip|docker|torchrun|sbatch|srun|dask(?= worker| scheduler)){_COMMAND_LINE}"
+    rf"|(?P<options>--[a-z][a-z-]*(?: (?:{_WORD} )?--[a-z][a-z-]*)*(?![\w/=-]|\.\w)"
+    rf"(?: {_WORD})?))"
+)
+_PROSE = frozenset(
+    "again alone also and are as does either first for has here instead is names only or then "
+    "there to too with without".split()
+)
+"""Words that continue a sentence, where a value or an argument could stand."""
+
+
+def translate_message(text: str, command: str) -> str:
+    """Return an error or advice of a `command` as a caller of its function needs it."""
+
+    def translate_command(match: re.Match[str]) -> str:
+        return match[0] if _PROSE & set(match[0].split()) else translate_step(match[0])
+
+    text = re.sub(rf"(?<=: )vsodpipe{_COMMAND_LINE}", translate_command, text)
+    return translate_options(text, command)
+
+
+def translate_options(text: str, command: str, keywords: Mapping[str, str] | None = None) -> str:
+    """Return `text` with `force=True` for `--force`. Quotations and command lines stay as they are.
+
+    The options are those of `command`, or else of any other. With `keywords`, only the options in
+    this mapping are translated, to its values.
+    """
+
+    def translate_part(match: re.Match[str]) -> str:
+        if not match["options"]:
+            return match[0]
+        with suppress(KeyError, ValueError):  # no option of ours
+            return _format_keywords(match[0], text[match.end() :][:1], command, keywords)
+        return match[0]
+
+    return _PARTS.sub(translate_part, text) if "--" in text else text
+
+
+def _format_keywords(
+    options: str, following: str, command: str, keywords: Mapping[str, str] | None
+) -> str:
+    """Translate consecutive options, each with the word after it, which may be its value."""
+    pairs = re.findall(rf"--([a-z-]+)(?: (?!--)({_WORD}))?", options)
+    text, last_name = "", None
+    values: list[Any] = []
+    for number, (flag, word) in enumerate(pairs, 1):
+        parameter = _find_parameter(flag.replace("-", "_"), command)
+        name = to_identifier(flag) if keywords is None else keywords[to_identifier(flag)]
+        is_cut_off = number < len(pairs) or following != " "
+        is_value = word and word not in _PROSE and (is_cut_off or _is_value(parameter, word))
+        text += ", " if last_name else " " * bool(text)
+        if is_value and not parameter.is_flag:
+            if name == last_name:  # a repeated option is a list
+                text = text[: text.rindex(f"{name}=")]
+            else:
+                values = []
+            values.append(_read_value(parameter, word))
+            text += f"{name}={values if len(values) > 1 else values[0]!r}"
+            last_name = name
+            continue
+        is_label = not word and following == ":"
+        text += name if is_label else f"{name}=True" if parameter.is_flag else f"`{name}`"
+        text += f" {word}" * bool(word)
+        last_name = None if word else name
+    return text
+
+
+def _find_parameter(name: str, command: str) -> Parameter:
+    for candidate in (command, *parameters.load_program().commands):
+        if name in (declared := parameters.list_parameters(candidate)):
+            return declared[name]
+    raise KeyError(name)
+
+
+def _is_value(parameter: Parameter, word: str) -> bool:
+    """Return whether a word in the middle of a sentence is the value of the option before it."""
+    if not (word.isalpha() and word.islower()):
+        return True
+    is_choice = f"'{word}'" in str(parameter.annotation)
+    return is_choice or word in ("all", "auto", "both", "cpu", "cuda", "dis", "native", "none")
+
+
+def _read_value(parameter: Parameter, word: str) -> Any:
+    (value,) = shlex.split(word) if word[0] in "'\"" else (word,)
+    with suppress(ValueError):  # a placeholder, such as N
+        return _read_word(parameter, value)
+    return value
 
 
 def translate_step(step: str) -> str:

@@ -13,8 +13,8 @@ from vsodpipe.pack import job
 from vsodpipe.pack.options import PackOptions
 from vsodpipe.pack.sources.memory.columns import Videos
 from vsodpipe.pack.sources.memory.iterators import NamedVideos
-from vsodpipe.runtime.progress import Reporter
 from vsodpipe.store import hdf5_format
+from vsodpipe.store.reader import Store
 
 _KEYWORDS = (
     *("format", "size", "compression", "flow", "flow_error", "for_", "stage", "remove"),
@@ -27,7 +27,7 @@ _KEYWORDS = (
 
 def write_store(
     out: str | os.PathLike[str],
-    videos: Videos | NamedVideos,
+    videos: Videos | NamedVideos | Store,
     *,
     size: int | str | tuple[int, int] | None = None,
     compression: str | None = None,
@@ -35,15 +35,20 @@ def write_store(
     flow: str | None = None,
     force: bool = False,
     quiet: bool = False,
+    manifest: bool = True,
     **options: Any,
 ) -> dict[str, Any]:
     """Write frames to a store, or add and update videos in a store that this function wrote.
 
-    All frames are checked before anything is written. They are read in the calling thread, and a
-    second time if the store lacks them. So the frames of iterators wait uncompressed in a temporary
-    file: beside a local store, or else in TMPDIR. Arrays of zarr, HDF5 and dask are read by chunk,
-    with at most 256 MB for each key. An interrupted call resumes. A key replaces all its stored
-    frames of that video.
+    The store changes only once all frames are checked. They are read in the calling thread. A value
+    with an index is read a second time if the store lacks it, and an interrupted call resumes.
+    Arrays of zarr, HDF5 and dask are read by chunk, with at most 256 MB for each key. A key
+    replaces all its stored frames of that video. Hard cuts are detected, and clips do not cross
+    them.
+
+    The frames of iterators are resized and compressed as they arrive, and wait in a temporary file
+    beside a local store, or else in TMPDIR. After an error or Ctrl-C, their finished videos are
+    written to a store in the folder `.set-aside`, and the message says how to add them.
 
     Args:
         out: The path or URL of a `.zarr` store, or the path of an `.h5` file.
@@ -51,7 +56,7 @@ def write_store(
             mapping with `img` and any of the other keys below; or an iterable of (name, mapping).
             A value is an iterator of frames, or anything with a length and an index. For masks and
             maps, it can be a dict from frame number to array. A tensor may have its channels
-            first, as in (T, C, H, W).
+            first, as in (T, C, H, W). `videos` can also be a `Store` that was set aside.
 
             - `img`: RGB (H, W, 3), as uint8 or as floats in 0..1.
             - `gt`, `ignore`: bool, or 0 and 1, (H, W). By default, `gt` is `object_ids > 0`.
@@ -73,6 +78,8 @@ def write_store(
         flow: Whether flow is stored as "images", "vectors" or "both"; by default as in `pack`.
         force: Write the store anew, with only these videos.
         quiet: Print no progress.
+        manifest: Also write `manifests/NAME.json` in the working folder, which lists the frames of
+            the store `NAME.zarr`. With False, nothing but the store is written.
         **options: The other options of `vsodpipe.commands.pack` that are not about files, such as
             `direction`, `weights` and `remove`. `cluster` needs lazy readers that can be pickled.
 
@@ -95,6 +102,8 @@ def write_store(
         raise UsageError("out: expected the path or URL of a store, such as lab_train.zarr.")
     for keyword in sorted(options.keys() - set(_KEYWORDS)):
         raise unknown("keyword", keyword, _KEYWORDS)
+    if not isinstance(manifest, bool):
+        raise UsageError(f"manifest: expected True or False, got {manifest!r}.")
     named = {"size": size, "compression": compression, "engine": engine, "flow": flow}
     options |= {keyword: value for keyword, value in named.items() if value is not None}
     options |= {"force": force, "quiet": quiet}
@@ -106,6 +115,6 @@ def write_store(
         values["data"] = Path(values["data"])
     names = (option.name for option in fields(PackOptions))
     chosen = PackOptions(**{name: values[name] for name in names if values.get(name) is not None})
-    reporter = Reporter(values["quiet"])
-    result: dict[str, Any] = functions.call_job(partial(job.write_arrays, chosen, videos), reporter)
+    write = partial(job.write_arrays, chosen, videos, with_manifest=manifest)
+    result: dict[str, Any] = functions.call_job("pack", write, values["quiet"])
     return result

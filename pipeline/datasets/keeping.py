@@ -95,9 +95,9 @@ def hash_content(fingerprints: object) -> str:
     return hashlib.sha256(ascii(fingerprints).encode()).hexdigest()[: len(ANY_CONTENT)]
 
 
-def name_aside(result_name: str, content_hash: str) -> str:
-    """Return where old videos go, relative to the folder in which their result lies.
+def name_aside(result_name: str, content_hash: str, age: str = "old") -> str:
+    """Return where videos are set aside, relative to the folder in which their result lies.
 
     The name ends like that of the result, which says its split, as in `cars_val.zarr`.
     """
-    return f"{record_files.SET_ASIDE}/old-{content_hash}_{result_name}"
+    return f"{record_files.SET_ASIDE}/{age}-{content_hash}_{result_name}"

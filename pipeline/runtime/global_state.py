@@ -1,10 +1,15 @@
-"""Keeping the random generators and thread counts of a program that calls vsodpipe."""
+"""Protecting a program that calls vsodpipe from what our own code does to the process.
+
+Never use these blocks around a caller's iterator, reader or engine, whose effects have to stay.
+"""
 
 import gc
+import os
 import random
 import sys
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from contextlib import ExitStack, contextmanager
+from importlib.machinery import ModuleSpec
 
 
 @contextmanager
@@ -26,6 +31,36 @@ def keep_global_state() -> Iterator[None]:
         else:
             stack.callback(_reset_torch)
         yield
+
+
+@contextmanager
+def hide_main_script() -> Iterator[None]:
+    """Keep worker processes from running the caller's script again, which they do not need.
+
+    So a script works without `if __name__ == "__main__"`: multiprocessing imports no main module
+    of that name.
+    """
+    script = sys.modules["__main__"]
+    spec = getattr(script, "__spec__", None)
+    script.__spec__ = ModuleSpec("__main__", None)
+    try:
+        yield
+    finally:
+        script.__spec__ = spec
+
+
+@contextmanager
+def keep_variables(names: Iterable[str]) -> Iterator[None]:
+    """Restore these environment variables after the block."""
+    values = {name: os.environ.get(name) for name in names}
+    try:
+        yield
+    finally:
+        for name, value in values.items():
+            if value is None:
+                os.environ.pop(name, None)
+            else:
+                os.environ[name] = value
 
 
 @contextmanager

@@ -21,6 +21,7 @@ from rich.text import Text
 
 from vsodpipe import environment
 from vsodpipe.redaction import redact
+from vsodpipe.runtime.python_call import translator
 from vsodpipe.runtime.wrapping import fit_to_terminal
 
 FIRST_PLAIN_SECONDS = 2.0
@@ -31,6 +32,8 @@ JSON_SECONDS = 0.2
 """Interval between two JSON lines of a task (VSODPIPE_PROGRESS=json)."""
 NOTEBOOK_SECONDS = 0.25
 """Interval between two updates of a bar in a notebook."""
+UNKNOWN_TOTAL = -1
+"""The total of a task that cannot see its end, such as reading an iterator."""
 
 
 class ProgressRecord(TypedDict):
@@ -39,6 +42,7 @@ class ProgressRecord(TypedDict):
     label: str
     done: int
     total: int
+    """-1 while `write_store` reads iterators."""
     resumed_at: int
     """Units that were finished before this run."""
     elapsed: float
@@ -71,7 +75,7 @@ class Counter:
         self.note = escape_unprintable(note)
         is_due = time.monotonic() - self.printed >= self.every
         # the reporter shows the end
-        if not self.every or (is_due and self.done < self.total):
+        if not self.every or (is_due and not 0 <= self.total <= self.done):
             self.show()
 
     @property
@@ -95,7 +99,8 @@ class Counter:
 
     def record(self) -> ProgressRecord:
         """Return the progress as JSON values."""
-        seconds = (self.total - self.done) / self.rate if self.rate > 0 else None
+        has_estimate = self.rate > 0 and self.total != UNKNOWN_TOTAL
+        seconds = (self.total - self.done) / self.rate if has_estimate else None
         return {
             "label": self.title,
             "done": self.done,
@@ -119,6 +124,7 @@ class Reporter:
             stderr=not self._notebook, highlight=False, soft_wrap=True, force_jupyter=False
         )
         self._json = environment.PROGRESS.read() == "json"
+        self._translate = translator.get()
 
     def say(self, text: str) -> None:
         """Print a line, unless quiet. Paths below the working directory become relative."""
@@ -132,7 +138,7 @@ class Reporter:
         self.console.print(message)
 
     def _format_message(self, text: str) -> Text:
-        return Text(fit_to_terminal(escape_unprintable(text), self.console.file))
+        return Text(fit_to_terminal(escape_unprintable(self._translate(text)), self.console.file))
 
     @contextmanager
     def task(self, title: str, total: int, unit: str, done: int = 0) -> Iterator[Counter]:
@@ -155,7 +161,8 @@ class Reporter:
         elif self.console.is_terminal:
             with _TerminalBar(self.console) as bar:
                 title = escape(counter.title)
-                task = bar.add_task(title, total=total, completed=done, counter=counter)
+                end = None if total == UNKNOWN_TOTAL else total
+                task = bar.add_task(title, total=end, completed=done, counter=counter)
                 counter.show = lambda: bar.update(task, completed=counter.done)
                 counter.every = 0
                 yield counter
@@ -199,6 +206,8 @@ class _NotebookBar:
         counter.printed = time.monotonic()
         text = _format_plain_line(counter)
         bar = f'<progress max="{counter.total}" value="{counter.done}"></progress>'
+        if counter.total == UNKNOWN_TOTAL:
+            bar = ""
         content = {"text/plain": text, "text/html": f"{bar} {html.escape(text)}"}
         if self._output is None:
             display = import_module("IPython.display").display
@@ -220,7 +229,8 @@ def _print_plain_line(counter: Counter) -> None:
 
 def _format_plain_line(counter: Counter) -> str:
     note = f", {counter.note}" if counter.note else ""
-    line = f"{counter.title}: {counter.done}/{counter.total} {counter.unit}s"
+    total = "" if counter.total == UNKNOWN_TOTAL else f"/{counter.total}"
+    line = f"{counter.title}: {counter.done}{total} {counter.unit}s"
     return f"{line} ({counter.status()}{note})"
 
 
@@ -235,6 +245,7 @@ class _TerminalBar(progress.Progress):
             progress.TimeElapsedColumn(table_column=Column(no_wrap=True)),
             _StatusColumn(table_column=Column(no_wrap=True)),
             console=console,
+            redirect_stdout=Console().is_terminal,  # what a caller prints to a file stays there
         )
 
     def get_renderables(self) -> Iterator[RenderableType]:

@@ -29,7 +29,7 @@ from vsodpipe.io.files import (
     replace_file,
 )
 from vsodpipe.io.output import OutputFolder
-from vsodpipe.pack.transaction.journal import OWNER, is_journal_file
+from vsodpipe.pack.transaction.journal import OWNER, PackJournal, is_journal_file
 from vsodpipe.provenance.records.store_record import read_attributes
 from vsodpipe.runtime import locks
 from vsodpipe.store import hdf5_format
@@ -90,6 +90,15 @@ def check_name(url: str, container: Container) -> None:
         raise UsageError(f"{url}: HDF5 can only be written to a local file NAME.h5. Copy it later.")
     if container == "zarr" and is_hdf5:
         raise UsageError(f"{url}: HDF5 suffix. Add --format hdf5, or name it NAME.zarr.")
+
+
+def check_vacant(url: str, container: Container) -> None:
+    """Raise DataError if `url` holds something other than a store. This takes no lock."""
+    target = Destination(url, url, OutputFolder(url), is_hdf5=container == "hdf5")
+    if os.path.isfile(url) and not target.is_hdf5:
+        raise _make_occupied_error(url)
+    if target.is_hdf5 or not target.has_store_tables():
+        target.read_attributes(() if target.is_hdf5 else PackJournal(target.output).list_files())
 
 
 @contextmanager

@@ -225,6 +225,9 @@ class PendingRows:
     limiters: list[MotionLimiter] = field(default_factory=list)
     """One for each video. It shortens the flow vectors that are too long to be stored."""
 
+    def is_done(self) -> bool:
+        return all(frame.done() for frame in self.frames) and all(g.done() for g in self.groups)
+
     def wait(self) -> list[EncodedRow]:
         """Return the encoded frames, or raise the first error."""
         rows = [frame.result().encoded for frame in self.frames]

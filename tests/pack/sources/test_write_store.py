@@ -211,16 +211,16 @@ def test_iterators_are_not_held_in_memory(monkeypatch):
     use_small_shards(monkeypatch, 8)
     write({"ant": make_video()}, f"warm/{URL}")
     videos = (
-        (f"v{n}", {"img": (np.full((256, 256, 3), n, np.uint8) for _ in range(100))})
-        for n in range(3)
+        (f"v{n}", {"img": (np.full((256, 256, 3), n, np.uint8) for _ in range(400))})
+        for n in range(2)
     )
     tracemalloc.start()
     try:
-        assert write(videos, compression="lossless")["frames"] == 300
+        assert write(videos, compression="lossless")["frames"] == 800
         _, peak = tracemalloc.get_traced_memory()
     finally:
         tracemalloc.stop()
-    assert peak < 50 * 256 * 256 * 3
+    assert peak < 200 * 256 * 256 * 3
 
 
 @pytest.mark.slow
@@ -283,7 +283,7 @@ def test_bad_calls_leave_no_files():
     for videos, options, message in calls:
         with pytest.raises(vp.VsodpipeError, match=message):
             write(videos, **options)
-        assert not list(Path().iterdir())
+        assert {path.name for path in Path().iterdir()} <= {".set-aside"}
 
 
 @pytest.mark.slow

@@ -27,7 +27,6 @@ from vsodpipe.errors import DataError, UsageError, VsodpipeError
 from vsodpipe.io.files import summarise_error
 from vsodpipe.io.image_arrays import RANGE_TOLERANCE, to_array, to_rgb
 from vsodpipe.io.images import natural_key
-from vsodpipe.pack.sources.memory.spool import SparseFrames, SpooledFrames
 from vsodpipe.store.settings import Size
 
 Videos = Mapping[str, Mapping[str, Any]]
@@ -55,6 +54,13 @@ _user_code_lock = threading.RLock()
 def is_mapping(value: object) -> bool:
     """Return whether `value` has keys. A zarr group has them, but is no `Mapping`."""
     return callable(getattr(value, "keys", None))
+
+
+def is_read_once(value: object) -> bool:
+    """Return whether `value` can be iterated, but has no length and index."""
+    has_length = hasattr(value, "__len__") or hasattr(value, "shape")
+    is_indexed = hasattr(value, "__getitem__") and has_length
+    return isinstance(value, Iterable) and not is_indexed and not is_mapping(value)
 
 
 def list_video_names(videos: Videos) -> list[str]:
@@ -105,6 +111,10 @@ class Column:
     lacks_end: bool = False
     """Whether it is flow with an item for each pair of frames; see `fit_length`."""
 
+    @property
+    def is_read_once(self) -> bool:
+        return is_read_once(self._look_up())
+
     def describe(self, frame: int | None = None) -> str:
         """Return the start of an error message about the column, or about one of its frames."""
         suffix = "" if frame is None else f", frame {frame}"
@@ -136,15 +146,18 @@ class Column:
             return numbers
         count = self._count_frames(value) + self.lacks_end
         if length is not None and count != length:
-            remedy = "For some of the frames, pass a dict from frame number to array."
-            if count == 0:
-                remedy = USED_ITERATOR if length > 1 else "Pass zeros for a single frame."
-            elif not may_be_sparse:
-                remedy = "Pass one for each frame, or one for each pair of consecutive frames."
-            raise DataError(
-                f"{self.describe()}: expected {length} frames like img, got {count}. {remedy}"
-            )
+            raise self.make_length_error(length, count)
         return range(count)
+
+    def make_length_error(self, length: int, count: int | str) -> DataError:
+        remedy = "For some of the frames, pass a dict from frame number to array."
+        if count == 0:
+            remedy = USED_ITERATOR if length > 1 else "Pass zeros for a single frame."
+        elif self.key in given_flow.KEYS:
+            remedy = "Pass one for each frame, or one for each pair of consecutive frames."
+        return DataError(
+            f"{self.describe()}: expected {length} frames like img, got {count}. {remedy}"
+        )
 
     def read_frames(self, numbers: Sequence[int], size: Size | None) -> Iterator[NDArray[Any]]:
         """Yield frames in the type of the store, but flow as float32 (H, W, 2).
@@ -179,15 +192,17 @@ class Column:
             size = frame.shape[0], frame.shape[1]
             yield frame * (next(voids) == 0) if number in with_void else frame
 
-    def drain_frames(self, items: Iterable[Any]) -> Iterator[NDArray[Any]]:
-        """Yield `items`, which can be read only once, as `read_frames` would yield them."""
-        size = None
+    def drain_frames(self, size: Size | None, length: int = 0) -> Iterator[NDArray[Any]]:
+        """Do the same for all frames of an iterator. `void` needs the `length` of the video."""
+        with_void = self.void.select_present(range(length)) if self.void else {}
+        voids = self.void.read_frames([*with_void], size) if self.void else iter(())
         number = 0
         try:
-            for item in items:
-                frame = self._convert_frame(self._to_array(item), number, size)
+            for item in self._look_up():
+                # a copy, as the iterator may reuse its buffer
+                frame = self._convert_frame(np.array(self._to_array(item), order="C"), number, size)
                 size = frame.shape[0], frame.shape[1]
-                yield frame
+                yield frame * (next(voids) == 0) if number in with_void else frame
                 number += 1
         except VsodpipeError:
             raise
@@ -333,8 +348,7 @@ def _choose_block_length(value: Any) -> int:
 
 def _is_in_memory(value: Any) -> bool:
     """Return whether a value holds its frames, unlike a lazy reader. Tensors have `__dlpack__`."""
-    holders = (list, tuple, dict, SpooledFrames, SparseFrames)
-    return type(value) in holders or hasattr(value, "__dlpack__")
+    return type(value) in (list, tuple, dict) or hasattr(value, "__dlpack__")
 
 
 def _is_in_unit_range(frame: NDArray[Any]) -> bool:

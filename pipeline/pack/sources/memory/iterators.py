@@ -1,164 +1,180 @@
-"""The argument `videos` of `write_store` as a mapping whose values can be read twice.
+"""The argument `videos` of `write_store`, and which of its videos can be read only once.
 
-What can be read only once is copied to a `Spool`: an iterator of frames when it is first needed,
-and all frames of an iterator of videos at once, since the plan needs their names.
+These are all videos of an iterator of pairs, since the next one may overwrite their arrays, and
+those with an iterator of frames.
 
 The iterators of a video are read in turn, `img` first. Read side by side, two that share a source
 would each get every other frame, and nothing would tell. In turn, the second one is empty.
 """
 
-import os
-import tempfile
-from collections.abc import Collection, Iterable, Iterator, Mapping
-from contextlib import closing, contextmanager
-from dataclasses import dataclass, field, replace
-from pathlib import Path
+import zlib
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from functools import cached_property
+from itertools import chain, islice
 from typing import Any
 
+import numpy as np
+from numpy.typing import NDArray
+
+from vsodpipe.arrays import get_array
 from vsodpipe.errors import DataError, UsageError
+from vsodpipe.io.text import make_name_key
+from vsodpipe.pack.sources.decoded.naming import clean_name
+from vsodpipe.pack.sources.memory.chunks import ChunkFile
 from vsodpipe.pack.sources.memory.columns import (
     Column,
     Videos,
     is_mapping,
     list_video_names,
-    parse_key,
 )
-from vsodpipe.pack.sources.memory.scan import collect_columns, measure_video
-from vsodpipe.pack.sources.memory.spool import SparseFrames, Spool, SpooledFrames
-from vsodpipe.store.settings import check_video_count
+from vsodpipe.pack.sources.memory.scan import collect_columns
+from vsodpipe.store.settings import MAX_VIDEO_FRAMES, check_video_count
 
 NamedVideos = Iterable[tuple[str, Mapping[str, Any]]]
 """The name of each video, and its frames by key."""
+SAMPLED_FRAMES = 16
+"""Frames of an iterator that a dry run keeps."""
+_EXPECTED = "videos: expected a mapping, as in {'cat': {'img': frames}}, or (name, video) pairs"
 
 
-@contextmanager
-def make_rereadable(videos: Videos | NamedVideos, url: str, skip_bad: bool) -> Iterator[Videos]:
-    """Yield `videos` as a mapping for the store at `url`.
+class GivenVideos:
+    """Yields the name and the keys of each video. Raises UsageError for a bad name or form.
 
-    Raises UsageError unless they are a mapping or pairs. With `skip_bad`, the DataError of a video
-    is raised when its values are looked up.
+    Attributes:
+        mapping: The videos, unless they come from an iterator.
+        names: The names in `mapping`.
     """
-    with closing(Spool(_choose_folder(url))) as spool:
-        given: Any = videos
-        if is_mapping(given):
-            yield _RereadableVideos(given, spool)
-        elif isinstance(given, Collection):  # which holds its videos anyway
-            yield _RereadableVideos(dict(_check_pairs(given)), spool)
+
+    def __init__(self, videos: Any) -> None:
+        self._pairs: Iterator[tuple[str, Any]] | None = None
+        self.mapping: Videos = {}
+        if is_mapping(videos):
+            self.mapping = videos
+            check_video_count(len(list(videos.keys())))
+            seen: set[str] = set()
+            for name in videos.keys():
+                _check_name(name, seen)
+        elif not isinstance(videos, Iterable) or isinstance(videos, str):
+            raise UsageError(f"{_EXPECTED}, got {type(videos).__name__}.")
+        elif isinstance(videos, Collection):  # which holds its videos anyway
+            self.mapping = dict(_check_pairs(videos))
         else:
-            yield {name: _copy_video(name, v, spool, skip_bad) for name, v in _check_pairs(given)}
+            self._pairs = _check_pairs(videos)
+        self.names = list_video_names(self.mapping)
+
+    def __iter__(self) -> Iterator[tuple[str, Any]]:
+        return self._pairs or ((name, self.mapping[name]) for name in self.names)
+
+    @property
+    def is_iterator(self) -> bool:
+        return self._pairs is not None
+
+    @cached_property
+    def has_iterators(self) -> bool:
+        return self.is_iterator or any(map(self.is_read_once, self.names))
+
+    def is_read_once(self, name: str) -> bool:
+        if self.is_iterator:
+            return True
+        return any(column.is_read_once for column in collect_columns(self.mapping, name).values())
+
+    def find_given_flow(self) -> str | None:
+        """Return the name of the first video if it has the key `flow`. This draws that video."""
+        first = dict(islice(self, 1))
+        if self._pairs is not None:
+            self._pairs = chain(iter([*first.items()]), self._pairs)
+        return next((name for name in first if "flow" in collect_columns(first, name)), None)
+
+    def sample_videos(self, skip_bad: bool) -> Videos:
+        """Return stand-ins for a dry run, which have the lengths and the first frames."""
+        samples: dict[str, Any] = {}
+        for name, video in self:
+            columns = collect_columns({name: video}, name)
+            values: dict[str, Any] = {}
+            try:
+                for column in sorted(columns.values(), key=lambda column: column.key != "img"):
+                    if column.key == "img" or (column.is_read_once and not samples):
+                        values[column.key] = _sample_column(column, is_first=not samples)
+                    else:  # of later videos, only the length and the size count
+                        values[column.key] = () if samples else video[column.key]
+            except DataError:
+                if not skip_bad:
+                    raise
+                continue
+            samples[name] = values
+        return samples
 
 
-def _choose_folder(url: str) -> Path:
-    """Return the folder of the spool. That of a local store has room, while /tmp may be memory."""
-    if "://" in url:
-        return Path(tempfile.gettempdir())
-    store = Path(os.path.abspath(url))
-    for folder in (store.parent, store, *store.parents):
-        if os.path.isdir(folder) and os.access(folder, os.W_OK):
-            return folder
-    return store.parent
-
-
-def _check_pairs(pairs: Any) -> Iterator[tuple[str, Any]]:
-    """Yield `pairs`. Raises UsageError unless each is a new name and a video."""
-    expected = "videos: expected a mapping, as in {'cat': {'img': frames}}, or (name, video) pairs"
-    if not isinstance(pairs, Iterable) or isinstance(pairs, str):
-        raise UsageError(f"{expected}, got {type(pairs).__name__}.")
-    names: set[str] = set()
+def _check_pairs(pairs: Iterable[Any]) -> Iterator[tuple[str, Any]]:
+    seen: set[str] = set()
     for pair in pairs:
         if not isinstance(pair, tuple | list) or len(pair) != 2:
-            raise UsageError(f"{expected}, got {type(pairs).__name__} of {type(pair).__name__}.")
+            raise UsageError(f"{_EXPECTED}, got {type(pairs).__name__} of {type(pair).__name__}.")
         name, video = pair
         if not isinstance(name, str):
             raise UsageError(f"videos: expected a name as text, got {type(name).__name__}.")
-        if name in names:
-            raise UsageError(f"video {name}: is given twice. Rename one.")
-        names.add(name)
-        check_video_count(len(names))
+        _check_name(name, seen)
+        check_video_count(len(seen))
         yield name, video
 
 
-def _copy_video(name: str, video: Any, spool: Spool, skip_bad: bool) -> Mapping[str, Any]:
-    """Copy all frames of a video to `spool`: the next video may free or overwrite them."""
-    columns = collect_columns(_RereadableVideos({name: video}, spool), name)
-    copies: dict[str, Any] = {}
-    try:
-        length, size = measure_video(columns["img"])
-        for column in columns.values():
-            value = column.videos[name][column.key]
-            fitted = replace(column.fit_length(length), void=None)
-            numbers = fitted.list_frames(length)
-            if isinstance(value, SpooledFrames):
-                copies[column.key] = value
-                continue
-            copies[column.key] = spool.add_frames(fitted.read_frames(numbers, size))
-            if len(numbers) < length:
-                positions = {number: position for position, number in enumerate(numbers)}
-                copies[column.key] = SparseFrames(positions, copies[column.key])
-    except DataError as error:
-        if not skip_bad:
-            raise
-        copies = {column.key: DataError(str(error)) for column in columns.values()}
-    return _RereadableVideo(name, copies, spool, copies)
+def _check_name(name: object, seen: set[str]) -> None:
+    """Add a name to `seen`. Raises UsageError unless a store can have it beside these."""
+    cleaned = clean_name(str(name))
+    if not isinstance(name, str) or cleaned != make_name_key(name):
+        raise UsageError(f"video {name!r}: expected a file name as text, such as {cleaned!r}.")
+    if cleaned in seen:
+        forms = "" if name.isascii() else ", perhaps in two Unicode forms"
+        raise UsageError(f"video {name!r}: is given twice{forms}. Rename one.")
+    seen.add(cleaned)
 
 
-@dataclass(frozen=True, eq=False)
-class _RereadableVideos(Mapping[str, Mapping[str, Any]]):
-    """The user's `videos`, which are looked up anew for each pass."""
-
-    videos: Videos
-    spool: Spool
-    drained: dict[str, dict[str, Any]] = field(default_factory=dict)
-    """`_RereadableVideo.drained` of each video."""
+@dataclass(frozen=True)
+class _RepeatedFrames:
+    frames: Sequence[NDArray[Any]]
+    length: int
 
     def __len__(self) -> int:
-        return len(list_video_names(self.videos))
+        return self.length
 
-    def __iter__(self) -> Iterator[str]:
-        return iter(list_video_names(self.videos))
-
-    def __getitem__(self, name: str) -> Mapping[str, Any]:
-        video = self.videos[name]
-        if not is_mapping(video):  # `collect_columns` refuses it
-            return video
-        return _RereadableVideo(name, video, self.spool, self.drained.setdefault(name, {}))
+    def __getitem__(self, index: int) -> NDArray[Any]:
+        return self.frames[index % len(self.frames)]
 
 
-@dataclass(frozen=True, eq=False)
-class _RereadableVideo(Mapping[str, Any]):
-    """A `video` whose iterators are replaced by their frames."""
+def _sample_column(column: Column, is_first: bool) -> _RepeatedFrames:
+    count = SAMPLED_FRAMES if is_first else 1
+    if column.is_read_once:
+        frames = column.drain_frames(None)
+        kept = list(islice(frames, count))
+        length = len(kept) + sum(1 for _ in islice(frames, MAX_VIDEO_FRAMES))
+    else:
+        length = len(column.list_frames())
+        kept = [frame.copy() for frame in column.read_frames(range(min(count, length)), None)]
+    if not is_first:  # which takes no memory
+        kept = [np.broadcast_to(np.uint8(0), frame.shape) for frame in kept]
+    return _RepeatedFrames(kept, length)
 
-    name: str
-    video: Mapping[str, Any]
-    spool: Spool
-    drained: dict[str, Any]
-    """By key, the frames of an iterator, or its DataError: its remaining frames are no video."""
+
+class KeptMasks:
+    """An iterator of `ignore`, with a length and an index: other keys need it at its own size."""
+
+    def __init__(self, video: str, masks: Iterable[Any], file: ChunkFile) -> None:
+        self._column = Column({video: {"ignore": masks}}, video, "ignore", get_array("ignore"))
+        self._file = file
+
+    @cached_property
+    def _entries(self) -> list[tuple[int, int, tuple[int, ...]]]:
+        entries = []
+        for mask in islice(self._column.drain_frames(None), MAX_VIDEO_FRAMES + 1):
+            data = zlib.compress(np.packbits(mask).tobytes(), 1)
+            entries.append((self._file.append(data), len(data), mask.shape))
+        return entries
 
     def __len__(self) -> int:
-        return len(list(self.video.keys()))
+        return len(self._entries)
 
-    def __iter__(self) -> Iterator[str]:
-        return iter(self.video.keys())
-
-    def __getitem__(self, key: str) -> Any:
-        if key not in self.drained:
-            value = self.video[key]
-            if not _is_read_once(value):
-                return value
-            column = Column({}, self.name, key, parse_key(self.name, key))
-            try:
-                if key != "img":
-                    self["img"]  # is read first
-                self.drained[key] = self.spool.add_frames(column.drain_frames(value))
-            except DataError as error:
-                self.drained[key] = error
-        if isinstance(self.drained[key], DataError):
-            raise self.drained[key]
-        return self.drained[key]
-
-
-def _is_read_once(value: object) -> bool:
-    """Return whether `value` can be iterated, but has no length and index."""
-    has_length = hasattr(value, "__len__") or hasattr(value, "shape")
-    is_indexed = hasattr(value, "__getitem__") and has_length
-    return isinstance(value, Iterable) and not is_indexed and not is_mapping(value)
+    def __getitem__(self, index: int) -> NDArray[np.bool_]:
+        offset, length, (height, width) = self._entries[index]
+        bits = np.frombuffer(zlib.decompress(self._file.read(offset, length)), np.uint8)
+        return np.unpackbits(bits, count=height * width).reshape(height, width).view(bool)

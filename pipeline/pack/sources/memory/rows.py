@@ -4,7 +4,7 @@
 *row* is all arrays of one frame.
 """
 
-from collections.abc import Collection, Iterator
+from collections.abc import Callable, Collection, Iterator, Sequence
 from dataclasses import dataclass
 from functools import partial
 from typing import Any
@@ -95,22 +95,56 @@ class ColumnRows(RowReader):
             if checksum == ABSENT:
                 yield lambda: {}
             else:
-                yield partial(self._make_row, next(frames), size)
+                yield partial(make_column_row, self.part.column, self.arrays, size, next(frames))
 
-    def _make_row(self, values: NDArray[Any], size: Size) -> Row:
-        """Resize one frame of the column, and derive each requested array from it."""
-        if self.part.column.array.is_vectors:
-            return make_flow_cells(values, self.arrays, size)
-        resized = resize_frame(values, size, get_array(self.arrays[0]).role.is_discrete)
-        row = {}
-        for array in self.arrays:
-            if array == "gt" and self.part.column.key == "object_ids":
-                row[array] = Cell((resized > 0).view(np.uint8))
-            elif array == "object_ids" and self.part.column.key == "gt":
-                row[array] = Cell(resized.astype(_ID_DTYPE))
-            else:
-                row[array] = Cell(resized)
+
+def make_column_row(column: Column, arrays: Sequence[str], size: Size, values: NDArray[Any]) -> Row:
+    """Resize one frame of a column, and derive each of the `arrays` from it."""
+    if column.array.is_vectors:
+        return make_flow_cells(values, arrays, size)
+    resized = resize_frame(values, size, get_array(arrays[0]).role.is_discrete)
+    row = {}
+    for array in arrays:
+        if array == "gt" and column.key == "object_ids":
+            row[array] = Cell((resized > 0).view(np.uint8))
+        elif array == "object_ids" and column.key == "gt":
+            row[array] = Cell(resized.astype(_ID_DTYPE))
+        else:
+            row[array] = Cell(resized)
+    return row
+
+
+@dataclass(frozen=True)
+class ChunkRows(RowReader):
+    """Reads frames that are encoded already. With `ids_from_masks`, it adds their object IDs."""
+
+    read_chunk: Callable[[str, int], bytes | None]
+    arrays: tuple[str, ...]
+    rows: range
+    ids_from_masks: bool
+
+    def __reduce__(self) -> tuple[Any, ...]:  # a worker cannot open the temporary file
+        arrays = {*self.arrays, *["gt"] * self.ids_from_masks}
+        chunks = {(a, row): self.read_chunk(a, row) for a in arrays for row in self.rows}
+        return ChunkRows, (partial(_get_chunk, chunks), self.arrays, self.rows, self.ids_from_masks)
+
+    def read_rows(
+        self, context: ReadContext, size: Size, decoded: Iterator[Image]
+    ) -> Iterator[LazyRow]:
+        return (partial(self._read_row, context, size, row) for row in self.rows)
+
+    def _read_row(self, context: ReadContext, size: Size, number: int) -> Row:
+        chunks = {array: self.read_chunk(array, number) for array in self.arrays}
+        row = {array: Cell(chunk) for array, chunk in chunks.items() if chunk is not None}
+        if self.ids_from_masks and (chunk := self.read_chunk("gt", number)) is not None:
+            mask = np.empty(size, np.uint8)
+            shards.decode_into(chunk, context.settings.choose_codec("gt"), mask)
+            row["object_ids"] = Cell(mask.astype(_ID_DTYPE))
         return row
+
+
+def _get_chunk(chunks: dict[tuple[str, int], bytes | None], array: str, row: int) -> bytes | None:
+    return chunks[array, row]
 
 
 @dataclass(frozen=True, slots=True)
@@ -142,6 +176,10 @@ def plan_rows(
 
     A column may fill several arrays: `img` also gives the computed flow.
     """
+    if video.chunks is not None:
+        ids_from_masks = "object_ids" in arrays and not video.has_given_ids
+        copied = tuple(array for array in arrays if array != "object_ids" or not ids_from_masks)
+        return [ChunkRows(video.chunks.read_chunk, copied, range(start, stop), ids_from_masks)]
     arrays_by_key: dict[str, list[str]] = {}
     for array in arrays:
         arrays_by_key.setdefault(video.columns[array].column.key, []).append(array)

@@ -6,19 +6,23 @@ what one video has under one key, such as `gt`.
 
 import hashlib
 from bisect import bisect_left
-from collections.abc import Iterable, Mapping, Sequence
+from collections import deque
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from typing import Any
+from itertools import chain, islice
+from typing import Any, Protocol
 
 import numpy as np
 from numpy.typing import NDArray
 
+from vsodpipe.datasets import given_flow
 from vsodpipe.datasets.left_out import ArrayCount
 from vsodpipe.errors import DataError, UsageError
-from vsodpipe.flows import shots
+from vsodpipe.flows import Image, shots
 from vsodpipe.io import images
 from vsodpipe.io.video.thumbnails import Change
 from vsodpipe.pack.sources.decoded.naming import clean_name
+from vsodpipe.pack.sources.memory.chunks import VideoChunks
 from vsodpipe.pack.sources.memory.columns import (
     USED_ITERATOR,
     Block,
@@ -65,6 +69,8 @@ class MemoryVideo:
     """The column from which each array is made; empty if only the store has the video."""
     stored_masks: StoredRows | None = field(default=None, compare=False)
     """Where the store has the masks of a video without `columns`."""
+    chunks: VideoChunks | None = field(default=None, compare=False)
+    """In place of `columns`: its frames, which are encoded already."""
     counts: Sequence[ArrayCount] = field(default=(), compare=False)
     may_have_void: bool = field(default=False, compare=False)
     """Whether it has the object `VOID_ID`, and no key `ignore`."""
@@ -90,6 +96,27 @@ class MemoryVideo:
     def list_present(self, array: str) -> list[bool]:
         """Return for each stored frame whether it has `array`."""
         return list(self.present[array].tolist())
+
+
+class FrameSink(Protocol):
+    """Takes the stored frames of a video during its scan, and reads each iterator to its end."""
+
+    def take_images(
+        self, images: Iterator[Image], size: Size, changes: Sequence[Change], stride: int
+    ) -> None:
+        """`changes` grows with `images`, and also covers the frames that the stride skips."""
+
+    def take_column(
+        self,
+        column: Column,
+        arrays: Sequence[str],
+        frames: Iterator[NDArray[Any] | None],
+        size: Size,
+    ) -> None:
+        """Take the `frames` from which `arrays` are made; None where the column has none."""
+
+    def repeat_first(self, array: str) -> None:
+        """Complete backward flow that has turned out to begin at the second frame."""
 
 
 def collect_columns(
@@ -118,18 +145,25 @@ def collect_columns(
 def measure_video(image_column: Column) -> tuple[int, Size]:
     """Return the length and the frame size of a video. Raises DataError beyond the limits."""
     length = len(image_column.list_frames())
-    if not 0 < length <= MAX_VIDEO_FRAMES:
-        raise DataError(
-            f"{image_column.describe()}: expected 1 to {MAX_VIDEO_FRAMES} frames, got {length}."
-            + (f" {USED_ITERATOR}" if length == 0 else "")
-        )
+    _check_length(image_column, length)
     height, width, _ = next(image_column.read_frames([0], size=None)).shape
     images.check_pixels(image_column.describe(0), height, width)
     return length, (height, width)
 
 
+def _check_length(image_column: Column, length: int) -> None:
+    if not 0 < length <= MAX_VIDEO_FRAMES:
+        raise DataError(
+            f"{image_column.describe()}: expected 1 to {MAX_VIDEO_FRAMES} frames, got {length}."
+            + (f" {USED_ITERATOR}" if length == 0 else "")
+        )
+
+
 def scan_video(
-    columns: Mapping[str, Column], settings: MemorySettings, max_frames: int = MAX_VIDEO_FRAMES
+    columns: Mapping[str, Column],
+    settings: MemorySettings,
+    max_frames: int = MAX_VIDEO_FRAMES,
+    sink: FrameSink | None = None,
 ) -> MemoryVideo:
     """Validate and hash all frames of a video, and find its cuts.
 
@@ -137,44 +171,70 @@ def scan_video(
         columns: The result of `collect_columns`.
         settings: The settings of the store, with its stride.
         max_frames: Stop after this many stored frames, as a dry run does.
+        sink: Receives the frames of a video that cannot be read again.
 
     Raises:
         DataError: If a frame cannot be read, or has a wrong shape or wrong values.
     """
     image_column = columns["img"]
-    length, size = measure_video(image_column)
     stride = settings.require_stride()
-    numbers = range(0, min(length, max_frames * stride), stride)
+    if image_column.is_read_once:
+        all_frames: Iterator[Image] = islice(image_column.drain_frames(None), MAX_VIDEO_FRAMES + 1)
+        first = list(islice(all_frames, 1))
+        _check_length(image_column, len(first))
+        length, size = 0, (first[0].shape[0], first[0].shape[1])
+        images.check_pixels(image_column.describe(0), *size)
+        all_frames = chain(first, all_frames)
+    else:
+        length, size = measure_video(image_column)
+        all_frames = image_column.read_frames(range(min(length, max_frames * stride)), size)
 
     # Cuts are found among all frames: with a stride, every change would look like a cut.
-    changes: list[Change] = []  # filled while the checksums consume `all_frames`
-    all_frames = shots.record_changes(image_column.read_frames(range(numbers.stop), size), changes)
-    scanned_columns = {"img": ScannedColumn(image_column, _compute_checksums(all_frames)[::stride])}
+    changes: list[Change] = []
+    checksums: list[int] = []
+    stored_frames = islice(shots.record_changes(all_frames, changes), 0, None, stride)
+    frames = _record_checksums(stored_frames, checksums)
+    if sink is not None:
+        sink.take_images(frames, size, changes, stride)
+    deque(frames, maxlen=0)
+    numbers = range(0, len(changes) + 1, stride)
+    _check_length(image_column, length := length or numbers.stop)
+    scanned_columns = {"img": ScannedColumn(image_column, np.array(checksums, np.int64))}
     # Each cut moves to the next stored frame, if there is one.
     positions = {bisect_left(numbers, cut) for cut in shots.find_cuts(changes)}
     cuts = tuple(sorted(positions - {len(numbers)}))
 
+    others = {name: column for name, column in columns.items() if name != "img"}
     counts = []
-    may_have_void = False
-    for array in columns:
-        if array == "img":
-            continue
-        column = columns[array].fit_length(length)
-        given_numbers = column.list_frames(length)
-        stored_numbers = [number for number in given_numbers if number in numbers]
+    void_ids: list[bool] = []
+    for name in sorted(others, key=lambda name: name == "object_ids"):  # which may stand in for gt
+        column = others[name]
+        given_numbers: Sequence[int] = range(length)
+        if column.is_read_once:
+            frames = islice(_drain_column(column, length, size), 0, None, stride)
+        else:
+            column = column.fit_length(length)
+            given_numbers = column.list_frames(length)
+            frames = _read_column(column, given_numbers, numbers, size)
+        if name == "object_ids" and column.void is None:
+            frames = _record_void_id(frames, void_ids)
+        checksums = []
+        frames = _record_checksums(frames, checksums)
+        if sink is not None and any(number in numbers for number in given_numbers):
+            sources = assign_columns([*scanned_columns, name], settings)
+            sink.take_column(column, [a for a in sources if sources[a] == name], frames, size)
+            if len(checksums) < len(numbers):
+                sink.repeat_first(name)
+                checksums[:0] = checksums[:1]
+        deque(frames, maxlen=0)
+        if stored_count := len(checksums) - checksums.count(ABSENT):
+            scanned_columns[name] = ScannedColumn(column, np.array(checksums, np.int64))
         if column.array.origin != "engine":
-            key = "gt" if array == "object_ids" and "gt" not in columns else column.array.key
-            counts.append(ArrayCount(column.video, key, len(given_numbers), len(stored_numbers)))
-        if stored_numbers:
-            checksums = np.full(len(numbers), ABSENT, np.int64)
-            frames = column.read_frames(stored_numbers, size)
-            for number, frame in zip(stored_numbers, frames, strict=True):
-                checksums[number // stride] = shards.crc32c(frame)
-                if array == "object_ids" and column.void is None:
-                    may_have_void = may_have_void or VOID_ID in frame
-            scanned_columns[array] = ScannedColumn(column, checksums)
+            key = "gt" if name == "object_ids" and "gt" not in columns else column.array.key
+            counts.append(ArrayCount(column.video, key, len(given_numbers), stored_count))
 
-    by_array = _assign_columns(scanned_columns, settings)
+    sources = assign_columns(scanned_columns, settings)
+    by_array = {array: scanned_columns[name] for array, name in sources.items()}
     return MemoryVideo(
         name=clean_name(image_column.video),
         size=size,
@@ -184,7 +244,7 @@ def scan_video(
         present={array: column.checksums != ABSENT for array, column in by_array.items()},
         columns=by_array,
         counts=counts,
-        may_have_void=may_have_void,
+        may_have_void=any(void_ids),
     )
 
 
@@ -214,25 +274,58 @@ def complete_object_ids(videos: Sequence[MemoryVideo]) -> list[MemoryVideo]:
     return completed
 
 
-def _compute_checksums(frames: Iterable[NDArray[Any]]) -> NDArray[np.int64]:
-    return np.fromiter(map(shards.crc32c, frames), np.int64)
+def _read_column(
+    column: Column, given_numbers: Sequence[int], numbers: range, size: Size
+) -> Iterator[NDArray[Any] | None]:
+    """Yield the frames `numbers` of a column, and None for those that it lacks."""
+    present = dict.fromkeys(number for number in given_numbers if number in numbers)
+    frames = column.read_frames([*present], size)
+    return (next(frames) if number in present else None for number in numbers)
 
 
-def _assign_columns(
-    scanned: Mapping[str, ScannedColumn], settings: MemorySettings
-) -> dict[str, ScannedColumn]:
-    """Return for each array of the store the column from which it is made.
+def _drain_column(column: Column, length: int, size: Size) -> Iterator[NDArray[Any]]:
+    """Yield the `length` frames of an iterator; see `Column.fit_length` for flow with one less.
+
+    Only the end shows whether backward flow lacks its first frame, so the caller completes that.
+    """
+    count = 0
+    for count, frame in enumerate(column.drain_frames(size, length), 1):
+        if count > length:
+            raise column.make_length_error(length, "more")
+        yield frame
+    if count < length:
+        if column.key not in given_flow.KEYS or not 0 < count == length - 1:
+            raise column.make_length_error(length, count)
+        if column.key != "flow_backward":
+            yield frame
+
+
+def _record_checksums(frames: Iterable[Any], checksums: list[int]) -> Iterator[Any]:
+    for frame in frames:
+        checksums.append(ABSENT if frame is None else shards.crc32c(frame))
+        yield frame
+
+
+def _record_void_id(frames: Iterable[Any], findings: list[bool]) -> Iterator[Any]:
+    for frame in frames:
+        if not findings and frame is not None and VOID_ID in frame:
+            findings.append(True)
+        yield frame
+
+
+def assign_columns(names: Collection[str], settings: MemorySettings) -> dict[str, str]:
+    """Return for each array of the store the name of the column from which it is made.
 
     Flow arrays come from the column `flow`, or are computed from `img`. Without a column `gt`, the
     masks come from `object_ids`.
     """
-    by_array = dict(scanned)
-    if "flow" in by_array:
-        by_array |= dict.fromkeys(settings.flow_arrays, by_array.pop("flow"))
-    by_array |= dict.fromkeys(settings.computed_arrays, scanned["img"])
-    if "object_ids" in scanned:
-        by_array.setdefault("gt", scanned["object_ids"])
-    return by_array
+    sources = {name: name for name in names}
+    if "flow" in sources:
+        sources |= dict.fromkeys(settings.flow_arrays, sources.pop("flow"))
+    sources |= dict.fromkeys(settings.computed_arrays, "img")
+    if "object_ids" in names:
+        sources.setdefault("gt", "object_ids")
+    return sources
 
 
 def _hash_column(scanned: ScannedColumn, cuts: Sequence[int]) -> str:

@@ -23,12 +23,14 @@ from vsodpipe.pack.source import BadVideo, ListContext, Listing, Provenance, Sou
 from vsodpipe.pack.sources.decoded.naming import clean_name
 from vsodpipe.pack.sources.kept_out import keep_out
 from vsodpipe.pack.sources.memory import scan
+from vsodpipe.pack.sources.memory.chunks import VideoChunks
 from vsodpipe.pack.sources.memory.columns import Block, Column, Videos, list_video_names
 from vsodpipe.pack.sources.memory.rows import StoredMaskIDs, plan_rows
 from vsodpipe.pack.sources.memory.scan import MemoryVideo
 from vsodpipe.pack.writer.rows import ReadContext, RowReader, StoredRows
 from vsodpipe.provenance.records.removed_videos import RemovedVideo
 from vsodpipe.provenance.records.store_record import MemorySettings
+from vsodpipe.runtime.cluster import Cluster
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.store import schema
 from vsodpipe.store.reader import Store
@@ -51,6 +53,8 @@ class MemorySource:
     engine: Engine | None = None
     """The engine of the main process, which is timed for the advice on speed."""
     skip_bad: bool = False
+    scanned: Mapping[str, MemoryVideo | BadVideo] = field(default_factory=dict)
+    """The videos that are read and encoded already, as they could be read only once."""
     is_cheap: bool = field(default=False, init=False)
     _blocks: dict[str, Block] = field(default_factory=dict, init=False, compare=False)
 
@@ -61,14 +65,7 @@ class MemorySource:
 
     def load_stored(self, url: str) -> list[MemoryVideo]:
         """Return the videos of the existing store at `url`."""
-        store = Store(url, allow_damage=True)
-        record = derived.parse_record(store.attributes.get("packed_from"), url, schema.REPACK)
-        try:
-            return [_load_video(store, record, number) for number in range(len(store.videos))]
-        except (LookupError, TypeError) as error:
-            raise DataError(
-                f"{url}: its record is corrupt. Write all videos again with force=True."
-            ) from error
+        return load_memory_videos(Store(url, allow_damage=True))
 
     def list_videos(self, context: ListContext[MemoryVideo]) -> Listing[MemoryVideo]:
         """Return the videos that the store is to have.
@@ -77,7 +74,7 @@ class MemorySource:
         """
         stored = [] if context.is_rebuilt else context.stored
         by_name = {video.name: video for video in stored if not context.is_removed(video.name)}
-        given_names = list_video_names(self.videos)
+        given_names = list_video_names(self.videos) or list(self.scanned)
         removed = _list_removed(given_names, context)
         names = [name for name in given_names if RemovedVideo(clean_name(name)) not in removed]
         unlisted = by_name.keys() - map(clean_name, names)
@@ -85,41 +82,51 @@ class MemorySource:
         check_video_count(unlisted_count + len(names))
         self._check_frame_count(names, sum(by_name[name].count for name in unlisted))
         skipped = []
-        with context.reporter.task(f"scan {self.dataset}", len(names), "video") as counter:
+        unread_count = len(set(names) - self.scanned.keys())
+        reporter = context.reporter if unread_count else Reporter(quiet=True)
+        with reporter.task(f"scan {self.dataset}", unread_count, "video") as counter:
             for name in names:
-                columns = self._list_columns(name)
-                if context.cluster.has_workers:
-                    for column in columns.values():
-                        column.check_picklable()
-                try:
-                    video = scan.scan_video(columns, self.settings)
-                except DataError as error:
-                    if not self.skip_bad:
-                        raise
-                    skipped.append(BadVideo(name, str(error)))
+                old = by_name.get(clean_name(name))
+                video = self.scanned.get(name) or self._scan_video(name, old, context.cluster)
+                if isinstance(video, BadVideo):
+                    skipped.append(video)
                 else:
-                    if video.name in by_name:
-                        _check_kept_arrays(by_name[video.name], columns)
                     by_name[video.name] = video
-                counter.advance()
+                counter.advance(name not in self.scanned)
         videos = scan.complete_object_ids(list(by_name.values()))
-        _check_roles(videos)
-        _check_flow_keys(videos)
+        check_same_keys(videos)
         has_same_skipped = [bad.as_record() for bad in skipped] == context.attributes.get("skipped")
         is_stored = videos == stored and has_same_skipped
         return Listing(videos, skipped, is_stored, unlisted_count if names else 0, removed)
 
+    def _scan_video(
+        self, name: str, old: MemoryVideo | None, cluster: Cluster
+    ) -> MemoryVideo | BadVideo:
+        columns = self.list_columns(name)
+        if cluster.has_workers:
+            for column in columns.values():
+                column.check_picklable()
+        try:
+            video = scan.scan_video(columns, self.settings)
+        except DataError as error:
+            if not self.skip_bad:
+                raise
+            return BadVideo(name, str(error))
+        if old is not None:
+            check_kept_arrays(old, columns)
+        return video
+
     def _check_frame_count(self, names: Sequence[str], frame_count: int) -> None:
         """Refuse videos that would make the store too long, by their lengths alone."""
-        for name in names:
+        for name in (name for name in names if name not in self.scanned):
             length = 0
             with suppress(DataError):  # the scan reports a bad video
-                length = len(self._list_columns(name)["img"].list_frames())
+                length = len(self.list_columns(name)["img"].list_frames())
             if length <= MAX_VIDEO_FRAMES:  # a longer video is a bad one
                 frame_count += math.ceil(length / self.settings.require_stride())
             check_frame_count(frame_count)
 
-    def _list_columns(self, name: str) -> dict[str, Column]:
+    def list_columns(self, name: str) -> dict[str, Column]:
         """Return the columns of a video. Raises UsageError if its flow does not fit the store."""
         columns = scan.collect_columns(self.videos, name, self._blocks)
         if "flow" in columns and self.settings.engine is not None:
@@ -151,7 +158,7 @@ class MemorySource:
         if video.stored_masks and set(arrays) == {"object_ids"} and not video.has_given_ids:
             indices = video.stored_masks.indices[start:stop]
             return [StoredMaskIDs(replace(video.stored_masks, indices=indices))]
-        if not video.columns:
+        if not (video.columns or video.chunks):
             raise DataError(
                 f"video {video.name}: is damaged in the store. Pass it to vsodpipe.write_store "
                 "again, or remove it."
@@ -210,7 +217,7 @@ class MemorySource:
         first_video = None
         video_count = 0
         for name in list_video_names(self.videos):
-            columns = self._list_columns(name)
+            columns = self.list_columns(name)
             try:
                 length, size = scan.measure_video(columns["img"])
                 first_video = first_video or scan.scan_video(columns, self.settings, frames)
@@ -243,6 +250,23 @@ def _make_input_key(video: str, array: str) -> str:
     return f"{array} of {video}"
 
 
+def load_memory_videos(store: Store) -> list[MemoryVideo]:
+    """Return the videos of a store of `write_store`. Raises DataError."""
+    record = derived.parse_record(store.attributes.get("packed_from"), store.url, schema.REPACK)
+    try:
+        return [_load_video(store, record, number) for number in range(len(store.videos))]
+    except (LookupError, TypeError) as error:
+        raise DataError(
+            f"{store.url}: its record is corrupt. Write all videos again with force=True."
+        ) from error
+
+
+def locate_chunks(store: Store, name: str) -> VideoChunks:
+    """Return the encoded frames of a stored video."""
+    number = store.video_numbers[name]
+    return VideoChunks(None, store, range(store.offsets[number], store.offsets[number + 1]))
+
+
 def _load_video(store: Store, record: derived.Record, number: int) -> MemoryVideo:
     name = store.videos[number]
     rows = slice(store.offsets[number], store.offsets[number + 1])
@@ -265,7 +289,7 @@ def _load_video(store: Store, record: derived.Record, number: int) -> MemoryVide
     )
 
 
-def _check_kept_arrays(stored: MemoryVideo, columns: Mapping[str, Column]) -> None:
+def check_kept_arrays(stored: MemoryVideo, columns: Mapping[str, Column]) -> None:
     """Raise DataError if the `columns` of a video leave out masks or a map that the store has."""
     given_keys = {column.array.key for column in columns.values()}
     if "object_ids" in given_keys:
@@ -281,8 +305,9 @@ def _check_kept_arrays(stored: MemoryVideo, columns: Mapping[str, Column]) -> No
             )
 
 
-def _check_flow_keys(videos: Sequence[MemoryVideo]) -> None:
-    """Raise UsageError if only some videos have backward flow or occlusion."""
+def check_same_keys(videos: Sequence[MemoryVideo]) -> None:
+    """Raise UsageError if videos disagree on roles, backward flow or occlusion."""
+    _check_roles(videos)
     for key in given_flow.KEYS[1:]:
         without = [video.name for video in videos if key not in video.hashes]
         if 0 < len(without) < len(videos):

@@ -1,0 +1,229 @@
+"""Read the videos of `write_store` that can be read only once, and never throw them away.
+
+`Recorder.record_videos` runs before the store is locked, so several programs can record at once.
+If the call fails later, `set_aside_on_error` writes the finished videos to a store of their own.
+"""
+
+import os
+import tempfile
+from collections import Counter
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager, suppress
+from dataclasses import replace
+from functools import partial
+from pathlib import Path, PurePath
+from typing import Any
+
+from rich import filesize
+
+from vsodpipe.arrays import sort_names
+from vsodpipe.datasets import keeping
+from vsodpipe.errors import DataError, VsodpipeError, counted, few
+from vsodpipe.io.files import get_partial_path, remove, shorten_location
+from vsodpipe.pack.options import PackOptions
+from vsodpipe.pack.source import BadVideo
+from vsodpipe.pack.sources.decoded.naming import clean_name
+from vsodpipe.pack.sources.memory import iterators, scan
+from vsodpipe.pack.sources.memory.chunks import ChunkFile, VideoChunks
+from vsodpipe.pack.sources.memory.columns import Column, is_read_once
+from vsodpipe.pack.sources.memory.encoding import VideoEncoder
+from vsodpipe.pack.sources.memory.iterators import GivenVideos
+from vsodpipe.pack.sources.memory.scan import MemoryVideo
+from vsodpipe.pack.sources.memory.source import (
+    MemorySource,
+    check_kept_arrays,
+    check_same_keys,
+    load_memory_videos,
+    locate_chunks,
+)
+from vsodpipe.pack.writer.layout import choose_capacity, read_capacities
+from vsodpipe.pack.writer.request import PackRequest
+from vsodpipe.pack.writer.write import pack_store
+from vsodpipe.runtime.cluster import Cluster
+from vsodpipe.runtime.progress import UNKNOWN_TOTAL, Reporter
+from vsodpipe.store.reader import Store
+from vsodpipe.store.settings import Size
+
+
+class Recorder:
+    """Keeps the encoded videos of one call until `close`."""
+
+    def __init__(self, given: GivenVideos, options: PackOptions, reporter: Reporter) -> None:
+        self.given = given
+        self._options = options
+        self._url = str(options.out).rstrip("/")
+        self._reporter = reporter
+        self._file = ChunkFile(_choose_folder(self._url))
+        self._source: MemorySource | None = None
+        self._results: dict[str, MemoryVideo | BadVideo] = {}
+
+    def close(self) -> None:
+        self._file.close()
+
+    def check_folder(self) -> None:
+        """Raise VsodpipeError if the frames could not be kept."""
+        self._file.append(b"")
+
+    def record_videos(self, source: MemorySource, store: Store | None) -> MemorySource:
+        """Return `source` with its one-time videos encoded. `store` is the one that is updated."""
+        self._source = source
+        self.check_folder()
+        stored = {video.name: video for video in load_memory_videos(store)} if store else {}
+        places = _ShardPlaces(source, store, stored)
+
+        def list_columns(name: str, video: Any) -> dict[str, Column]:
+            columns = replace(source, videos={name: video}).list_columns(name)
+            if old := stored.get(clean_name(name)):
+                check_kept_arrays(old, columns)
+            return columns
+
+        for name in self.given.names:
+            places.arrays.update(list_columns(name, self.given.mapping[name]))
+        example_by_arrays = {}
+        with (
+            Cluster(
+                self._options.cluster if source.engine else None, self._reporter.say
+            ) as cluster,
+            self._reporter.task(f"read {source.dataset}", UNKNOWN_TOTAL, "frame") as counter,
+        ):
+
+            def advance(name: str, key: str) -> None:
+                counter.advance(key == "img", f"{key} of {name}")
+
+            for name, video in self.given:
+                columns = list_columns(name, video)
+                places.arrays.update(columns)
+                if not self.given.is_read_once(name):
+                    places.add_unread(columns["img"])
+                    continue
+                old = stored.get(clean_name(name))
+                chunks = locate_chunks(store, old.name) if store and old else VideoChunks(None)
+                chunks.file = self._file
+                locate = partial(places.locate, clean_name(name))
+                encoder = VideoEncoder(
+                    name, source.context, chunks, cluster, locate, partial(advance, name)
+                )
+                result = self._encode_video(source, video, encoder, old)
+                if isinstance(result, MemoryVideo):
+                    example_by_arrays[frozenset(result.hashes)] = result
+                    check_same_keys(list(example_by_arrays.values()))
+                    places.add_video(result.name, result.size, result.count)
+                self._results[name] = result
+        return replace(source, scanned=self._results)
+
+    def _encode_video(
+        self, source: MemorySource, video: Any, encoder: VideoEncoder, old: MemoryVideo | None
+    ) -> MemoryVideo | BadVideo:
+        name, start = encoder.name, self._file.size
+        values = {key: video[key] for key in video.keys()}
+        if is_read_once(values.get("ignore")):
+            values["ignore"] = iterators.KeptMasks(name, values["ignore"], self._file)
+        columns = scan.collect_columns({name: values}, name)
+        try:
+            if old and source.engine and not is_read_once(values["img"]):
+                images = scan.scan_video({"img": columns["img"]}, source.settings)
+                encoder.has_stored_images = images.hashes.items() <= old.hashes.items()
+            scanned = scan.scan_video(columns, source.settings, sink=encoder)
+        except BaseException as error:
+            self._file.truncate(start)
+            if not (isinstance(error, DataError) and source.skip_bad):
+                raise
+            return BadVideo(name, str(error))
+        return replace(scanned, columns={}, chunks=encoder.chunks)
+
+    @contextmanager
+    def set_aside_on_error(self) -> Iterator[None]:
+        """If the block fails or is interrupted, keep the finished videos that the store lacks."""
+        try:
+            yield
+        except BaseException as error:
+            if message := self._set_aside():
+                self._reporter.warn(message)
+                if isinstance(error, VsodpipeError):
+                    error.args = VsodpipeError(f"{error} {message}").args
+                else:
+                    error.add_note(message)
+            raise
+
+    def _set_aside(self) -> str:
+        """Write the finished videos to a store, and return what the user has to know."""
+        videos = {v.name: v for v in self._results.values() if isinstance(v, MemoryVideo)}
+        with suppress(VsodpipeError, OSError):  # then no video counts as stored
+            for old in load_memory_videos(Store(self._url)) if videos else ():
+                if old.name in videos and videos[old.name].hashes.items() <= old.hashes.items():
+                    del videos[old.name]
+        if self._source is None or not videos:
+            return ""
+        subject = f"{counted(len(videos), 'finished video')} ({few(list(videos))})"
+        is_remote = "://" in self._url
+        folder, file_name = os.path.split(self._url if is_remote else os.path.abspath(self._url))
+        content = [self._source.settings, [(name, v.hashes) for name, v in videos.items()]]
+        name = keeping.name_aside(file_name, keeping.hash_content(content), age="new")
+        source = replace(self._source, dataset=PurePath(name).stem, videos={}, scanned=videos)
+        failures = []
+        # The error may be that the store's disk is full, or that its bucket is out of reach.
+        for url in dict.fromkeys(
+            f"{p}/{name}" for p in (folder, os.getcwd(), tempfile.gettempdir())
+        ):
+            try:
+                with Cluster(None, self._reporter.say) as cluster:
+                    result = pack_store(PackRequest(source, url), cluster, self._reporter)
+            except VsodpipeError as error:
+                failures.append(str(error))
+                with suppress(OSError):
+                    remove(get_partial_path(Path(url)))
+                continue
+            place = shorten_location(url)
+            force = ", force=True" * self._options.force
+            return (
+                f"{place} ({filesize.decimal(result.bytes)}) keeps {subject}. To add them: "
+                f"vp.write_store({self._url!r}, vp.Store({place!r}){force})"
+            )
+        return f"{subject} could not be set aside either: {failures[0]}"
+
+
+class _ShardPlaces:
+    """Tells where a video will begin in its shard, which decides its groups of H.264."""
+
+    def __init__(
+        self, source: MemorySource, store: Store | None, stored: Mapping[str, MemoryVideo]
+    ) -> None:
+        self._settings = source.settings
+        self._capacities = read_capacities(store.groups) if store else {}
+        self._videos: dict[str, tuple[Size, int, int]] = {}
+        """Stored size, offset and length by name."""
+        self._totals: Counter[Size] = Counter()
+        self.arrays: set[str] = set(store.arrays if store else ())
+        """The keys that any video has so far."""
+        for video in stored.values():
+            self.add_video(video.name, video.size, video.count)
+
+    def add_video(self, name: str, native_size: Size, count: int) -> None:
+        size = self._settings.choose_size(native_size)
+        old_size, offset, old_count = self._videos.get(name, (size, self._totals[size], 0))
+        self._totals[old_size] -= old_count
+        self._totals[size] += count
+        self._videos[name] = size, offset, count
+
+    def add_unread(self, images: Column) -> None:
+        if self._settings.compression == "video":
+            with suppress(DataError):  # the scan reports a bad video
+                length, size = scan.measure_video(images)
+                count = len(range(0, length, self._settings.require_stride()))
+                self.add_video(clean_name(images.video), size, count)
+
+    def locate(self, name: str, size: Size) -> tuple[int, int]:
+        """Return the frames of this stored size before a video, and the frames of a shard."""
+        _, offset, _ = self._videos.get(name, (size, self._totals[size], 0))
+        arrays = sort_names(scan.assign_columns(self.arrays, self._settings))
+        return offset, self._capacities.get(size) or choose_capacity(self._settings, arrays, size)
+
+
+def _choose_folder(url: str) -> Path:
+    """Return where chunks wait. The folder of a local store has room, while /tmp may be memory."""
+    if "://" in url:
+        return Path(tempfile.gettempdir())
+    store = Path(os.path.abspath(url))
+    if store.is_dir() and not os.access(store.parent, os.W_OK):
+        return store
+    return next(folder for folder in store.parents if os.path.lexists(folder))

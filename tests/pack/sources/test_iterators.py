@@ -1,0 +1,163 @@
+"""`write_store` with iterators: the samples of arrays, little disk space, and no lost episode."""
+
+import json
+import re
+from pathlib import Path
+
+import numpy as np
+import pytest
+
+import vsodpipe as vp
+from helpers.stores import SIZE, use_small_shards
+from helpers.videos import render_shot
+from vsodpipe.pack.sources.memory import chunks, encoding
+from vsodpipe.runtime import progress
+
+DIS = {"engine": "dis", "preset": "ultrafast"}
+
+
+@pytest.fixture(autouse=True)
+def project(monkeypatch, tmp_path):
+    monkeypatch.chdir(tmp_path)
+    use_small_shards(monkeypatch, 20)
+    monkeypatch.setattr(encoding, "BLOCK_PIXELS", 1)
+    monkeypatch.setattr(encoding, "ENGINE_BLOCK_PIXELS", 1)
+
+
+def write(videos, url="robot.zarr", **options):
+    return vp.write_store(url, videos, **{"size": "native", **options})
+
+
+def make_video(lengths=(4,), seed=0, keys=()):
+    """Return a video with shots of these lengths."""
+    images = np.concatenate([render_shot(seed + n, size, SIZE) for n, size in enumerate(lengths)])
+    rng, shape = np.random.default_rng(seed), images.shape[:3]
+    values = {
+        "flow": rng.normal(size=(*shape, 2)).astype(np.float32)[1:],
+        "flow_backward": rng.normal(size=(*shape, 2)).astype(np.float32)[1:],
+        "gt": rng.random(shape) > 0.5,
+        "ignore": rng.random(shape) > 0.8,
+        "object_ids": rng.integers(0, 4, shape),
+        "range:float": rng.random(shape),
+    }
+    return {"img": images, **{key: values[key] for key in keys}}
+
+
+def iterate(videos):
+    """Yield the videos with iterators that overwrite one buffer, as simulators do."""
+
+    def reuse_buffer(frames):
+        buffer = np.empty_like(frames[0])
+        for buffer[...] in frames:
+            yield buffer
+
+    for name, video in videos.items():
+        yield name, {key: reuse_buffer(frames) for key, frames in video.items()}
+
+
+def assert_same_samples(url, other_url):
+    store, other = vp.Store(url), vp.Store(other_url)
+    assert store.videos == other.videos and set(store.arrays) == set(other.arrays)
+    for video in store.videos:
+        assert store.frames(video) == other.frames(video)
+        for key in store.arrays:
+            found, expected = (s.read_clip(video, slice(None), key) for s in (store, other))
+            np.testing.assert_array_equal(found, expected, f"{key} of {video}")
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    "keys, options",
+    [
+        (("flow", "flow_backward", "gt", "ignore"), {"size": (16, 24), "compression": "jpeg"}),
+        (("object_ids", "ignore", "range:float"), {"compression": "lossless", "stride": 3}),
+        (("gt",), {**DIS, "direction": "both", "occlusion": True}),
+        ((), {**DIS, "stride": 2, "compression": "small"}),
+        (("flow",), {"compression": "video"}),
+        ((), {**DIS, "cluster": "local:1"}),
+    ],
+)
+def test_iterators_give_the_samples_of_arrays(keys, options):
+    shots = {"push": (16, 9, 12), "pull": (7, 14)}
+    videos = {name: make_video(lengths, len(lengths), keys) for name, lengths in shots.items()}
+    write(iterate(videos), **options)
+    options = {key: value for key, value in options.items() if key != "cluster"}
+    write(videos, "arrays/robot.zarr", **options)
+    assert_same_samples("robot.zarr", "arrays/robot.zarr")
+    assert len(vp.Store("robot.zarr").cuts(0)) == 2
+    assert write(iterate(videos), "arrays/robot.zarr", **options)["kept"]
+    assert write(videos, **options)["kept"]
+
+
+def test_only_compressed_frames_that_the_store_lacks_wait_on_the_disk(monkeypatch):
+    sizes = []
+    close = chunks.ChunkFile.close
+    monkeypatch.setattr(chunks.ChunkFile, "close", lambda f: (sizes.append(f.size), close(f)))
+    videos = {"push": {"img": render_shot(0, 6, (192, 240))}}
+    result = write(iterate(videos), size=32, compression="jpeg")
+    write(iterate(videos), size=32)
+    assert 0 < sizes[0] < result["bytes"] and sizes[-1] == 0
+
+
+@pytest.mark.parametrize("error", [KeyboardInterrupt, ZeroDivisionError])
+def test_finished_episodes_are_set_aside_and_can_be_added(error, capsys):
+    videos = {name: make_video(seed=seed, keys=("gt", "flow")) for seed, name in enumerate("abc")}
+    write({"a": videos["a"]})
+    before = vp.Store("robot.zarr").fingerprint
+
+    def fail():
+        yield from iterate(videos)
+        raise error
+
+    with pytest.raises(error):
+        write(fail())
+    assert vp.Store("robot.zarr").fingerprint == before
+    eval(re.search(r"2 finished videos \(b, c\). To add them: (.*)", capsys.readouterr().err)[1])
+    write(videos, "whole/robot.zarr")
+    assert_same_samples("robot.zarr", "whole/robot.zarr")
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    "url, options",
+    [
+        ("robot.zarr", {"size": 16}),
+        ("robot.zarr", {"compression": "zip"}),
+        ("robot.zarr", {"remove": "nobody"}),
+        ("new.zarr", {"engine": "raft_small", "weights": "mistyped.pth"}),
+        ("new.zarr", {"engine": "dis", "cluster": "local:x"}),
+        ("notes.zarr", {}),
+        ("notes.zarr/notes.txt/new.zarr", {}),
+    ],
+)
+def test_what_is_known_in_advance_costs_no_frame(url, options):
+    write({"a": make_video()})
+    Path("notes.zarr").mkdir()
+    Path("notes.zarr/notes.txt").touch()
+    frames = iter(make_video()["img"])
+    with pytest.raises(vp.VsodpipeError) as caught:
+        write({"b": {"img": frames}}, url, **options)
+    assert len(list(frames)) == 4 and " --" not in str(caught.value)
+
+
+def test_progress_counts_frames_while_they_are_drawn(monkeypatch, capsys):
+    monkeypatch.setenv("VSODPIPE_PROGRESS", "json")
+    monkeypatch.setattr(progress, "JSON_SECONDS", 1e-9)
+    shown = []
+
+    def draw_frames():
+        for frame in make_video()["img"]:
+            yield frame
+            shown.append(json.loads(capsys.readouterr().err.splitlines()[-1])["progress"])
+
+    write({"a": {"img": draw_frames()}})
+    assert [(line["done"], line["unit"], line["eta"]) for line in shown] == [
+        (count, "frame", None) for count in (1, 2, 3, 4)
+    ]
+
+
+def test_without_a_manifest_only_the_store_is_written():
+    write(iterate({"a": make_video()}), manifest=False)
+    assert [path.name for path in Path().iterdir()] == ["robot.zarr"]
+    write({"a": make_video()})
+    assert Path("manifests/robot.json").is_file()
