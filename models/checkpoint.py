@@ -375,7 +375,8 @@ def build(checkpoint: Checkpoint, *, say_defaults: bool = True) -> nn.Module:
             torch_file.check_state_dict(
                 empty, checkpoint.state_dict, *_describe_mismatch(checkpoint)
             )
-    network = make(checkpoint.stage.network)
+    with torch.random.fork_rng(devices=[]):  # its random weights are replaced at once
+        network = make(checkpoint.stage.network)
     load_into(network, checkpoint)
     if checkpoint.is_plain and say_defaults:
         data = checkpoint.stage.data

@@ -30,6 +30,7 @@ from vsodpipe.predict.inference.frame_predictor import FramePredictor, Saliency,
 from vsodpipe.predict.inputs import video_source
 from vsodpipe.runtime import devices
 from vsodpipe.runtime.progress import Reporter
+from vsodpipe.runtime.python_call import name_keywords
 from vsodpipe.score.map_records import MapSettings
 
 _DATA_KEYS: Final = (
@@ -75,6 +76,7 @@ class Predictor(FramePredictor):
         >>> masks = [saliency > 0.5 for saliency in predict("video.mp4")]
     """
 
+    @name_keywords("predict", batch="batch_size", weights="weights", preset="preset")
     def __init__(
         self,
         model: str | os.PathLike[str] | nn.Module | checkpoint.Checkpoint | None = None,

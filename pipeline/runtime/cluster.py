@@ -26,6 +26,7 @@ from vsodpipe.errors import UsageError, VsodpipeError, format_notes
 from vsodpipe.runtime import allocator, cores, worker_errors
 from vsodpipe.runtime.background import check_cancelled, map_in_threads
 from vsodpipe.runtime.cluster_watch import ClusterWatch, describe_workers
+from vsodpipe.runtime.global_state import hide_main_script, keep_variables
 from vsodpipe.runtime.signals import ignore_interrupt
 
 if TYPE_CHECKING:
@@ -398,7 +399,11 @@ def _connect_client(cluster: str, say: Callable[[str], None]) -> Iterator[Client
             # dask gives it up for good
             "distributed.deploy.lost-worker-timeout": "1 day",
         }
+        # Dask sets these in this process, whenever it starts or replaces a worker.
+        variables = [*dask.config.get("distributed.nanny.pre-spawn-environ"), "PYTHONHASHSEED"]
         with (
+            hide_main_script(),
+            keep_variables(variables),
             dask.config.set(settings),
             LocalCluster(
                 n_workers=count,
@@ -416,14 +421,21 @@ def _connect_client(cluster: str, say: Callable[[str], None]) -> Iterator[Client
             say(describe_workers(count, local.scheduler_address, client.dashboard_link))
             yield client
         return
-    logging.getLogger("distributed.client").setLevel(logging.CRITICAL)  # reported below
+    with ExitStack() as stack:
+        logger = logging.getLogger("distributed.client")
+        stack.callback(logger.setLevel, logger.level)
+        logger.setLevel(logging.CRITICAL)  # we report its failures ourselves
+        yield stack.enter_context(_connect_to_scheduler(cluster))
+
+
+def _connect_to_scheduler(cluster: str) -> Client:
+    from dask.distributed import Client
+
     try:
-        client = Client(cluster, timeout=10)
+        return Client(cluster, timeout=10)
     except ValueError as error:
         raise UsageError(f"--cluster {cluster}: expected local:N or tcp://HOST:PORT.") from error
     except OSError as error:
         raise VsodpipeError(
             f"--cluster {cluster}: no dask scheduler is running there. Start one: dask scheduler"
         ) from error
-    with client:
-        yield client

@@ -24,6 +24,7 @@ from vsodpipe.errors import VsodpipeError
 from vsodpipe.io.images import check_size
 from vsodpipe.manifest.schema import Frame
 from vsodpipe.resolve.dataset import Dataset
+from vsodpipe.runtime.global_state import hide_main_script
 from vsodpipe.runtime.opencv import use_one_thread
 from vsodpipe.runtime.signals import end_with_parent, ignore_interrupt
 from vsodpipe.score.metrics.boundary import binarise
@@ -129,7 +130,9 @@ def run(frames: Sequence[FrameToScore], workers: int) -> Iterator[FrameTotals]:
     # spawn, as a forked child would inherit locks held by other threads
     with ProcessPoolExecutor(workers, get_context("spawn"), _init_worker) as pool:
         try:
-            yield from pool.map(evaluate_frame, frames, chunksize=FRAMES_PER_TASK)
+            with hide_main_script():  # `map` starts the workers
+                results = pool.map(evaluate_frame, frames, chunksize=FRAMES_PER_TASK)
+            yield from results
         except BrokenProcessPool as error:
             raise VsodpipeError(
                 "eval: a worker died; it may be out of memory. Use fewer --workers."

@@ -28,6 +28,7 @@ from vsodpipe.errors import DataError, RemoteError, UsageError, counted, unknown
 from vsodpipe.io import remote
 from vsodpipe.io.files import summarise_error
 from vsodpipe.io.text import make_name_key
+from vsodpipe.runtime.python_call import name_keywords
 from vsodpipe.store import containers, schema, shards, updates
 from vsodpipe.store.features import FeatureArray, FeatureLayout
 from vsodpipe.store.fetch import Files, ReplacedError
@@ -136,6 +137,7 @@ class Store(StoreTables):
         (10, True)
     """
 
+    @name_keywords("pack", advises_command=True)
     def __init__(
         self,
         url: str | os.PathLike[str],
@@ -200,6 +202,7 @@ class Store(StoreTables):
         role = get_array("flow_picture" if key == schema.BACKWARD_IMAGES else key).role
         return role.shape(self.stored_size(index)), role.dtype
 
+    @name_keywords("pack", advises_command=True)
     def read(self, video: int | str, frame: int, key: str) -> NDArray[Any]:
         """Return one frame of a video, with the type and shape in the schema.
 
@@ -229,6 +232,7 @@ class Store(StoreTables):
             )
         return self.read_clip(video, [frame], key)[0]
 
+    @name_keywords("pack", advises_command=True)
     def read_clip(self, video: int | str, frames: Sequence[int] | slice, key: str) -> NDArray[Any]:
         """Return several frames of a video.
 

@@ -27,6 +27,7 @@ from torch.utils.data import Dataset
 from vsodpipe.errors import UsageError, counted, few
 from vsodpipe.models.recipe import Data
 from vsodpipe.resolve.names import NameOrPath
+from vsodpipe.runtime.python_call import name_keywords
 from vsodpipe.store.reader import Store
 from vsodpipe.stream import arguments
 from vsodpipe.stream.batching.collate import (
@@ -57,7 +58,7 @@ class VideoDataset(Dataset[Any]):
     frames repeated to fill a short video. `video` (DATASET/VIDEO), `frame` (name of the first
     frame) and `size` (original height and width) tell where it comes from. Without
     `frames_per_clip`, there is no T. A store packed with `--occlusion` also gives `occlusion`
-    (T, 1, H, W), 1 where the stored flow cannot be trusted. Built-in clips never span a cut.
+    (T, 1, H, W), 1 where the clip's flow cannot be trusted. Built-in clips never span a cut.
 
     A dataset of image files is read from the store beside it if the samples are exactly the same,
     as with `pack --size native`. If they are not, a warning says once how to read that store.
@@ -152,6 +153,7 @@ class VideoDataset(Dataset[Any]):
         torch.Size([4, 3, 64, 64])
     """
 
+    @name_keywords("pack", advises_command=True)
     def __init__(
         self,
         source: NameOrPath | Store | Sequence[Any] | DatasetSpec,
@@ -304,6 +306,7 @@ class VideoDataset(Dataset[Any]):
         """Return the number of samples per epoch."""
         return self._planner.length
 
+    @name_keywords("pack", advises_command=True)
     def __getitem__(self, index: int) -> Any:
         if isinstance(index, str):
             raise UsageError(
@@ -328,6 +331,7 @@ class VideoDataset(Dataset[Any]):
             samples = [self[index] for index in indices]
         return [Fields(sample) if type(sample) is dict else sample for sample in samples]
 
+    @name_keywords("pack", advises_command=True)
     def read(
         self,
         video: str | Sequence[int] | None = None,

@@ -35,6 +35,7 @@ from vsodpipe.resolve import compact, names
 from vsodpipe.resolve.dataset import Dataset, list_datasets
 from vsodpipe.runtime.global_state import keep_global_state
 from vsodpipe.runtime.progress import Reporter, is_main_process
+from vsodpipe.runtime.python_call import name_keywords
 from vsodpipe.store.reader import Store
 from vsodpipe.stream.dataset import VideoDataset
 from vsodpipe.stream.reading.store_reader import StoreReader
@@ -46,6 +47,7 @@ DEFAULT_SIZE = (384, 384)
 DataArgument = str | os.PathLike[str] | Store | VideoDataset
 
 
+@name_keywords("train", set="settings", workers="threads", manifest="source")
 @keep_global_state()
 def fit(
     network: type[nn.Module] | str | os.PathLike[str],

@@ -9,6 +9,7 @@ import shutil
 import pytest
 
 from helpers import ROOT
+from helpers.process_state import read_process_state
 
 PUBLIC = runpy.run_path(str(ROOT / "docs/site/public.py"))
 NAMES = dict(PUBLIC["list_public_names"]())
@@ -41,7 +42,9 @@ def test_a_docstring_has_its_sections(name):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("name", NAMES)
-def test_an_example_runs(name, made, tmp_path, monkeypatch):
+def test_an_example_runs_and_leaves_its_caller_alone(
+    name, made, tmp_path, monkeypatch, two_threads
+):
     if name == "vsodpipe.detections":
         pytest.importorskip("supervision")
     shutil.copytree(made / "demo", tmp_path, symlinks=True, dirs_exist_ok=True)
@@ -50,5 +53,10 @@ def test_an_example_runs(name, made, tmp_path, monkeypatch):
     text = inspect.getdoc(NAMES[name])
     example = doctest.DocTestParser().get_doctest(text, {"__name__": "__main__"}, name, None, 0)
     report = []
+    before = read_process_state()
     result = doctest.DocTestRunner(verbose=False).run(example, out=report.append)
     assert result.attempted and not result.failed, "".join(report)
+    after = read_process_state()
+    if re.search(r"torch\.rand|Random[A-Z]|\bnn\.|create(_model)?\(|\.build\(", text):
+        after["torch"] = before["torch"]  # the example itself draws numbers
+    assert after == before

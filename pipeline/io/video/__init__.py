@@ -12,6 +12,7 @@ import dataclasses
 import functools
 import itertools
 import os
+import threading
 from collections import deque
 from collections.abc import Callable, Container, Generator, Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager, suppress
@@ -222,14 +223,34 @@ def _get_duration(container: InputContainer, stream: VideoStream) -> float:
     return (container.duration or 0) / av.time_base
 
 
+_log_lock = threading.RLock()  # the garbage collector may close a video at any moment
+_log_levels: list[int | None] = []
+"""PyAV's level before each open video; the first is restored when the last video closes."""
+
+
+@contextmanager
+def _silence_ffmpeg() -> Iterator[None]:
+    """Turn off FFmpeg's messages, which can make PyAV hang. Older torchvision turns them on."""
+    with _log_lock:
+        _log_levels.append(av.logging.get_level())
+        av.logging.set_level(None)
+    try:
+        yield
+    finally:
+        with _log_lock:
+            if (level := _log_levels.pop()) is not None:
+                if _log_levels:
+                    _log_levels[0] = level  # the program has set it meanwhile
+                else:
+                    av.logging.set_level(level)
+
+
 @contextmanager
 def open_stream(path: Location) -> Iterator[tuple[InputContainer, VideoStream]]:
     """Open the file `path` and its video stream. Raises DataError if there is none."""
     if not isinstance(path, RemoteFile) and not Path(path).is_file():
         raise DataError(f"{path}: no such video file.", path=path)
-    # older versions of torchvision turn FFmpeg's messages on, which can also make PyAV hang
-    av.logging.set_level(None)
-    with ExitStack() as stack:
+    with _silence_ffmpeg(), ExitStack() as stack:
         source: str | BinaryIO
         if isinstance(path, RemoteFile):
             source = stack.enter_context(path.open())

@@ -14,6 +14,7 @@ from vsodpipe.models.choose import choose_stage_names, choose_stages, name_cpu_s
 from vsodpipe.models.recipe import Stage
 from vsodpipe.pack.features.add_features import ComputeResources, add_features
 from vsodpipe.runtime import devices
+from vsodpipe.runtime.global_state import keep_global_state
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.store.reader import Store
 
@@ -39,6 +40,7 @@ def list_stage_flags(network: str, stage: Stage) -> list[str]:
     return [word for name in names for word in ("--stage", name)]
 
 
+@keep_global_state()
 def pack_features(
     url: str, network: str, stage: Stage, compute: ComputeResources, reporter: Reporter
 ) -> str:

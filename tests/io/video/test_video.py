@@ -264,6 +264,7 @@ def test_ffmpeg_is_silent(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> N
     av.logging.set_level(av.logging.ERROR)  # as older versions of torchvision do
     with pytest.raises(DataError, match=r"a\.mp4: not a video"):
         count(file)
+    av.logging.set_level(None)
     assert not caplog.records
 
 
