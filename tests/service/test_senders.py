@@ -6,7 +6,7 @@ import shutil
 import time
 from dataclasses import replace
 from pathlib import Path
-from unittest.mock import Mock
+from unittest.mock import MagicMock, Mock
 
 import pytest
 from starlette.testclient import TestClient
@@ -111,7 +111,7 @@ def test_a_command_renews_its_copies(tmp_path):
     (folder := settings.inputs / f"old-{ANN.id}").mkdir(parents=True)
     os.utime(folder, (0, 0))
     app = assemble_app(settings, inputs.create_router(settings))
-    app.state.jobs = Mock()
+    app.state.jobs = MagicMock()
     assert TestClient(app).post(f"/api/inputs/{folder.name}", json={"files": []}).is_success
     copies.delete_expired(settings, ())
     assert folder.exists()

@@ -5,6 +5,7 @@ produce rows through a `RowReader`. Frames that an update keeps are copied from 
 without decoding; see `fetch_stored_rows`.
 """
 
+import os
 from collections.abc import Callable, Collection, Iterator, Sequence
 from dataclasses import dataclass
 from functools import lru_cache
@@ -121,9 +122,14 @@ def fetch_stored_rows(parts: Sequence[StoredRows]) -> dict[StoredRows, FetchedRo
     return {p: FetchedRows([copy_row(index, p.arrays) for index in p.indices]) for p in parts}
 
 
-@lru_cache(maxsize=1)
 def open_unchanged_store(url: str, fingerprint: str) -> Store:
     """Open a store. Raises DataError if it has another fingerprint."""
+    # A program may change its working folder, and find an equal store under the same name.
+    return _open_store(url if "://" in url else os.path.abspath(url), fingerprint)
+
+
+@lru_cache(maxsize=1)
+def _open_store(url: str, fingerprint: str) -> Store:
     store = Store(url, allow_damage=True)  # a repair copies what is intact
     if store.fingerprint != fingerprint:
         raise DataError(f"{url}: another process has packed it meanwhile. Run again.")

@@ -226,7 +226,7 @@ def test_a_dataset_that_has_lost_files_does_not_take_them_from_its_store(pack, w
         shutil.rmtree(folder)
     assert "would lose all its flow_picture" in pack("TINY_train", code=2)
     shutil.rmtree(with_flow / "TINY_train/ball")
-    assert "would lose 1 video" in pack("TINY_train", code=2)
+    assert "(ball) may exist nowhere else, so they are set aside" in pack("TINY_train", "--force")
 
 
 @pytest.mark.slow

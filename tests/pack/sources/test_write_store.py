@@ -311,10 +311,11 @@ def test_nothing_stored_is_lost_unasked():
     write({"cat": make_video(), "dog": make_video(1)})
     with pytest.raises(vp.VsodpipeError, match="video cat: would lose its stored gt"):
         write({"cat": {"img": make_video()["img"]}})
-    with pytest.raises(vp.VsodpipeError, match="would lose 1 video"):
-        write({"cat": make_video()}, size=16, force=True)
     result = write({"cat": {"img": [0]}, "eel": make_video(2)}, skip_bad=True)
     assert result["skipped"][0]["video"] == "cat" and Store(URL).videos == ["cat", "dog", "eel"]
+    write({"cat": make_video()}, size=16, force=True)
+    (aside,) = Path(".set-aside").glob("*.zarr")
+    assert Store(aside).videos == ["dog", "eel"]
 
 
 @pytest.mark.slow

@@ -200,16 +200,15 @@ def test_videos_are_removed_by_name_without_reading_any(project):
 
 
 @pytest.mark.slow
-def test_force_stops_for_videos_that_it_cannot_rebuild(project):
+def test_force_sets_aside_videos_that_it_cannot_rebuild(project):
     project.create()
     before = read_store(project.url)
     jpeg = ("--compression", "jpeg")
     assert '"raw" instead of "jpeg". Use --force' in project.pack(*jpeg, code=2)
     project.delete("a")
-    said = project.create(*jpeg, "--force", code=2)
-    assert "would lose 1 video" in said and "add --remove a." in said
     assert read_store(project.url) == before
-    project.create(*jpeg, "--force", "--remove", "a")
+    said = project.create(*jpeg, "--force")
+    assert Store(said.partition("set aside in ")[2].split()[0]).videos == ["a"]
     project.assert_fresh(*jpeg)
 
 
