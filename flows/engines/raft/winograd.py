@@ -66,19 +66,22 @@ class Convolution(nn.Module):
         step = self._columns.outputs
         row_values = sum(part[0].numel() for part in parts)
         band_height = step * max(1, _BAND_VALUES // (step * row_values))
+        # With one more column of zeros, no window spans two images, so a NaN stays in its own.
+        gutter = int(self._is_square and count > 1)
         for start in range(0, height, band_height):
             band = out[start : start + band_height]
-            values = self._columns(self._pad_band(parts, start, len(band)).flatten(1, 2))
+            values = self._columns(self._pad_band(parts, start, len(band), gutter).flatten(1, 2))
             values = values.unflatten(1, (count, -1))
-            torch.add(values[: len(band), :, :width], self._bias, out=band)
+            torch.add(values[: len(band), :, gutter : gutter + width], self._bias, out=band)
 
-    def _pad_band(self, parts: list[Tensor], start: int, height: int) -> Tensor:
+    def _pad_band(self, parts: list[Tensor], start: int, height: int, gutter: int) -> Tensor:
         """Return some rows of the concatenated `parts` and their neighbours, as whole windows."""
         border = self._border
         step = self._columns.outputs
         _, count, width, _ = parts[0].shape
         # the left border of a row is also the right border of the row before it in memory
-        left, right = (border, -(border + width) % step) if self._is_square else (0, 0)
+        left = border + gutter if self._is_square else 0
+        right = -(left + width) % step if self._is_square else 0
         padded = parts[0].new_empty(
             height + -height % step + 2 * border,
             count,
@@ -112,25 +115,26 @@ class _ColumnConvolution:
         self._input_transform = (input_transform / scale).float()
         self._output_transform = _make_vandermonde(self.outputs).T.float().contiguous()
         factors = _make_vandermonde(taps) * scale
-        weights = torch.einsum("pk,ock...->poc...", factors, weight.double())
+        weights = torch.einsum("pk,ock...->pco...", factors, weight.double())
+        self._is_square = weight.dim() == 4
+        if self._is_square:
+            weights = torch.einsum("qk,pcok->pqco", factors, weights)
+        self._weights = weights.float().contiguous()
         self._out_channels = len(weight)
-        self._rows = [_ColumnConvolution(part) for part in weights] if weight.dim() == 4 else []
-        self._weights = None if self._rows else weights.transpose(1, 2).float().contiguous()
 
-    def __call__(self, x: Tensor, out: Tensor | None = None) -> Tensor:
-        """Return the convolution of `x`, which has whole windows; in `out`, if that is given."""
+    def __call__(self, x: Tensor) -> Tensor:
+        """Return the convolution of `x`, which has whole windows."""
         height, width, channels = x.shape
         step = self.outputs
         row = width * channels
         count = (height - _WINDOW) // step + 1
         windows = x.as_strided((count, _WINDOW, row), (step * row, row, 1))
-        if out is None:
-            out = x.new_empty(count * step, width, self._out_channels)
+        out = x.new_empty(count * step, width, self._out_channels)
         blocks = min(count, 1 + x.numel() // _BLOCK_VALUES)
         targets = out.view(count, step, -1).tensor_split(blocks)
         for block, target in zip(windows.tensor_split(blocks), targets, strict=True):
             number = len(block)
-            if self._weights is None:
+            if self._is_square:
                 products = self._convolve_rows(block, width)
             else:
                 products = torch.bmm(self._transform_windows(block, channels), self._weights)
@@ -141,19 +145,29 @@ class _ColumnConvolution:
     def _convolve_rows(self, windows: Tensor, width: int) -> Tensor:
         """Return the products of `windows` of whole rows, (points, pixels, O)."""
         number, _, row = windows.shape
+        step = self.outputs
+        channels = row // width
+        count = number * width // step
         # the last window of the last row ends in zeros
-        values = self._transform_windows(windows, row // width, zeros=_WINDOW - self.outputs)
-        products = windows.new_empty(_WINDOW, number * width, self._out_channels)
-        for rows, value, product in zip(self._rows, values, products, strict=True):
-            rows(value[:, None], product)
-        return products
+        values = self._transform_windows(windows, channels, zeros=_WINDOW - step)
+        row_windows = values.unfold(1, _WINDOW, step).mT
+        out = windows.new_empty(_WINDOW, count, step, self._out_channels)
+        # All points share these views and buffers, which cost much of the time for small images.
+        input_transform = self._input_transform.expand(count, -1, -1)
+        output_transform = self._output_transform.expand(count, -1, -1)
+        factors = windows.new_empty(count, _WINDOW, channels)
+        products = windows.new_empty(_WINDOW, count, self._out_channels)
+        factors_by_point, products_by_window = factors.transpose(0, 1), products.transpose(0, 1)
+        for source, weights, target in zip(row_windows, self._weights, out, strict=True):
+            torch.bmm(input_transform, source, out=factors)
+            torch.bmm(factors_by_point, weights, out=products)
+            torch.bmm(output_transform, products_by_window, out=target)
+        return out.flatten(1, 2)
 
     def _transform_windows(self, windows: Tensor, channels: int, zeros: int = 0) -> Tensor:
         """Return the values of `windows` by point, as the weights: (points, pixels + zeros, C)."""
         number, _, row = windows.shape
         transform = self._input_transform.expand(number, -1, -1)
-        if row == channels:  # many small products are faster with a contiguous result
-            return torch.bmm(transform, windows).transpose(0, 1)
         values = windows.new_empty(_WINDOW, number * row + zeros * channels)
         pixels, rest = values.tensor_split([number * row], 1)
         torch.bmm(transform, windows, out=pixels.view(_WINDOW, number, row).transpose(0, 1))

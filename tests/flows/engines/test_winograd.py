@@ -29,6 +29,16 @@ def test_equal_to_the_direct_convolution(
     torch.testing.assert_close(bare[0] + bias.view(-1, 1, 1), found[0], rtol=0, atol=2e-4)
 
 
+@pytest.mark.parametrize("kernel", [(1, 5), (5, 1), (3, 3)])
+def test_a_nan_stays_in_its_image(kernel):
+    convolve = winograd.Convolution(torch.randn(4, 3, *kernel), None)
+    for width in range(6, 12):  # every remainder of the windows
+        x = torch.randn(4, 3, 13, width)
+        expected = convolve(x)
+        x[0::2] = torch.nan
+        assert convolve(x)[1::2].equal(expected[1::2])
+
+
 def test_only_wide_3x3_convolutions_of_stride_1_are_replaced() -> None:
     kinds = [
         nn.Conv2d(4, 96, 3, padding=1),
