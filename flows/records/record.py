@@ -24,6 +24,7 @@ from vsodpipe.datasets.naming.frame_names import parse_video_name
 from vsodpipe.errors import DataError, shell
 from vsodpipe.flows.records.remedy import format_flow_remedy
 from vsodpipe.io import derived
+from vsodpipe.io.precision import unify_precision
 
 _NOT_SETTINGS = frozenset({"engine", "fingerprint", "version", "source"})
 """Keys of flow.json that a description leaves out."""
@@ -91,6 +92,26 @@ def is_given(metadata: Mapping[str, Any] | None) -> bool:
 
 def hash_settings(settings: Mapping[str, Any]) -> str:
     """Return the fingerprint of `settings`, which does not depend on the order of their keys."""
+    return _hash_json(unify_precision(settings))
+
+
+def has_fingerprint(metadata: Mapping[str, Any] | None, fingerprint: object) -> bool:
+    """Return whether a recorded `fingerprint` is that of the flow with this `metadata`.
+
+    Earlier releases gave flow in TF32 a fingerprint of its own, which their records still have.
+    """
+    metadata = metadata or {}
+    if metadata.get("fingerprint") == fingerprint:
+        return True
+    engine = metadata.get("engine", {})
+    if engine.get("precision") not in ("fp32", "tf32"):
+        return False
+    settings = make_derived_record(metadata).settings
+    in_tf32 = {**settings, "engine": {**engine, "precision": "tf32"}}
+    return fingerprint in (hash_settings(settings), _hash_json(in_tf32))
+
+
+def _hash_json(settings: Mapping[str, Any]) -> str:
     text = json.dumps(settings, sort_keys=True, separators=(",", ":"))
     return hashlib.sha256(text.encode()).hexdigest()[:16]
 
@@ -206,8 +227,12 @@ def describe_metadata(metadata: Mapping[str, Any]) -> str:
 
 def describe_distinctly(metadata: Mapping[str, Any], others: Collection[Mapping[str, Any]]) -> str:
     """Return the engine of a flow, and only those settings that tell it from the `others`."""
-    settings = _list_settings(metadata)
-    rivals = [_list_settings(o) for o in others if o["fingerprint"] != metadata["fingerprint"]]
+    settings = _list_settings(unify_precision(metadata))
+    rivals = [
+        _list_settings(unify_precision(other))
+        for other in others
+        if not has_fingerprint(other, metadata["fingerprint"])
+    ]
     rivals = [rival for rival in rivals if rival["engine"] == settings["engine"]]
     words = [f"{k}={v}" for k, v in settings.items() if any(r.get(k) != v for r in rivals)]
     if settings in rivals:

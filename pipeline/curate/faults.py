@@ -305,7 +305,7 @@ def _check_flow_metadata(
     file = f"{folder}/{record_files.FLOW}"
     if metadata is None:
         yield Fault("record", location, "its flow has no flow.json", file)
-    elif metadata["fingerprint"] != manifest_metadata["fingerprint"]:
+    elif not flow_record.has_fingerprint(metadata, manifest_metadata["fingerprint"]):
         actual = flow_record.describe_metadata(metadata)
         expected = flow_record.describe_metadata(manifest_metadata)
         yield Fault("flow", location, f"the flow is {actual}, the manifest says {expected}", file)

@@ -90,6 +90,8 @@ def read_engine(
     `files` are the recorded `engine_files`. A path that still exists becomes its option's value.
     """
     values = {name: fingerprint.get(name) for name in RECORDED_OPTIONS}
+    if values["precision"] == "tf32":  # the default where it exists, and refused elsewhere
+        values["precision"] = None
     arguments: dict[str, Any] = values | _find_existing_files(fingerprint, files)
     return EngineOptions(**arguments)
 

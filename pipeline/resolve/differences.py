@@ -15,6 +15,7 @@ from typing import NamedTuple
 import numpy as np
 
 from vsodpipe.errors import DataError, few
+from vsodpipe.flows.records.record import has_fingerprint
 from vsodpipe.io import derived
 from vsodpipe.manifest.schema import Split
 from vsodpipe.resolve.store_inputs import (
@@ -227,4 +228,4 @@ def _has_other_flow_images(store: Store, split: Split) -> bool:
         is_same_colour = stored_flow.get("colour", "frame") == split.flow.get("colour", "frame")
         return not (is_same_colour and schema.is_same_flow(split.flow, stored_flow))
     manifest_fingerprint = (split.flow or {}).get("fingerprint")
-    return "flow_picture" in store.arrays and stored_flow.get("fingerprint") != manifest_fingerprint
+    return "flow_picture" in store.arrays and not has_fingerprint(stored_flow, manifest_fingerprint)

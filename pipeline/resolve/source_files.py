@@ -23,6 +23,7 @@ from vsodpipe.datasets.masks.mask_options import are_values
 from vsodpipe.datasets.masks.void_masks import find_void_masks
 from vsodpipe.errors import DataError, UsageError
 from vsodpipe.flows.foreign import given_vectors
+from vsodpipe.flows.records.record import has_fingerprint
 from vsodpipe.io import derived
 from vsodpipe.io.fingerprints import compute_fingerprints
 from vsodpipe.manifest.schema import Source, Split
@@ -66,6 +67,8 @@ def read_inputs(store: Store, dataset: Dataset) -> InputHashes:
         packed_hashes |= {
             key: _read_recorded_hashes(store).get(key, "") for key in (MASK_READING, FLOW_KIND)
         }
+        if has_fingerprint(split.flow, packed_hashes[FLOW_KIND]):
+            current_hashes[FLOW_KIND] = packed_hashes[FLOW_KIND]
     elif reading.reading_arguments and (are_values(reading.classes) or not reading.classes):
         packed_hashes[MASK_READING] = reading.describe()
         current_hashes[MASK_READING] = split.chosen_reading.describe()

@@ -15,6 +15,7 @@ from vsodpipe import record_files
 from vsodpipe.datasets.naming.folders import find_run_folder
 from vsodpipe.errors import DataError, counted
 from vsodpipe.io import derived
+from vsodpipe.io.precision import unify_precision
 from vsodpipe.io.text import read_toml
 from vsodpipe.models.provenance import RunRecord, VideoHashes, read_run_json
 from vsodpipe.models.recipe import FLOW_KEYS, ParameterGroup, to_dict
@@ -121,7 +122,8 @@ def _describe_run(record: RunRecord, recipes: Mapping[str, Any]) -> Experiment:
         experiment.details["data", f"{dataset} read at"] = str(pixels)
     uses_flow = any(_uses_flow(recipes[name]["data"]) for name in record["stages"])
     experiment.facts["flow", "used"] = "yes" if uses_flow else "no"
-    for dataset, flow in record.get("flow_records", {}).items() if uses_flow else ():
+    flow_records = unify_precision(record.get("flow_records", {}))
+    for dataset, flow in flow_records.items() if uses_flow else ():
         for key, value in _flatten({**flow, **flow.get("engine", {})}):
             experiment.details["flow", f"{key} of {dataset}"] = value
     return experiment

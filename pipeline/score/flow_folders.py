@@ -21,6 +21,7 @@ from vsodpipe.flows.foreign import vector_files
 from vsodpipe.flows.records import record as flow_record
 from vsodpipe.flows.records.record import FlowMetadata
 from vsodpipe.io import images
+from vsodpipe.io.precision import are_equivalent
 from vsodpipe.io.text import make_name_key
 from vsodpipe.runtime.progress import Reporter
 
@@ -157,7 +158,8 @@ def _choose_folder(video: str, candidates: list[FlowFolder]) -> FlowFolder:
         return candidates[0]
     engine = candidates[0].record.get("engine")
     if not all(
-        flow.record.get("format") in _BY_PRECISION and flow.record.get("engine") == engine
+        flow.record.get("format") in _BY_PRECISION
+        and are_equivalent(flow.record.get("engine"), engine)
         for flow in candidates
     ):
         places = few([str(flow.folder) for flow in candidates])

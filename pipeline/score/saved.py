@@ -15,9 +15,11 @@ from vsodpipe.arrays import get_file_array
 from vsodpipe.datasets import card
 from vsodpipe.datasets.naming.folders import find_run_folder
 from vsodpipe.errors import DataError, VsodpipeError, few, format_share
+from vsodpipe.flows.records.record import has_fingerprint
 from vsodpipe.io import derived, fingerprints
 from vsodpipe.io.derived import Record
 from vsodpipe.io.files import read_json, write_bytes
+from vsodpipe.io.precision import are_equivalent
 from vsodpipe.resolve.names import open_source
 from vsodpipe.runtime.progress import Reporter, escape_unprintable
 from vsodpipe.score import match_maps, tables
@@ -204,7 +206,11 @@ def collect_notes(folder: Folder, reporter: Reporter) -> list[str]:
         return []
     first = next(iter(by_video.values()))
     again = "Run vsodpipe test again."
-    odd = [name for name, entry in by_video.items() if entry.settings != first.settings]
+    odd = [
+        name
+        for name, entry in by_video.items()
+        if not are_equivalent(entry.settings, first.settings)
+    ]
     if odd:
         raise DataError(
             f"{folder.path}: the maps of {few(odd)} have other weights or settings than those "
@@ -242,8 +248,8 @@ def collect_notes(folder: Folder, reporter: Reporter) -> list[str]:
         )
     remarks += _describe_resizing(folder)
     flow_record = folder.dataset.find_flow_record(of_vectors=VECTOR_INPUT in first.inputs)
-    flow = (flow_record or {}).get("fingerprint")
-    if flow and any(entry.get("flow", flow) != flow for entry in details.values()):
+    used_flows = [entry["flow"] for entry in details.values() if "flow" in entry]
+    if flow_record and not all(has_fingerprint(flow_record, used) for used in used_flows):
         remarks.append("made with other flow")
         reporter.warn(
             f"{folder.path}: made with another flow than that in {folder.dataset.source.file}."

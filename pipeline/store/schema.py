@@ -15,6 +15,7 @@ from vsodpipe import arrays
 from vsodpipe.arrays import STEPS
 from vsodpipe.errors import DataError
 from vsodpipe.io.images import MAX_PIXELS
+from vsodpipe.io.precision import are_equivalent
 from vsodpipe.io.text import read_toml
 from vsodpipe.io.validation import check_plain_text, check_single_name, valid
 from vsodpipe.store.shards import Codec
@@ -63,7 +64,8 @@ def is_same_flow(images: Mapping[str, Any] | None, vectors: Mapping[str, Any] | 
         return True
     if "made_from" in vectors:  # the images of given vectors record no direction
         return bool(images.get("made_from") == vectors["made_from"])
-    return all(images.get(key) == vectors.get(key) for key in ("engine", "direction", "gap"))
+    keys = ("engine", "direction", "gap")
+    return all(are_equivalent(images.get(key), vectors.get(key)) for key in keys)
 
 
 def shard_frames(names: tuple[str, ...], size: tuple[int, int]) -> int:

@@ -93,5 +93,6 @@ def test_another_engine_is_named_without_its_settings(weightless):
 
     dis = {"engine": "dis", "preset": "medium", "opencv": "5.1.0"}
     raft = {"engine": "raft_small", "updates": 20, "precision": "fp32"}
+    assert compare({**raft, "precision": "tf32"}, raft) == ""
     assert compare(raft, dis) == "trained with raft_small, tested with dis"
     assert compare(dis, {**dis, "preset": "fast"}) == 'preset "fast" instead of "medium"'

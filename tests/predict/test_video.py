@@ -470,7 +470,7 @@ def test_flow_is_computed_as_in_training(tmp_path: Path) -> None:
                 flow_settings.choose_engine(other, None, {})
     on_gpu = {"flow_records": {"A": {"engine": {**raft, "precision": "tf32"}}}}
     found = flow_settings.choose_engine(replace(saved, provenance=on_gpu), None, {})[1]
-    assert found["precision"] == "fp32", "wrong precision on a machine without a GPU"
+    assert "precision" not in found, "wrong precision on a machine without a GPU"
     backward = {"flow_records": {"A": {"engine": {}, "direction": "backward"}}}
     with pytest.raises(UsageError, match="backward flow"):
         flow_settings.choose_options(replace(saved, provenance=backward), None, None)

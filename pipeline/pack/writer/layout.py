@@ -14,6 +14,7 @@ from itertools import accumulate
 from typing import Any, Generic, NamedTuple
 
 from vsodpipe.arrays import SOFT_MASKS, sort_names
+from vsodpipe.io.precision import unify_precision
 from vsodpipe.pack.source import V
 from vsodpipe.store import h264, schema, zarr_format
 from vsodpipe.store.settings import PackSettings, Size
@@ -102,7 +103,8 @@ class ShardLayout(Generic[V]):
     @cached_property
     def shards(self) -> list[Shard]:
         """All shards, group by group."""
-        settings = json.dumps([self.settings.as_record(), self.arrays], sort_keys=True)
+        record = unify_precision(self.settings.as_record())
+        settings = json.dumps([record, self.arrays], sort_keys=True)
         return [
             Shard(group, number, spans, self._hash_shard(settings, group, number, spans))
             for group, videos in self.groups

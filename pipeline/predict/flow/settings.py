@@ -21,6 +21,7 @@ from vsodpipe.flows.flow_options import FLOW_FORMATS, FlowOptions
 from vsodpipe.flows.records import record as flow_record
 from vsodpipe.flows.records.record import FlowAtCuts
 from vsodpipe.io import derived
+from vsodpipe.io.precision import unify_precision
 from vsodpipe.manifest.schema import Split
 from vsodpipe.models.checkpoint import Checkpoint
 from vsodpipe.runtime.option_fields import inherit_options
@@ -53,7 +54,7 @@ def format_flow_options(saved: Checkpoint) -> str:
         settings = {"engine": "FILE.py"}  # never propose code because of a checkpoint
     elif name not in flows.names():
         return ""
-    if settings.get("precision") in ("fp32", "tf32"):  # the default, which every device supports
+    if settings.get("precision") in ("fp32", "tf32"):  # the default is one of these
         del settings["precision"]
     options = flow_record.format_options({**trained, "engine": settings})
     if "--engine" not in options:
@@ -91,7 +92,7 @@ def describe_difference(saved: Checkpoint, record: Mapping[str, Any], frame_rate
         return "" if not known or record.get("fingerprint") in known.values() else "its fingerprint"
 
     def select_settings(flow: Mapping[str, Any], rate: str) -> dict[str, Any]:
-        settings = {key: flow.get(key) for key in ("engine", "direction", "gap")}
+        settings = {key: unify_precision(flow.get(key)) for key in ("engine", "direction", "gap")}
         if chooses_own_flow(saved):
             # only options: the shipped weights do not record the versions of libraries
             options = read_engine(settings["engine"] or {}).engine_arguments
@@ -200,8 +201,8 @@ def choose_engine(
             f"{engine_options['weights']}. Add that file with --weights, or choose another "
             "--engine."
         )
-    if engine_options.get("precision") == "tf32":
-        engine_options["precision"] = "fp32"  # which every device supports
+    if engine_options.get("precision") == "fp32":
+        del engine_options["precision"]  # the default gives the same flow, and may be faster
     return name, {**inherit_options(chosen, engine_options), **chosen}
 
 

@@ -20,6 +20,7 @@ from vsodpipe.flows.flow_options import FLOW_FORMATS, FlowOptions
 from vsodpipe.flows.foreign import adoption, given_vectors
 from vsodpipe.flows.records import record as flow_record
 from vsodpipe.flows.records.record import read_cuts
+from vsodpipe.io.precision import are_equivalent
 from vsodpipe.resolve.store_inputs import VECTOR_FORMATS
 from vsodpipe.store.settings import Flow
 
@@ -120,7 +121,7 @@ class DatasetFlow:
         files = self._find_files(IMAGE_FORMATS)
         if files is None:
             return any(frame.flow for video in self._videos for frame in video.frames)
-        return any(record.get("engine") != engine for record in files.records)
+        return not all(are_equivalent(record.get("engine"), engine) for record in files.records)
 
     def list_recorded_cut_videos(self) -> list[str]:
         """Return the videos in which `vsodpipe flow` has found cuts."""
@@ -200,4 +201,4 @@ def _is_same_engine(recorded: Mapping[str, Any], engine: Mapping[str, Any]) -> b
     """Compare fingerprints. Weights that are not downloaded have only a prefix of their hash."""
     key = "weights_sha256"
     is_same_hash = str(recorded.get(key)).startswith(str(engine.get(key)))
-    return is_same_hash and {**recorded, key: None} == {**engine, key: None}
+    return is_same_hash and are_equivalent({**recorded, key: None}, {**engine, key: None})
