@@ -85,7 +85,8 @@ def create(
     allowed = options(name)
     for option in chosen:
         if option not in allowed:
-            raise unknown(f"{title} option", option, allowed)
+            # Random weights only serve estimates, and must not be proposed for `pretrained`.
+            raise unknown(f"{title} option", option, set(allowed) - {"untrained"})
     engine = _find_factory(name)(title, **chosen)
     if max_side is None:
         return engine

@@ -1,4 +1,4 @@
-"""The public `vsodpipe.FlowEstimator`: any engine as a function of torch tensors.
+"""The public `vsodpipe.FlowEstimator`: any engine as a function of tensors or arrays.
 
 An engine with the method `clip_tensors`, which RAFT has, gets the tensors on their device. Any
 other engine gets uint8 arrays through `Engine.clip`.
@@ -6,12 +6,15 @@ other engine gets uint8 arrays through `Engine.clip`.
 
 import math
 import os
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+import warnings
+from collections.abc import Iterator, Mapping, Sequence
 from copy import deepcopy
-from typing import TYPE_CHECKING, Any, Literal, Never, overload
+from itertools import pairwise
+from typing import TYPE_CHECKING, Any, Literal, Never, Self, TypeVar, overload
 
 import numpy as np
 import torch
+from numpy.typing import NDArray
 from torch import Tensor
 
 from vsodpipe import flows
@@ -21,9 +24,13 @@ from vsodpipe.flows.engines.resized import Resized, fit_size, unwrap_engine
 from vsodpipe.flows.function import Function
 from vsodpipe.runtime import devices
 
+Frames = TypeVar("Frames", Tensor, NDArray[Any])
+
+_PRECISION_ADVICE = "For 16 bits, create the FlowEstimator with precision='bf16' or 'fp16'."
+
 
 class FlowEstimator:
-    """Estimates the optical flow of batches of tensors, as torchvision's RAFT is called.
+    """Estimates the optical flow of pairs or clips, which are tensors or NumPy arrays.
 
     It pads and normalises the frames itself, and splits a batch that does not fit into memory. It
     is no `torch.nn.Module`, so a module that has it as an attribute gains no parameters.
@@ -34,7 +41,8 @@ class FlowEstimator:
         value_range: The values of black and white in float frames; uint8 always has 0 and 255.
             The first call with floats refuses values far outside.
         **options: Options of the engine, such as `weights`, `updates`, `tolerance` or `max_side`.
-            RAFT runs on the device of the frames, unless `device` names another one.
+            RAFT runs on the device of the frames, unless `device` names another one. It takes
+            weights as torchvision names them, or as a file or a state dict.
 
     Raises:
         UsageError: If the engine, an option or the range is invalid.
@@ -46,6 +54,8 @@ class FlowEstimator:
         >>> estimate(torch.rand(4, 3, 48, 64), torch.rand(4, 3, 48, 64)).shape
         torch.Size([4, 2, 48, 64])
     """
+
+    _has_warned_of_gradient = False
 
     def __init__(
         self,
@@ -62,6 +72,8 @@ class FlowEstimator:
         device = options.pop("device", None)
         if device is not None:
             options["device"] = devices.resolve_device(device)
+        if engine in ("raft_large", "raft_small") and options.get("pretrained") is True:
+            del options["pretrained"]  # torchvision's older name for our default weights
         weights = options.get("weights")
         if isinstance(weights, Mapping):  # the caller may go on to train these tensors
             options["weights"] = deepcopy(weights)
@@ -76,15 +88,70 @@ class FlowEstimator:
         self._has_checked_floats = False
         self._has_checked_flow = False
 
-    def __getstate__(self) -> dict[str, Any]:  # a copy, as in a worker, loads its own network
-        return {**vars(self), "_engine": None, "_copies": {}}
+    def __getstate__(self) -> dict[str, Any]:  # a copy, as in a worker, builds its own network
+        state: dict[str, Any] = {**vars(self), "_engine": None, "_copies": {}}
+        if self._engine is not None and (raft := _find_raft(self._engine)):
+            state["_options"] = {**self._options, "weights": raft.state}
+            state["_weights_sha256"] = None  # there is no file that could change
+        return state
+
+    def to(self, device: str | int | torch.device) -> Self:
+        """Let RAFT compute on `device`, as that option does. The flow still follows the frames.
+
+        Args:
+            device: A torch device. Engines without the option `device`, such as DIS, ignore it.
+
+        Returns:
+            This estimator, as do `cuda()`, `cpu()` and `eval()`.
+
+        Raises:
+            UsageError: If this machine has no such device.
+
+        Examples:
+            >>> import vsodpipe as vp
+            >>> estimate = vp.FlowEstimator("dis").to("cpu").eval()
+        """
+        if isinstance(device, torch.dtype):
+            raise UsageError(f"to: expected a device, got {device}. {_PRECISION_ADVICE}")
+        name = devices.resolve_device(f"cuda:{device}" if isinstance(device, int) else device)
+        if name == self._options.get("device"):
+            return self
+        # A loaded copy has no engine yet, and this machine may lack its earlier device.
+        engine = self._choice if isinstance(self._choice, flows.Engine) else self._engine
+        if engine is not None and (raft := _find_raft(engine)):
+            moved = raft if raft.device == name else raft.copy_to(name)
+            self._engine = Resized(moved, engine.max_side) if isinstance(engine, Resized) else moved
+            if isinstance(self._choice, flows.Engine):
+                self._choice = self._engine
+        elif not isinstance(self._choice, flows.Engine) and "device" in flows.options(self._choice):
+            self._engine = None
+        else:
+            return self
+        self._options = {**self._options, "device": name}
+        self._copies = {}
+        return self
+
+    def cuda(self, device: int | torch.device | None = None) -> Self:
+        """Do the same as `to` for a CUDA device."""
+        return self.to("cuda" if device is None else device)
+
+    def cpu(self) -> Self:
+        """Do the same as `to` for the CPU."""
+        return self.to("cpu")
+
+    def eval(self) -> Self:
+        """Return this estimator, which is always in eval mode."""
+        return self
 
     if not TYPE_CHECKING:  # to which every attribute would seem to exist
 
         def __getattr__(self, name: str) -> Never:
-            advice = " Leave this call out: it is no module, and follows the device of the frames."
-            is_of_module = name in ("to", "cuda", "cpu", "eval", "half", "requires_grad_")
-            raise AttributeError(f"FlowEstimator has no {name!r}.{advice if is_of_module else ''}")
+            advice = ""
+            if name in ("half", "bfloat16"):
+                advice = f" {_PRECISION_ADVICE}"
+            elif name in ("parameters", "requires_grad_", "train"):
+                advice = " Leave this call out: it is no module, and its weights are frozen."
+            raise AttributeError(f"FlowEstimator has no {name!r}.{advice}")
 
     def __repr__(self) -> str:
         return f"<FlowEstimator {self._get_engine().fingerprint.get('engine', '')}>"
@@ -92,24 +159,24 @@ class FlowEstimator:
     @overload
     def __call__(
         self,
-        first: Tensor,
-        second: Tensor | None = None,
+        first: Frames,
+        second: Frames | None = None,
         *,
         direction: Literal["forward", "backward"] = "forward",
-    ) -> Tensor: ...
+    ) -> Frames: ...
     @overload
     def __call__(
-        self, first: Tensor, second: Tensor | None = None, *, direction: Literal["both"]
-    ) -> tuple[Tensor, Tensor]: ...
+        self, first: Frames, second: Frames | None = None, *, direction: Literal["both"]
+    ) -> tuple[Frames, Frames]: ...
     def __call__(
-        self, first: Tensor, second: Tensor | None = None, *, direction: str = "forward"
-    ) -> Tensor | tuple[Tensor, Tensor]:
+        self, first: Frames, second: Frames | None = None, *, direction: str = "forward"
+    ) -> Frames | tuple[Frames, Frames]:
         """Return the flow of pairs of frames, or of the consecutive frames of clips.
 
         Args:
             first: The first frame of each pair, (..., 3, H, W). Without `second`, clips
                 (..., T, 3, H, W), of which each frame is encoded only once. Frames are RGB, or
-                grey with one channel.
+                grey with one channel. NumPy arrays have their channels last, (..., H, W, 3).
             second: The second frame of each pair, with the shape of `first`.
             direction: `forward` leads from the first frame of each pair to the second, and
                 `backward` from the second to the first. `both` returns these two.
@@ -117,7 +184,7 @@ class FlowEstimator:
         Returns:
             Vectors (u, v) in pixels, to the right and down: float32 (..., 2, H, W), or
             (..., T - 1, 2, H, W) for clips. They are on the device of the frames, and have no
-            gradient.
+            gradient. For NumPy frames, they are an array (..., H, W, 2).
 
         Raises:
             UsageError: If the frames have another type, shape or range.
@@ -135,20 +202,61 @@ class FlowEstimator:
             estimate = torch.compiler.disable(estimate)
         return estimate(first, second, direction)
 
-    def _estimate(
-        self, first: Tensor, second: Tensor | None, direction: str
-    ) -> Tensor | tuple[Tensor, Tensor]:
+    def _estimate(self, first: Any, second: Any, direction: str) -> Any:
         flows.check_clip(direction, 1)
         inputs = tensor_frames.check_frames(first, second)
+        self._warn_of_gradient(first, second)
+        self._check_first_floats(inputs)
+        results: list[Any] = self._compute_results(self._match_dtypes(inputs), direction)
+        self._check_first_flow(inputs, results)
+        if isinstance(first, np.ndarray):
+            results = [flow.movedim(-3, -1).contiguous().numpy() for flow in results]
+        return tuple(results) if direction == "both" else results[0]
+
+    def _warn_of_gradient(self, *arguments: object) -> None:
+        needs_gradient = any(isinstance(x, Tensor) and x.requires_grad for x in arguments)
+        if needs_gradient and torch.is_grad_enabled() and not self._has_warned_of_gradient:
+            warnings.warn(
+                "The frames require a gradient, but the flow of a FlowEstimator has none, so a "
+                "loss on this flow trains nothing. If that is intended, pass frames.detach(). For "
+                "gradients through RAFT, use vsodpipe.raft.raft_large(weights='DEFAULT').eval().",
+                stacklevel=4,
+            )
+            self._has_warned_of_gradient = True
+
+    def _check_first_floats(self, inputs: list[Tensor]) -> None:
         floats = [frames for frames in inputs if frames.is_floating_point() and frames.numel()]
         if floats and not self._has_checked_floats:
             tensor_frames.check_range(floats, self.value_range)
             self._has_checked_floats = True
 
+    def _check_first_flow(self, inputs: list[Tensor], results: list[Tensor]) -> None:
+        """Raise VsodpipeError if finite frames give no finite flow in the first call."""
+        if self._has_checked_flow or not results[0].numel():
+            return
+        if all(map(_is_finite, results)):
+            self._has_checked_flow = True
+        elif all(map(_is_finite, inputs)):
+            raise VsodpipeError(
+                "optical flow: expected finite numbers, got NaN or infinity. Check the "
+                "engine's weights and precision."
+            )
+
+    def _match_dtypes(self, inputs: list[Tensor]) -> list[Tensor]:
+        """Return the first and second frames in one dtype, so that they can share a batch."""
+        if inputs[0].dtype == inputs[-1].dtype:
+            return inputs
+        black, white = self.value_range
+        step = (white - black) / 255
+        return [x.float() if x.is_floating_point() else black + step * x.float() for x in inputs]
+
+    def _compute_results(self, inputs: list[Tensor], direction: str) -> list[Tensor]:
+        """Return the flow in each direction, for clips or for the first and second frames."""
+        first = inputs[0]
         *leading, _, height, width = first.shape
-        clips: list[Iterable[Tensor]]
-        if second is None:
-            clips = [inputs[0][index] for index in np.ndindex(*leading[:-1])]
+        clips: list[Sequence[Tensor]]
+        if len(inputs) == 1:
+            clips = [first[index].unbind() for index in np.ndindex(*leading[:-1])]
             leading[-1] = max(0, leading[-1] - 1)
         else:
             clips = [(inputs[0][index], inputs[1][index]) for index in np.ndindex(*leading)]
@@ -159,15 +267,15 @@ class FlowEstimator:
             ]
         if math.prod(leading):
             self._fill_results(results, clips, direction)
-        return (results[0], results[1]) if direction == "both" else results[0]
+        return results
 
     def _fill_results(
-        self, results: list[Tensor], clips: Sequence[Iterable[Tensor]], direction: str
+        self, results: list[Tensor], clips: Sequence[Sequence[Tensor]], direction: str
     ) -> None:
         """Write the flow of all pairs of `clips` into `results`, which has each direction."""
         size = (results[0].shape[-2], results[0].shape[-1])
         engine = self._get_engine()
-        if hasattr(unwrap_engine(engine), "clip_tensors"):
+        if _find_raft(engine):
             fields = self._run_on_tensors(engine, clips, size, results[0].device, direction)
         else:
             fields = self._run_on_arrays(engine, clips, direction)
@@ -175,18 +283,11 @@ class FlowEstimator:
         for number, pair_fields in zip(range(len(slots[0])), fields, strict=True):
             for slot, flow in zip(slots, pair_fields, strict=True):
                 slot[number] = flow
-        if not self._has_checked_flow:
-            if not all(slot[0].isfinite().all() for slot in slots):
-                raise VsodpipeError(
-                    "optical flow: expected finite numbers, got NaN or infinity. Check the "
-                    "engine's weights and precision."
-                )
-            self._has_checked_flow = True
 
     def _run_on_tensors(
         self,
         engine: flows.Engine,
-        clips: Sequence[Iterable[Tensor]],
+        clips: Sequence[Sequence[Tensor]],
         size: tuple[int, int],
         device: torch.device,
         direction: str,
@@ -194,45 +295,48 @@ class FlowEstimator:
         """Yield the flow of each pair in each direction, from an engine that takes tensors."""
         fitted_size = fit_size(*size, engine.max_side) if isinstance(engine, Resized) else size
 
-        def prepare_frame(frame: Tensor) -> Tensor:
-            return tensor_frames.shrink_frame(self._scale_values(frame), fitted_size)
+        def prepare_frames(frames: Tensor) -> Tensor:
+            return tensor_frames.shrink_frames(self._scale_values(frames), fitted_size)
 
-        prepared = [map(prepare_frame, clip) for clip in clips]
         raft = self._place_engine(unwrap_engine(engine), device)
-        for result in raft.clip_tensors(prepared, fitted_size, direction):
+        for result in raft.clip_tensors(clips, fitted_size, direction, prepare_frames):
             fields = result if direction == "both" else [result]
             yield [tensor_frames.enlarge_flow(flow, size) for flow in fields]
 
     def _run_on_arrays(
-        self, engine: flows.Engine, clips: Sequence[Iterable[Tensor]], direction: str
+        self, engine: flows.Engine, clips: Sequence[Sequence[Tensor]], direction: str
     ) -> Iterator[list[Tensor]]:
         """Yield the flow of each pair in each direction, from an engine that takes arrays."""
         for clip in clips:
-            images = (tensor_frames.to_image(self._scale_values(frame)) for frame in clip)
-            for result in engine.clip(images, direction, 1):
-                fields = result if direction == "both" else [result]
-                yield [torch.from_numpy(np.array(flow)).permute(2, 0, 1) for flow in fields]
+            frames = map(self._scale_values, clip)
+            results = engine.clip(map(tensor_frames.to_image, frames), direction, 1)
+            for pair, result in zip(pairwise(clip), results, strict=True):
+                fields = np.array(result if direction == "both" else [result], np.float32)
+                if not all(map(_is_finite, pair)):  # the engine has seen arbitrary levels
+                    fields[:] = np.nan
+                yield list(torch.from_numpy(fields).movedim(-1, -3))
 
-    def _scale_values(self, frame: Tensor) -> Tensor:
-        """Return a frame with three channels, as uint8 or as float32 in 0..1."""
-        if frame.is_floating_point():
+    def _scale_values(self, frames: Tensor) -> Tensor:
+        """Return frames with three channels, as uint8 or as float32 in 0..1."""
+        if frames.is_floating_point():
             black, white = self.value_range
-            frame = (frame.float() - black) / (white - black)
-        return frame.expand(3, -1, -1)
+            frames = (frames.float() - black).div_(white - black)
+        return frames.expand(*frames.shape[:-3], 3, -1, -1)
 
     def _create_engine(self) -> flows.Engine:
         if isinstance(self._choice, flows.Engine):
             return self._choice
         options = self._options
         # Only a GPU may have this precision, and RAFT checks that before it has seen a frame.
-        if options.get("precision", "fp32") != "fp32" and "device" in flows.options(self._choice):
+        is_portable = options.get("precision") in (None, "fp32")
+        if not is_portable and "device" in flows.options(self._choice):
             options = {"device": devices.find_best_device(), **options}
         return flows.create(self._choice, **options)
 
     def _get_engine(self) -> flows.Engine:
         if self._engine is None:
             engine = self._create_engine()
-            if engine.fingerprint.get("weights_sha256") != self._weights_sha256:
+            if self._weights_sha256 not in (None, engine.fingerprint.get("weights_sha256")):
                 raise WeightsError(
                     f"weights: {self._options.get('weights')} has changed since the FlowEstimator "
                     "was created, so this copy would give other flow. Create a new FlowEstimator."
@@ -248,3 +352,13 @@ class FlowEstimator:
         if device not in self._copies:
             self._copies[device] = raft.copy_to(devices.resolve_device(device))
         return self._copies[device]
+
+
+def _find_raft(engine: flows.Engine) -> Any:
+    """Return the RAFT that does the work of `engine`; None for any other engine."""
+    inner = unwrap_engine(engine)
+    return inner if hasattr(inner, "clip_tensors") else None
+
+
+def _is_finite(tensor: Tensor) -> bool:
+    return not tensor.is_floating_point() or bool(torch.stack(tensor.aminmax()).isfinite().all())

@@ -68,8 +68,8 @@ def optical_flow(
     """
     if type(engine).__name__ == "FlowEstimator":  # without importing torch
         raise UsageError(
-            "engine: a FlowEstimator takes tensors, as in estimate(clips). For a video, pass the "
-            "engine's name and options, as in vp.optical_flow(video, 'raft_large', updates=12)."
+            "engine: call a FlowEstimator itself, as in estimate(first, second). For a video, pass "
+            "the engine's name and options, as in vp.optical_flow(video, 'raft_large', updates=12)."
         )
     if not hasattr(engine, "clip"):
         engine = flows.create(engine, **options)

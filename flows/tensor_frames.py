@@ -1,4 +1,4 @@
-"""Checking and converting the tensors of `FlowEstimator`.
+"""Checking and converting the frames of `FlowEstimator`.
 
 Only `check_range` and `to_image` wait for a device.
 """
@@ -11,6 +11,7 @@ from typing import Any
 import numpy as np
 import torch
 import torch.nn.functional as F
+from PIL.Image import Image as PilImage
 from torch import Tensor
 
 from vsodpipe.errors import UsageError
@@ -43,33 +44,66 @@ def parse_range(value_range: Any) -> Range:
 def check_frames(first: Any, second: Any) -> list[Tensor]:
     """Return the one or two arguments of a call as plain tensors. Raises UsageError."""
     given = {"clips": first} if second is None else {"first": first, "second": second}
-    for name, frames in given.items():
-        _check_tensor(name, frames)
+    tensors = [_convert_frames(name, frames) for name, frames in given.items()]
     if second is None and first.ndim == 3:
         raise UsageError(
-            f"clips: expected (..., T, 3, H, W), got the single frame {tuple(first.shape)}. For a "
+            f"clips: expected several frames, got the single frame {tuple(first.shape)}. For a "
             "pair, call estimate(first, second)."
         )
+    if second is not None and isinstance(first, Tensor) != isinstance(second, Tensor):
+        raise UsageError(
+            "first, second: expected two tensors or two arrays. Convert the array with "
+            "torch.tensor(array.copy()).movedim(-1, -3)."
+        )
     if second is not None and first.shape != second.shape:
+        is_tensor = isinstance(first, Tensor)
+        repeated = (
+            "frame.expand_as(frames)" if is_tensor else "np.broadcast_to(frame, frames.shape)"
+        )
         raise UsageError(
             f"second: expected the shape of first, {tuple(first.shape)}, got "
-            f"{tuple(second.shape)}. To pair one frame with many, pass frame.expand_as(frames)."
+            f"{tuple(second.shape)}. To pair one frame with many, pass {repeated}."
         )
-    if second is not None and first.device != second.device:
+    if tensors[0].device != tensors[-1].device:
         raise UsageError(f"second: is on {second.device}. Move it to {first.device}, like first.")
-    return [frames.as_subclass(Tensor).detach() for frames in given.values()]
+    return tensors
+
+
+def _convert_frames(name: str, frames: Any) -> Tensor:
+    """Return a tensor, or an array with its channels last, as a plain tensor (..., C, H, W)."""
+    if not isinstance(frames, np.ndarray):
+        _check_tensor(name, frames)
+        return frames.as_subclass(Tensor).detach()
+    shape = frames.shape
+    if len(shape) < 3 or shape[-1] not in (1, 3) or 0 in shape[-3:]:
+        remedy = f"For grey frames, pass {name}[..., None]."
+        if shape[-1:] == (4,):
+            remedy = f"For RGBA, pass {name}[..., :3]."
+        elif shape[-3:-2] == (3,):
+            remedy = f"Pass np.moveaxis({name}, -3, -1)."
+        raise UsageError(f"{name}: expected an array (..., H, W, 3), got {shape}. {remedy}")
+    if frames.dtype != np.uint8 and frames.dtype.kind != "f":
+        raise UsageError(
+            f"{name}: expected uint8 or floats, got {frames.dtype}. For levels of 0 to 255, pass "
+            f"{name}.astype(np.uint8)."
+        )
+    dtype = np.uint8 if frames.dtype == np.uint8 else np.float32
+    # a copy, since torch takes neither reversed views nor read-only arrays
+    return torch.from_numpy(np.array(frames, dtype, order="C")).movedim(-1, -3)
 
 
 def _check_tensor(name: str, frames: Any) -> None:
     expected = f"{name}: expected a tensor (..., 3, H, W), got"
     if not isinstance(frames, Tensor):
         remedy = "For files, and for frames one by one, use vp.optical_flow(video)."
-        if isinstance(frames, np.ndarray):
-            remedy = f"For an array (..., H, W, 3), pass torch.tensor({name}).movedim(-1, -3)."
+        if isinstance(frames, PilImage):
+            remedy = f"Pass np.array({name})."
         elif isinstance(frames, str) and frames in DIRECTIONS:
             remedy = f"Pass direction={frames!r}."
         elif isinstance(frames, list | tuple) and frames and isinstance(frames[0], Tensor):
             remedy = f"Pass torch.stack({name})."
+        elif isinstance(frames, list | tuple) and frames and isinstance(frames[0], np.ndarray):
+            remedy = f"Pass np.stack({name})."
         raise UsageError(f"{expected} {type(frames).__name__}. {remedy}")
     shape = tuple(frames.shape)
     if len(shape) < 3 or shape[-3] not in (1, 3) or 0 in shape[-2:]:
@@ -87,11 +121,21 @@ def _check_tensor(name: str, frames: Any) -> None:
 
 
 def check_range(floats: Sequence[Tensor], value_range: Range) -> None:
-    """Raise UsageError for values far outside `value_range`; warn if they hardly use it."""
-    extremes = torch.stack([value.float() for frames in floats for value in frames.aminmax()])
-    low, high = (float(value) for value in extremes.aminmax())
-    if not math.isfinite(low + high):
+    """Raise UsageError for values far outside `value_range`; warn if they hardly use it.
+
+    Frames with NaN or infinity do not count, unless there are no others.
+    """
+    pixels = (-3, -2, -1)
+    extremes = torch.cat(
+        [
+            torch.stack([frames.amin(pixels), frames.amax(pixels)], -1).view(-1, 2).float()
+            for frames in floats
+        ]
+    ).cpu()
+    extremes = extremes[extremes.isfinite().all(1)]
+    if not len(extremes):
         raise UsageError("frames: expected finite values, got NaN or infinity.")
+    low, high = (float(value) for value in extremes.aminmax())
     black, white = value_range
     found = f"frames: expected values in {black:g}..{white:g}, got {low:.3g} to {high:.3g}."
     fitting = [
@@ -110,7 +154,7 @@ def check_range(floats: Sequence[Tensor], value_range: Range) -> None:
         warnings.warn(
             f"{found} Unless they are almost uniform, create the FlowEstimator with "
             f"value_range={fitting[0]}.",
-            stacklevel=4,
+            stacklevel=5,
         )
 
 
@@ -132,25 +176,26 @@ def to_image(frame: Tensor) -> Image:
     return frame.permute(1, 2, 0).cpu().numpy().copy()
 
 
-def shrink_frame(frame: Tensor, size: tuple[int, int]) -> Tensor:
-    """Return a frame (3, H, W) at `size`, averaged by area as in `Resized`.
+def shrink_frames(frames: Tensor, size: tuple[int, int]) -> Tensor:
+    """Return frames (B, 3, H, W) at `size`, averaged by area as in `Resized`.
 
     torch's own mode `area` ignores by how much a pixel is covered, which would shift the frame.
     """
-    if frame.shape[1:] == size:
-        return frame
-    shrunk = _shrink_rows(_shrink_rows(frame, size[0]).mT, size[1]).mT
-    return shrunk.round().byte() if frame.dtype == torch.uint8 else shrunk
+    if frames.shape[2:] == size:
+        return frames
+    shrunk = _shrink_rows(_shrink_rows(frames, size[0]).mT, size[1]).mT
+    return shrunk.round().byte() if frames.dtype == torch.uint8 else shrunk
 
 
-def _shrink_rows(frame: Tensor, count: int) -> Tensor:
-    ratio = frame.shape[1] / count
-    starts = torch.arange(count, dtype=torch.float32, device=frame.device) * ratio
-    total = starts.new_zeros(len(frame), count, frame.shape[2])
+def _shrink_rows(frames: Tensor, count: int) -> Tensor:
+    batch, channels, height, width = frames.shape
+    ratio = height / count
+    starts = torch.arange(count, dtype=torch.float32, device=frames.device) * ratio
+    total = starts.new_zeros(batch, channels, count, width)
     for offset in range(math.ceil(ratio) + 1):
         rows = starts.floor() + offset
         covered = ((rows + 1).minimum(starts + ratio) - rows.maximum(starts)).clamp(min=0)
-        values = frame.index_select(1, rows.long().clamp(max=frame.shape[1] - 1))
+        values = frames.index_select(2, rows.long().clamp(max=height - 1))
         total += values * (covered / ratio)[:, None]
     return total
 

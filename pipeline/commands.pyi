@@ -108,8 +108,9 @@ def flow(
         tolerance: Stop RAFT for a pair once an iteration moves its flow by less than this on
             average, such as 0.1, but not before the third; updates is then the maximum.
         preset: DIS preset (default: medium).
-        precision: Precision of the convolutions of RAFT (default: fp32). bf16 may also be faster on
-            a CPU with bf16 instructions; see vsodpipe doctor.
+        precision: Precision of the convolutions of RAFT (default: as in PyTorch, tf32 on NVIDIA
+            GPUs since Ampere, else fp32). bf16 may also be faster on a CPU with bf16 instructions;
+            see vsodpipe doctor.
         batch: RAFT batch size in frame pairs (default: by device).
         compile: Use torch.compile for RAFT, with CUDA graphs on a GPU. It compiles for each frame
             size, so it pays for long jobs only.
@@ -453,8 +454,9 @@ def pack(
         tolerance: Stop RAFT for a pair once an iteration moves its flow by less than this on
             average, such as 0.1, but not before the third; updates is then the maximum.
         preset: DIS preset (default: medium).
-        precision: Precision of the convolutions of RAFT (default: fp32). bf16 may also be faster on
-            a CPU with bf16 instructions; see vsodpipe doctor.
+        precision: Precision of the convolutions of RAFT (default: as in PyTorch, tf32 on NVIDIA
+            GPUs since Ampere, else fp32). bf16 may also be faster on a CPU with bf16 instructions;
+            see vsodpipe doctor.
         batch: RAFT batch size in frame pairs (default: by device).
         compile: Use torch.compile for RAFT, with CUDA graphs on a GPU. It compiles for each frame
             size, so it pays for long jobs only.
@@ -574,8 +576,9 @@ def predict(
         tolerance: Stop RAFT for a pair once an iteration moves its flow by less than this on
             average, such as 0.1, but not before the third; updates is then the maximum.
         preset: DIS preset (default: medium).
-        precision: Precision of the convolutions of RAFT (default: fp32). bf16 may also be faster on
-            a CPU with bf16 instructions; see vsodpipe doctor.
+        precision: Precision of the convolutions of RAFT (default: as in PyTorch, tf32 on NVIDIA
+            GPUs since Ampere, else fp32). bf16 may also be faster on a CPU with bf16 instructions;
+            see vsodpipe doctor.
         flow_batch: RAFT batch size in frame pairs (default: by device).
         compile: Use torch.compile for RAFT, with CUDA graphs on a GPU. It compiles for each frame
             size, so it pays for long jobs only.
@@ -641,8 +644,9 @@ def run(
         tolerance: Stop RAFT for a pair once an iteration moves its flow by less than this on
             average, such as 0.1, but not before the third; updates is then the maximum.
         preset: DIS preset (default: medium).
-        precision: Precision of the convolutions of RAFT (default: fp32). bf16 may also be faster on
-            a CPU with bf16 instructions; see vsodpipe doctor.
+        precision: Precision of the convolutions of RAFT (default: as in PyTorch, tf32 on NVIDIA
+            GPUs since Ampere, else fp32). bf16 may also be faster on a CPU with bf16 instructions;
+            see vsodpipe doctor.
         flow_batch: RAFT batch size in frame pairs (default: by device).
         compile: Use torch.compile for RAFT, with CUDA graphs on a GPU. It compiles for each frame
             size, so it pays for long jobs only.

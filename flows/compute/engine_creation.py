@@ -8,6 +8,7 @@ from vsodpipe.datasets.engine_options import DEFAULT_ENGINE, find_weights_file
 from vsodpipe.errors import UsageError
 from vsodpipe.flows import Engine
 from vsodpipe.flows.compute.workers import EngineSpec
+from vsodpipe.flows.timing.advice import RAFT_ENGINES
 from vsodpipe.runtime import cluster as clusters
 from vsodpipe.runtime import own_code
 
@@ -62,10 +63,14 @@ def create_engine(
     # Workers must reproduce the local engine's fingerprint, from any working directory.
     if (file := find_weights_file(settings.get("weights"))) is not None:
         worker_settings["weights"] = str(file)
+    may_have_remote_gpus = has_remote_workers and device.startswith(("auto", "cuda"))
     if "precision" in supported_options and "precision" in engine.fingerprint:
         if is_precision_remote:
             engine.fingerprint["precision"] = settings["precision"]
-        worker_settings["precision"] = engine.fingerprint["precision"]  # the same on every worker
+        if engine.fingerprint["precision"] not in ("fp32", "tf32"):  # these two may be mixed
+            worker_settings["precision"] = engine.fingerprint["precision"]
+        elif name in RAFT_ENGINES and "precision" not in settings and may_have_remote_gpus:
+            engine.fingerprint["precision"] = "tf32"  # their default, unlike the stand-in's
     threads, workers_per_machine = clusters.divide_cores(cluster)
     return engine, EngineSpec(name, worker_settings, threads, workers_per_machine)
 

@@ -196,9 +196,10 @@ class _TrialRunner:
                 return
             reference = trials.measure_engine(self._create_variant(), self.clips, self.work)
         speedup_by_precision = {}
-        is_fp32 = raft.fingerprint["precision"] == "fp32"
-        precisions = raft.list_fast_precisions() if is_fp32 else ()
+        precisions = raft.list_fast_precisions() if raft.precision in (None, "fp32") else ()
         for precision in precisions:
+            if precision == raft.fingerprint["precision"]:
+                continue
             create = partial(self._create_variant, precision=precision)
             trial = self._run_trial(f"--precision {precision}", create, cost=1, reference=reference)
             yield trial
@@ -249,14 +250,15 @@ class _TrialRunner:
         if not self._has_time(cost):
             return None
         trial = Trial(options, keeps_flow=reference is not None)
-        if any(self.work.finished_counts.values()):  # the flow of two settings cannot be mixed
+        replaces_flow = options != "--precision tf32"  # only this may be mixed with existing flow
+        if replaces_flow and any(self.work.finished_counts.values()):
             trial = replace(trial, options=f"{options} --force")
         try:
             measurement = trials.measure_engine(create(), self.clips, self.work)
         except (VsodpipeError, RuntimeError) as error:  # such as an overflow of float16
             return replace(trial, failure=summarise_error(error).partition(". ")[0])
         # Other settings must also recompute the finished frames, which lowers their speed-up.
-        work_share = self.work.count_pairs() / self.work.count_pairs(with_finished=True)
+        work_share = self.work.count_pairs() / self.work.count_pairs(with_finished=replaces_flow)
         factor = work_share * (reference or self.baseline).pair_seconds / measurement.pair_seconds
         trial = replace(trial, seconds=self.seconds / factor, factor=factor)
         if reference is None or not _get_raft(self.engine).is_trained:

@@ -59,8 +59,9 @@ def _list_flags(batch_flag: str) -> list[inspect.Parameter]:
         _declare_flag(
             "precision",
             choices.Precision | None,
-            "Precision of the convolutions of RAFT (default: fp32). bf16 may also be faster on a "
-            "CPU with bf16 instructions; see vsodpipe doctor.",
+            "Precision of the convolutions of RAFT (default: as in PyTorch, tf32 on NVIDIA GPUs "
+            "since Ampere, else fp32). bf16 may also be faster on a CPU with bf16 instructions; "
+            "see vsodpipe doctor.",
         ),
         _declare_flag(
             "batch",

@@ -205,6 +205,17 @@ def has_tf32(device: torch.device) -> bool:
     return torch.cuda.get_device_capability(device) >= (8, 0)
 
 
+def uses_tf32(device: torch.device) -> bool:
+    """Return whether torch's settings let float32 convolutions on `device` run in TF32."""
+    if not has_tf32(device):
+        return False
+    cudnn: Any = torch.backends.cudnn
+    with convolution_precision(device, tf32=None):
+        if hasattr(cudnn, "conv"):  # since torch 2.9
+            return bool(cudnn.conv.fp32_precision == "tf32")
+        return bool(cudnn.allow_tf32)
+
+
 def has_cpu_bf16() -> bool:
     """Return whether the CPU has instructions for bf16: AMX, AVX-512 BF16, or those of Arm."""
     if hasattr(torch.cpu, "get_capabilities"):
@@ -237,22 +248,23 @@ def warn_of_emulated_bf16(device: str) -> None:
 
 
 @contextmanager
-def convolution_precision(device: torch.device | str, tf32: bool = False) -> Iterator[None]:
+def convolution_precision(device: torch.device | str, tf32: bool | None = False) -> Iterator[None]:
     """Run the block's float32 convolutions on a CUDA `device` in full precision, or in `tf32`.
 
     By default, torch uses TF32 on NVIDIA GPUs since Ampere. Its switch is global: threads that want
     the same precision share it, and others wait for their turn. The last one restores the setting.
+    With `tf32=None`, the block has the program's own setting, and nothing is switched.
     """
     if torch.device(device).type != "cuda":
         yield
         return
-    outer = _TF32_SWITCH.release()  # a nested block must not wait for its own thread
+    is_nested, outer = _TF32_SWITCH.release()  # a nested block must not wait for its own thread
     try:
         _TF32_SWITCH.acquire(tf32)
         yield
     finally:
         _TF32_SWITCH.release()
-        if outer is not None:
+        if is_nested:
             _TF32_SWITCH.acquire(outer)
 
 
@@ -262,27 +274,27 @@ class _Tf32Switch:
     def __init__(self) -> None:
         self._changed = threading.Condition()
         self._holders: set[int] = set()
-        self._tf32 = False
+        self._tf32: bool | None = None
         self._restore = ExitStack()
 
-    def acquire(self, tf32: bool) -> None:
+    def acquire(self, tf32: bool | None) -> None:
         with self._changed:
             self._changed.wait_for(lambda: not self._holders or self._tf32 == tf32)
-            if not self._holders:
+            if not self._holders and tf32 is not None:
                 self._restore.enter_context(_set_cudnn_tf32(tf32))
-                self._tf32 = tf32
+            self._tf32 = tf32
             self._holders.add(threading.get_ident())
 
-    def release(self) -> bool | None:
-        """Return the setting that this thread held; None if it held none."""
+    def release(self) -> tuple[bool, bool | None]:
+        """Return whether this thread held a setting, and which."""
         with self._changed:
             if threading.get_ident() not in self._holders:
-                return None
+                return False, None
             self._holders.remove(threading.get_ident())
             if not self._holders:
                 self._restore.close()
                 self._changed.notify_all()
-            return self._tf32
+            return True, self._tf32
 
 
 _TF32_SWITCH = _Tf32Switch()

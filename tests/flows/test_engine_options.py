@@ -44,6 +44,14 @@ def test_device_and_precision_are_those_of_the_workers():
     assert spec.options["precision"] == engine.fingerprint["precision"] == "tf32"
 
 
+@pytest.mark.parametrize(("device", "recorded"), [("auto", "tf32"), ("cpu", "fp32")])
+def test_each_worker_has_the_default_precision_of_its_device(device, recorded):
+    engine, spec = create_engine(
+        "raft_small", {"untrained": True}, device=device, cluster=SCHEDULER
+    )
+    assert "precision" not in spec.options and engine.fingerprint["precision"] == recorded
+
+
 @pytest.mark.parametrize("cluster", [None, "local:2"])
 def test_workers_on_this_machine_need_its_device(cluster):
     with pytest.raises(UsageError, match="this machine has"):

@@ -8,13 +8,15 @@ import numpy as np
 import pytest
 import torch
 from torch import nn
+from torchvision.models.optical_flow import Raft_Large_Weights, Raft_Small_Weights
 
 import vsodpipe as vp
+from helpers import fake_gpu
 from helpers.raft_clips import assert_same_flow, made_clip, network
 from helpers.slow import slow_except
 from vsodpipe import flows
 from vsodpipe.errors import UsageError, WeightsError
-from vsodpipe.flows.engines.raft import stream
+from vsodpipe.flows.engines.raft import stream, transfer, weights
 from vsodpipe.flows.engines.raft.engine import Raft
 
 
@@ -111,7 +113,7 @@ def test_it_fits_into_a_module_and_its_loss(options):
     assert not (flow.is_inference() or flow.requires_grad or module.state_dict())
     (vp.warp(clips[:, 1:], flow) * flow[:, :, :1]).sum().backward()
     with pytest.raises(AttributeError, match="Leave this call out"):
-        module.estimate.to("cpu")
+        module.estimate.requires_grad_(False)
     assert clips.grad.any() and clips.equal(before)
     assert torch.get_rng_state().equal(states[0]) and random.getstate() == states[1]
 
@@ -148,9 +150,9 @@ def test_copies_keep_the_weights_that_were_given(options, tmp_path, monkeypatch)
     monkeypatch.chdir(tmp_path.parent)
     for estimate in (of_state, of_file):
         assert copy.deepcopy(estimate)(clips).equal(expected)
-    torch.save(state, tmp_path / "last.pth")
-    with pytest.raises(WeightsError, match="last.pth has changed since"):
-        copy.deepcopy(of_file)(clips)
+    saved = pickle.dumps(of_file)
+    (tmp_path / "last.pth").unlink()
+    assert copy.deepcopy(pickle.loads(saved))(clips).equal(expected)
 
 
 @pytest.mark.slow
@@ -193,7 +195,7 @@ def test_each_frame_is_encoded_once_and_a_failed_batch_is_split(options, monkeyp
 def test_raft_follows_the_frames_unless_it_has_a_device(options, monkeypatch):
     used = []
 
-    def note_device(self, clips, size, direction):
+    def note_device(self, clips, size, direction, prepare):
         used.append(self.device)
         return [torch.zeros(2, *size)]
 
@@ -205,6 +207,97 @@ def test_raft_follows_the_frames_unless_it_has_a_device(options, monkeypatch):
         estimate(clip)
         assert estimate(clip.to("meta")).is_meta
     assert used == ["cpu", "meta", "cpu", "cpu"]
+    engine = flows.create("raft_small", **options, max_side=64)
+    for moved in (estimate, vp.FlowEstimator(engine)):
+        used.clear()
+        assert moved.to(torch.device("meta")).eval() is moved and not moved(clip).is_meta
+        copy.copy(moved)(clip)
+        moved.cpu()(clip.to("meta"))
+        with fake_gpu.computing():
+            moved.cuda(0)(clip)
+        assert used == ["meta", "meta", "cpu", "cuda:0"]
+    assert engine.engine.device == "cpu"
+
+
+def test_to_takes_only_a_device_of_this_machine():
+    estimate = vp.FlowEstimator(subtract_frames)
+    assert estimate.cpu().eval() is estimate
+    with pytest.raises(UsageError, match="precision="):
+        estimate.to(torch.float16)
+    with pytest.raises(UsageError, match="cuda:99|has no CUDA"):
+        estimate.cuda(99)
+
+
+@pytest.mark.slow
+def test_a_gpu_takes_all_small_pairs_at_once(options, monkeypatch):
+    first, second = make_clips(7, 2, 16, 24).unbind(1)
+    estimate = vp.FlowEstimator("raft_small", **options)
+    expected = estimate(first, second)
+    monkeypatch.setattr(transfer, "_PREPARED_VALUES", first[:3].numel())
+    batches = []
+    run = stream._run_encoder
+    monkeypatch.setattr(stream, "_run_encoder", lambda *a: batches.append(len(a[1])) or run(*a))
+    with fake_gpu.computing():
+        assert_same_flow(estimate.cuda()(first, second / 255), expected)
+    assert batches == [14, 7]
+
+
+def test_arrays_give_arrays_with_their_channels_last():
+    bgr = np.stack(made_clip(0, 3, 6, 9))
+    bgr.flags.writeable = False
+    clip = bgr[..., ::-1]
+    estimate = vp.FlowEstimator(subtract_frames)
+    flow = estimate(clip[0], clip[1] / 255)
+    assert flow.dtype == np.float32 and flow.flags.c_contiguous
+    assert np.array_equal(flow, subtract_frames(clip[0], clip[1]))
+    _, backward = estimate(clip, direction="both")
+    assert np.array_equal(backward, subtract_frames(clip[1:], clip[:-1]))
+
+
+@pytest.mark.parametrize("engine", slow_except(["dis"], ["dis", "raft_small"]))
+def test_a_nan_frame_spoils_only_its_own_pairs(engine, options):
+    clip = make_clips(1, 5, 16, 24)[0] / 255
+    estimate = vp.FlowEstimator(engine, **({} if engine == "dis" else options))
+    spoilt = clip.clone()
+    spoilt[2] = torch.nan
+    flow = estimate(spoilt)
+    assert flow[1:3].isnan().all() and flow[0::3].equal(estimate(clip)[0::3])
+
+
+def test_frames_that_need_a_gradient_get_one_warning():
+    estimate = vp.FlowEstimator(subtract_frames)
+    generated = FRAMES.clone().requires_grad_()
+    with torch.no_grad():
+        estimate(generated)
+    with pytest.warns(UserWarning, match=r"detach\(\).*vsodpipe.raft.*weights=") as caught:
+        estimate(FRAMES, generated)
+        estimate(generated)
+    assert [warning.filename for warning in caught] == [__file__]
+
+
+@pytest.mark.parametrize(
+    ("arguments", "expected"),
+    [
+        ({"weights": Raft_Large_Weights.C_T_V1}, "C_T_V1"),
+        ({"weights": "Raft_Large_Weights.C_T_V2"}, "C_T_V2"),
+        ({"weights": "DEFAULT"}, Raft_Large_Weights.DEFAULT.name),
+        ({"pretrained": True}, "C_T_SKHT_V2"),
+        ({"weights": Raft_Small_Weights.C_T_V2}, "needs the engine raft_small"),
+    ],
+)
+def test_weights_are_named_as_in_torchvision(arguments, expected, monkeypatch):
+    def report_download(record):
+        raise WeightsError(record.name)
+
+    monkeypatch.setattr(weights, "download_pretrained", report_download)
+    with pytest.raises(WeightsError, match=rf"{expected}\.?$"):
+        vp.FlowEstimator(**arguments)
+
+
+def test_no_advice_leads_to_random_weights():
+    with pytest.raises(UsageError, match="weights") as caught:
+        flows.create("raft_large", pretrained=True)
+    assert "untrained" not in str(caught.value)
 
 
 FRAMES = torch.linspace(0, 1, 2 * 3 * 4 * 5).view(2, 3, 4, 5)
@@ -216,13 +309,16 @@ FRAMES = torch.linspace(0, 1, 2 * 3 * 4 * 5).view(2, 3, 4, 5)
         ((FRAMES, FRAMES * 2 - 1), r"got -1 to 1\. .*value_range=\(-1, 1\)"),
         ((FRAMES * 255,), r"value_range=\(0, 255\)"),
         (((FRAMES - 0.45) / 0.22,), "mean and std"),
-        ((FRAMES / FRAMES,), "NaN"),
+        ((FRAMES * torch.nan,), "NaN"),
         ((FRAMES.long(),), r"clips.byte\(\)"),
         ((FRAMES[0],), r"estimate\(first, second\)"),
         ((FRAMES, FRAMES[0]), "expand_as"),
         ((FRAMES.movedim(1, -1),), r"clips.movedim\(-1, -3\)"),
         ((FRAMES.transpose(0, 1),), r"clips.transpose\(-4, -3\)"),
-        ((FRAMES.numpy(), FRAMES), r"torch.tensor\(first\)"),
+        ((FRAMES.numpy(), FRAMES), r"np.moveaxis\(first, -3, -1\)"),
+        ((FRAMES.movedim(1, -1).numpy(), FRAMES), "two tensors or two arrays"),
+        ((np.zeros((2, 4, 5, 3), int),), r"clips.astype\(np.uint8\)"),
+        ((list(FRAMES.numpy()),), "np.stack"),
         ((list(FRAMES),), "torch.stack"),
         ((FRAMES, "both"), "direction='both'"),
     ],

@@ -87,6 +87,8 @@ def test_no_thread_changes_the_precision_of_another():
                 assert uses_tf32() == tf32
                 with devices.convolution_precision("cuda:1", not tf32):
                     assert uses_tf32() != tf32
+                with devices.convolution_precision("cuda", None):
+                    assert uses_tf32() == default
                 assert uses_tf32() == tf32
 
     with ThreadPoolExecutor(4) as pool:

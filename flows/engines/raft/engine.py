@@ -7,13 +7,12 @@ torchvision or of the published code (`raft-things.pth`). The flow equals that o
 network up to rounding; see `stream` for the optimisations and `memory` for large frames.
 """
 
-import gc
 from collections import deque
 from collections.abc import Callable, Generator, Iterable, Iterator, Sequence
-from contextlib import AbstractContextManager, closing
+from contextlib import closing
 from copy import copy
 from functools import partial
-from itertools import chain
+from itertools import chain, islice
 from math import inf
 from numbers import Real
 from typing import Any
@@ -23,26 +22,13 @@ from torch import Tensor
 
 from vsodpipe.errors import UsageError, check_whole, unknown
 from vsodpipe.flows import Image, IterationTally, MemoryPlan, check_clip, pad_frame, validate_frames
-from vsodpipe.flows.engines.raft.clip import (
-    Frames,
-    PairProcessor,
-    forget_pair,
-    process_in_batches,
-    process_per_thread,
-)
-from vsodpipe.flows.engines.raft.memory import OutOfMemoryError
-from vsodpipe.flows.engines.raft.plan import UNRELATED_PAIRS, MemoryPlanner
+from vsodpipe.flows.engines.raft.clip import Frames, PairProcessor, process_clips
+from vsodpipe.flows.engines.raft.plan import MemoryPlanner, PlanRequest
 from vsodpipe.flows.engines.raft.stream import SCALE, StreamingRaft
 from vsodpipe.flows.engines.raft.transfer import ArrayTransfer, TensorTransfer, Transfer
 from vsodpipe.flows.engines.raft.weights import RANDOM_SOURCE, Weights, build_network, load_weights
 from vsodpipe.flows.interface import locate_in_padding
-from vsodpipe.runtime.devices import (
-    convolution_precision,
-    free_cache,
-    has_cpu_bf16,
-    has_tf32,
-    warn_of_emulated_bf16,
-)
+from vsodpipe.runtime.devices import has_cpu_bf16, has_tf32, uses_tf32, warn_of_emulated_bf16
 
 ENGINES = ("raft_large", "raft_small")
 
@@ -63,14 +49,15 @@ class Raft:
 
     Args:
         name: `raft_large` or `raft_small`.
-        weights: The name of torchvision weights, a state dict, or its file.
+        weights: Weights of torchvision or their name, a state dict, or its file.
         device: A torch device.
         updates: Number of refinement iterations; with `tolerance`, their maximum.
         tolerance: A pair stops after the iteration that moves its flow by less than this many
             pixels on average, but not before the third.
-        batch: Batch size in frame pairs. The default is 4 on a GPU; on a CPU it is one pair per
-            thread, up to 8 for small frames, or 1 if memory is short.
+        batch: Batch size in frame pairs. The default is 4 on a GPU, and one pair per thread on a
+            CPU. It is larger for small frames, and smaller if memory is short.
         precision: That of the convolutions: `fp32`, `tf32` (NVIDIA since Ampere), `bf16`, `fp16`.
+            By default, torch's setting chooses between the first two.
         memory: Limit of the working memory in GiB; by default a share of the free memory.
         compile: Use torch.compile for the iterations. It takes tens of seconds per frame size, so
             it only pays for many frames.
@@ -86,7 +73,7 @@ class Raft:
         updates: int = 20,
         tolerance: float | None = None,
         batch: int | None = None,
-        precision: str = "fp32",
+        precision: str | None = None,
         memory: float | None = None,
         compile: bool = False,
         untrained: bool = False,
@@ -99,6 +86,8 @@ class Raft:
             state, source, identity, digest = load_weights(name, weights, untrained)
         self.device = device
         self.is_trained = source != RANDOM_SOURCE
+        self.state = state
+        """The state dict, with the keys of torchvision."""
         self._build_network = partial(build_network, name, state, source)
         self._make_planner = partial(MemoryPlanner, name, batch=batch, memory=memory)
         self._set_up_network(precision, compile)
@@ -111,13 +100,13 @@ class Raft:
             "weights": identity,
             "weights_sha256": digest,
             "updates": updates,
-            "precision": precision,
+            "precision": self._name_precision(),
         }
         if tolerance is not None:
             self.fingerprint["tolerance"] = self._tolerance
 
-    def _set_up_network(self, precision: str, compile: bool) -> None:
-        dtype = PRECISIONS[precision]
+    def _set_up_network(self, precision: str | None, compile: bool) -> None:
+        dtype = PRECISIONS[precision or "fp32"]
         is_cpu = torch.device(self.device).type == "cpu"
         # torch.compile cannot trace Winograd's convolutions
         use_winograd = is_cpu and dtype == torch.float32 and not compile
@@ -127,25 +116,30 @@ class Raft:
         self._planner = self._make_planner(
             self.device, item_bytes=dtype.itemsize, prefers_threads=use_winograd
         )
-        self._precision = precision
+        self.precision = precision
         self.is_compiled = compile
+
+    def _name_precision(self) -> str:
+        """Return the precision that the convolutions have under torch's present settings."""
+        return self.precision or ("tf32" if uses_tf32(torch.device(self.device)) else "fp32")
 
     def vary(self, precision: str | None = None, tolerance: float | None = None) -> "Raft":
         """Return an engine with the same weights that is not compiled; None keeps a setting."""
         other = copy(self)
-        other.fingerprint = dict(self.fingerprint, precision=precision or self._precision)
         other.tally = IterationTally()
-        other._set_up_network(precision or self._precision, compile=False)
+        other._set_up_network(precision or self.precision, compile=False)
+        other.fingerprint = dict(self.fingerprint, precision=other._name_precision())
         if tolerance is not None:
             other.fingerprint["tolerance"] = other._tolerance = tolerance
         return other
 
     def copy_to(self, device: str) -> "Raft":
         """Return an engine with the same weights and settings on another device."""
-        _check_precision(self._precision, device)
+        _check_precision(self.precision, device)
         other = copy(self)
         other.device = device
-        other._set_up_network(self._precision, self.is_compiled)
+        other._set_up_network(self.precision, self.is_compiled)
+        other.fingerprint = dict(self.fingerprint, precision=other._name_precision())
         return other
 
     def list_fast_precisions(self) -> list[str]:
@@ -164,7 +158,7 @@ class Raft:
         """See `vsodpipe.flows.Engine.plan`. Depends on the free memory."""
         check_clip(direction, gap)
         size, _ = locate_in_padding((height, width), MIN_SIDE, SCALE)
-        return self._planner.choose_plan(size, gap)
+        return self._planner.choose_plan(PlanRequest(size, gap))
 
     @property
     def say(self) -> Callable[[str], None]:
@@ -183,18 +177,23 @@ class Raft:
         return self._compute_arrays(frames, direction, gap)
 
     def clip_tensors(
-        self, clips: Sequence[Iterable[Tensor]], size: tuple[int, int], direction: str
+        self,
+        clips: Sequence[Sequence[Tensor]],
+        size: tuple[int, int],
+        direction: str,
+        prepare: Callable[[Tensor], Tensor],
     ) -> Iterator[Any]:
         """Yield the flows of several clips in turn, as inference tensors (2, H, W) on the device.
 
-        The frames are tensors (3, H, W) of `size`, as uint8 or as floats in 0..1. Nothing but a
-        tolerance waits for the device, so the flow is not checked for NaN.
+        `prepare` turns a batch of their frames into (B, 3, H, W) of `size`, as uint8 or as floats
+        in 0..1. Nothing but a tolerance waits for the device, so the flow is not checked for NaN.
         """
         padded_size, window = locate_in_padding(size, MIN_SIDE, SCALE)
         images = chain.from_iterable(chain(clip, [None]) for clip in clips)
-        transfer = TensorTransfer(window, padded_size)
-        planned_gap = 1 if len(clips) == 1 else UNRELATED_PAIRS
-        return self._compute_flows(images, transfer, padded_size, direction, 1, planned_gap)
+        transfer = TensorTransfer(window, padded_size, prepare)
+        pairs = sum(len(clip) - 1 for clip in clips)
+        request = PlanRequest(padded_size, pairs=pairs, clips=len(clips))
+        return self._compute_flows(images, transfer, request, direction)
 
     def _compute_arrays(self, frames: Iterable[Image], direction: str, gap: int) -> Iterator[Any]:
         source = (pad_frame(frame, MIN_SIDE, SCALE) for frame in validate_frames(frames))
@@ -202,79 +201,43 @@ class Raft:
         if head is None:
             return
         first, window = head
-        size = (first.shape[0], first.shape[1])
+        request = PlanRequest((first.shape[0], first.shape[1]), gap)
         images = chain([first], (image for image, _ in source))
-        yield from self._compute_flows(images, ArrayTransfer(window), size, direction, gap, gap)
+        results = self._compute_flows(images, ArrayTransfer(window), request, direction)
+        is_asynchronous = torch.device(self.device).type == "cuda"
+        if is_asynchronous and (batch := self._planner.choose_plan(request).batch) > 1:
+            # The GPU computes the next batch while the caller writes flow and decodes frames.
+            results = _delay_items(results, batch)
+        with closing(results):  # which ends the threads, also after NaN
+            for fetch in results:
+                yield (fetch[0](), fetch[1]()) if direction == "both" else fetch()
 
     def _compute_flows(
-        self,
-        images: Frames,
-        transfer: Transfer,
-        size: tuple[int, int],
-        direction: str,
-        gap: int,
-        planned_gap: int,
-    ) -> Iterator[Any]:
-        """Yield the flows of frames of a padded `size`. If memory runs out, shrink the plan."""
-        plan = self._planner.start_plan(size, planned_gap)
-        while True:
-            unfinished: deque[Any] = deque()  # frames of pairs without flow so far
-            tracked = _track_frames(images, unfinished)
-            try:
-                with closing(
-                    self._run_plan(plan, tracked, transfer, size, direction, gap)
-                ) as flows:
-                    for flow in flows:
-                        forget_pair(unfinished, gap)
-                        yield flow
-                return
-            except OutOfMemoryError as error:
-                failure = error.with_traceback(None)  # the traceback would keep tensors alive
-            images = chain(unfinished, images)
-            gc.collect()
-            free_cache(self.device)
-            plan = self._planner.reduce_plan(size, planned_gap, plan, failure)
-
-    def _run_plan(
-        self,
-        plan: MemoryPlan,
-        images: Frames,
-        transfer: Transfer,
-        size: tuple[int, int],
-        direction: str,
-        gap: int,
+        self, images: Frames, transfer: Transfer, request: PlanRequest, direction: str
     ) -> Generator[Any, None, None]:
-        """Yield the flows of frames, computed as `plan` says."""
         processor = PairProcessor(
             self._network,
             self.device,
+            transfer,
             self._iterations,
             self._tolerance,
-            self.tally,
-            plan.volume,
             direction,
-            transfer,
-            self._set_precision,
+            tf32=self.precision == "tf32" if self.precision in ("fp32", "tf32") else None,
+            tally=self.tally,
         )
-        threads = self._planner.count_threads(plan.batch)
-        batch = self._planner.count_pairs_per_thread(size, plan.batch)
-        if threads == 1:
-            return process_in_batches(processor, images, gap, batch)
-        return process_per_thread(processor, images, gap, threads, batch)
-
-    def _set_precision(self) -> AbstractContextManager[None]:
-        """Return a context that sets the precision of convolutions."""
-        return convolution_precision(self.device, tf32=self._precision == "tf32")
-
-
-def _track_frames(images: Frames, seen: deque[Any]) -> Frames:
-    """Yield `images`, and append each to `seen`."""
-    for image in images:
-        seen.append(image)
-        yield image
+        return process_clips(processor, self._planner, request, images)
 
 
 create = Raft
+
+
+def _delay_items(items: Iterator[Any], count: int) -> Generator[Any, None, None]:
+    """Yield each of `items` when `count` further ones have been taken."""
+    taken = deque(islice(items, count))
+    for item in items:
+        taken.append(item)
+        yield taken.popleft()
+    yield from taken
 
 
 def _check_tolerance(name: str, tolerance: object) -> None:
@@ -290,8 +253,8 @@ def _check_tolerance(name: str, tolerance: object) -> None:
         )
 
 
-def _check_precision(precision: str, device: str) -> None:
-    if precision not in PRECISIONS:
+def _check_precision(precision: str | None, device: str) -> None:
+    if precision is not None and precision not in PRECISIONS:
         raise unknown("raft precision", str(precision), PRECISIONS)
     if precision == "bf16":
         warn_of_emulated_bf16(device)

@@ -77,30 +77,37 @@ def estimate_peak_bytes(
     device: str = "cpu",
     item_bytes: int = 4,
     threads: int = 1,
+    encoder_batch: int = 1,
+    kept_flows: int = 0,
 ) -> int:
     """Return the peak working memory of RAFT in bytes.
 
     `height` and `width` are those of the padded frame, `item_bytes` the size of a number in
-    convolutions, `threads` the number of frames encoded at once. Both directions share one volume.
+    convolutions. Each of the `threads` encodes `encoder_batch` frames at once, and each pair holds
+    `kept_flows` flow fields. Both directions share one volume.
     """
     sizes = _NETWORKS[name]
     pixels = height * width
     feature_pixels = pixels // 64
     # features and their three pooled levels, in float32; the context replaces the smaller image
     frame_bytes = feature_pixels * (sizes.features * 4 * 4 // 3 + sizes.context * item_bytes)
-    frames = (batch + gap) * frame_bytes
+    # The last frame of the previous batch keeps the frames alive that were encoded with it.
+    frames = (batch + gap + encoder_batch - 1) * frame_bytes
+    flows = batch * kept_flows * pixels * 2 * 4
     # On demand, the features of the last source stay while the next frame is encoded.
     values_per_pixel = feature_pixels * 4 // 3 if volume == "full" else sizes.features
     correlation = batch * feature_pixels * values_per_pixel * 4
     # A frame has no context while an encoder works on it.
     encoding = threads * pixels * sizes.encoder - feature_pixels * sizes.context * 4
+    if encoder_batch > 1:  # instance norm copies a batch, which adds a fourth tensor to three
+        encoding = encoder_batch * pixels * sizes.encoder * 4 // 3
     activations = max(encoding, batch * feature_pixels * sizes.update) * item_bytes // 4
     if torch.device(device).type == "cpu":
         correlation += batch * feature_pixels * sizes.windows
     elif volume == "on demand":
         activations = max(activations, feature_pixels * sizes.products + GPU_BLOCK_BYTES)
     overhead = min(threads * _ALLOCATOR_BYTES, 2 * activations)
-    return frames + correlation + activations + overhead
+    return frames + flows + correlation + activations + overhead
 
 
 def get_memory_budget(device: str, memory: float | None) -> int:

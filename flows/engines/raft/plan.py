@@ -1,11 +1,15 @@
 """Choose how many pairs RAFT processes at once, with how many threads and which correlation.
 
-A GPU processes a batch of pairs. A CPU processes one pair per thread if there is enough memory,
-which is faster than sharing convolutions, and of small frames several pairs per thread. Otherwise
-all threads work on one pair.
+A GPU processes a batch of pairs, and encodes their frames in batches too. The smaller the frames,
+the larger these batches, or else the GPU would wait for the host to launch its kernels.
+
+A CPU processes one pair per thread if there is enough memory, which is faster than sharing
+convolutions, and of small frames several pairs per thread. Otherwise all threads work on one pair.
 """
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass
+from math import prod
 
 import torch
 
@@ -20,8 +24,14 @@ from vsodpipe.flows.engines.raft.memory import (
 )
 from vsodpipe.runtime.devices import quote_ambiguous_error
 
-_GPU_BATCH_SIZE = 4
-"""Default number of pairs that a GPU processes at once."""
+_GPU_BATCH_SIZES = (4, 6, 8, 12, 24)
+"""Pairs of a video that a GPU may process at once. They divide the pairs between checkpoints."""
+_GPU_VIDEO_PIXELS = 2**21
+"""Pixels of these pairs' first frames, at most, unless the smallest batch has more."""
+_GPU_BATCH_PIXELS = 2**22
+"""The same limit for pairs that are already in memory. An encoder takes both frames of as many."""
+_GPU_SINGLE_FRAME_PIXELS = 2**20
+"""Larger frames are encoded one by one, which leaves the memory to their correlation volume."""
 _DEFAULT_CPU_SHARE = 0.5
 """Share of the usable memory that a CPU may take by default for one pair per thread."""
 _MAX_CPU_VOLUME_PIXELS = 300_000
@@ -32,11 +42,26 @@ _CPU_BATCH_PIXELS = 2**18
 """Pixels of these pairs' first frames, at most. Fewer do not outweigh the fixed cost of an
 operation, and more leave the cache."""
 
-UNRELATED_PAIRS = 0
-"""The `gap` of a plan for pairs that may share no frame."""
-
 Size = tuple[int, int]
 """Height and width of the padded frames."""
+
+
+@dataclass(frozen=True)
+class PlanRequest:
+    """The work that a plan is for."""
+
+    size: Size
+    gap: int = 1
+    pairs: int | None = None
+    """The number of all pairs; None for a video, whose frames are read as needed."""
+    clips: int = 1
+    """The number of clips that these pairs are from. Clips share no frame."""
+    kept_flows: int = 0
+    """Flow fields of each pair that stay in memory during its iterations."""
+
+    def count_frames(self, batch: int) -> int:
+        """Return how many frames a `batch` of pairs needs at most."""
+        return batch + self.gap * min(batch, self.clips)
 
 
 class MemoryPlanner:
@@ -60,22 +85,23 @@ class MemoryPlanner:
         self._device = device
         self._item_bytes = item_bytes
         self._is_gpu = torch.device(device).type != "cpu"
-        self._batch = _GPU_BATCH_SIZE if batch is None and self._is_gpu else batch
+        self._batch = batch
         self._memory = memory
         self._prefers_threads = prefers_threads
         self._said: set[tuple[Size, str]] = set()
         # the steps left after others ran out of memory
-        self._remaining: dict[Size, list[tuple[int, str]]] = {}
+        self._remaining: dict[PlanRequest, list[tuple[int, str]]] = {}
         self.say: Callable[[str], None] = silent
 
-    def choose_plan(self, size: Size, gap: int) -> MemoryPlan:
-        """Return the fastest plan for frames of `size` that fits into the memory that is free now.
+    def choose_plan(self, request: PlanRequest) -> MemoryPlan:
+        """Return the fastest plan that fits into the memory that is free now.
 
         Raises VsodpipeError if none does.
         """
+        size = request.size
         limit = get_memory_budget(self._device, self._memory)
-        for batch, volume in self._remaining.get(size, self._list_steps(size, gap)):
-            peak_bytes = self._estimate_bytes(size, gap, batch, volume)
+        for batch, volume in self._remaining.get(request, self._list_steps(request)):
+            peak_bytes = self._estimate_bytes(request, batch, volume)
             if peak_bytes <= limit:
                 return MemoryPlan(batch, volume, peak_bytes)
         raise VsodpipeError(
@@ -93,31 +119,39 @@ class MemoryPlanner:
         threads = self.count_threads(batch)
         return batch if threads == 1 else min(batch // threads, _choose_cpu_batch_size(size))
 
-    def start_plan(self, size: Size, gap: int) -> MemoryPlan:
+    def choose_encoder_batch(self, request: PlanRequest, batch: int, volume: str) -> int:
+        """Return how many frames an encoder takes at once. A CPU's cache is best used by one."""
+        pixels = prod(request.size)
+        if not self._is_gpu or volume != "full" or pixels > _GPU_SINGLE_FRAME_PIXELS:
+            return 1
+        return min(request.count_frames(batch), 2 * _GPU_BATCH_PIXELS // pixels)
+
+    def start_plan(self, request: PlanRequest) -> MemoryPlan:
         """Return the plan for a clip; print a message if it is smaller than requested.
 
         After memory has run out, each clip tries one step more again: the shortage may be over.
         """
-        if remaining := self._remaining.pop(size, None):
-            steps = self._list_steps(size, gap)
+        if remaining := self._remaining.pop(request, None):
+            steps = self._list_steps(request)
             if len(remaining) + 1 < len(steps):
-                self._remaining[size] = steps[-len(remaining) - 1 :]
-        plan = self.choose_plan(size, gap)
-        batch, volume = self._list_steps(size, gap)[0]
+                self._remaining[request] = steps[-len(remaining) - 1 :]
+        plan = self.choose_plan(request)
+        batch, volume = self._list_steps(request)[0]
         if (plan.batch, plan.volume) != (batch, volume):
-            preferred_gib = self._estimate_bytes(size, gap, batch, volume) / GIB
+            preferred_gib = self._estimate_bytes(request, batch, volume) / GIB
             preferred = f"{batch} with a full volume" if volume == "full" else batch
             message = (
                 f"{_describe_plan(plan)}, because {preferred} would take {preferred_gib:.1f} GiB"
             )
             if plan.volume != volume:
                 message += ". The flow is the same; smaller frames (--max-side N) are faster."
-            self._say_once(size, message)
+            self._say_once(request.size, message)
         return plan
 
-    def reduce_plan(self, size: Size, gap: int, plan: MemoryPlan, error: Exception) -> MemoryPlan:
+    def reduce_plan(self, request: PlanRequest, plan: MemoryPlan, error: Exception) -> MemoryPlan:
         """Return the next smaller plan after `error`, and print a message."""
-        options = self._remaining.get(size, self._list_steps(size, gap))
+        size = request.size
+        options = self._remaining.get(request, self._list_steps(request))
         smaller_plans = options[options.index((plan.batch, plan.volume)) + 1 :]
         if not smaller_plans:
             raise VsodpipeError(
@@ -125,8 +159,8 @@ class MemoryPlanner:
                 f"smallest settings (1 pair, correlation on demand){quote_ambiguous_error(error)}. "
                 f"{self._propose_remedy()}"
             ) from error
-        self._remaining[size] = smaller_plans
-        new_plan = self.choose_plan(size, gap)
+        self._remaining[request] = smaller_plans
+        new_plan = self.choose_plan(request)
         self._say_once(
             size,
             f"out of memory with {_describe_plan(plan)}; "
@@ -134,37 +168,45 @@ class MemoryPlanner:
         )
         return new_plan
 
-    def _list_steps(self, size: Size, gap: int) -> list[tuple[int, str]]:
+    def _list_steps(self, request: PlanRequest) -> list[tuple[int, str]]:
         """Return the settings (batch size, kind of volume), from the fastest to the smallest."""
-        is_full_faster = self._is_gpu or size[0] * size[1] <= _MAX_CPU_VOLUME_PIXELS
+        is_full_faster = self._is_gpu or prod(request.size) <= _MAX_CPU_VOLUME_PIXELS
         volume = "full" if is_full_faster else "on demand"
-        return list_fallbacks(self._choose_batch_size(size, gap, volume), volume)
+        return list_fallbacks(self._choose_batch_size(request, volume), volume)
 
-    def _choose_batch_size(self, size: Size, gap: int, volume: str) -> int:
+    def _choose_batch_size(self, request: PlanRequest, volume: str) -> int:
         """Return how many pairs to process at once if there is enough memory."""
         if self._batch is not None:
             return self._batch
-        if not self._prefers_threads:
-            return 1
+        size = request.size
+        if self._is_gpu:
+            if request.pairs is None:
+                return _fit_batch_size(_GPU_BATCH_SIZES, size, _GPU_VIDEO_PIXELS)
+            return min(request.pairs, max(_GPU_BATCH_SIZES[0], _GPU_BATCH_PIXELS // prod(size)))
         threads = torch.get_num_threads()
+        would_idle = request.pairs is not None and 2 * request.pairs <= threads
+        if would_idle or not self._prefers_threads:
+            return 1
         limit = _DEFAULT_CPU_SHARE * get_memory_budget(self._device, self._memory)
         for batch in (threads * _choose_cpu_batch_size(size), threads):
-            if self._estimate_bytes(size, gap, batch, volume) <= limit:
+            if self._estimate_bytes(request, batch, volume) <= limit:
                 return batch
         return 1
 
-    def _estimate_bytes(self, size: Size, gap: int, batch: int, volume: str) -> int:
+    def _estimate_bytes(self, request: PlanRequest, batch: int, volume: str) -> int:
         threads = self.count_threads(batch)
-        pairs = threads * self.count_pairs_per_thread(size, batch)
+        pairs = threads * self.count_pairs_per_thread(request.size, batch)
         return estimate_peak_bytes(
             self._name,
-            *size,
+            *request.size,
             pairs,
             volume,
-            gap=pairs if gap == UNRELATED_PAIRS else gap,
+            gap=request.count_frames(pairs) - pairs,
             device=self._device,
             item_bytes=self._item_bytes,
             threads=threads,
+            encoder_batch=self.choose_encoder_batch(request, batch, volume),
+            kept_flows=request.kept_flows,
         )
 
     def _propose_remedy(self) -> str:
@@ -184,8 +226,12 @@ class MemoryPlanner:
 
 def _choose_cpu_batch_size(size: Size) -> int:
     """Return the fastest number of pairs for one thread."""
-    most = _CPU_BATCH_PIXELS // (size[0] * size[1])
-    return max((batch for batch in _CPU_BATCH_SIZES if batch <= most), default=1)
+    return _fit_batch_size(_CPU_BATCH_SIZES, size, _CPU_BATCH_PIXELS)
+
+
+def _fit_batch_size(choices: Sequence[int], size: Size, pixels: int) -> int:
+    """Return the largest of `choices` whose frames have at most `pixels`, or else the first."""
+    return max((batch for batch in choices if batch * prod(size) <= pixels), default=choices[0])
 
 
 def _describe_plan(plan: MemoryPlan) -> str:

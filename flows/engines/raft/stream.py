@@ -1,7 +1,8 @@
 """RAFT over a clip: torchvision's network without redundant computation.
 
     network = StreamingRaft(torchvision_network, torch.float32)
-    before, after = network.encode(image0), network.encode(image1)  # once per frame
+    before, after = network.encode(images)  # once per frame
+    network.add_contexts([before])
     volume = network.allocate_volume(1, before)
     volume.fill([(before, after)])
     flow, _ = network.compute_flow([before], volume, iterations=20)
@@ -9,7 +10,7 @@
 Differences to `torchvision.models.optical_flow.RAFT`, which only change rounding: the features of a
 frame are reused for all its pairs; levels 1 to 3 of the correlation pyramid are products with
 pooled features (pooling is linear) instead of a pooled volume; the contribution of the context to
-the recurrent block is computed once; only the last flow is upsampled.
+the recurrent block is computed once; only the flows that are asked for are upsampled.
 
 Notation of shapes: B pairs, C channels, h w rows and columns of the features (an eighth of the
 image's), n = h * w, k a window's 2 * radius + 1. Coordinates and flow are (x, y) in pixels of
@@ -17,6 +18,7 @@ the features, up to the last step.
 """
 
 from collections.abc import Callable, Sequence
+from contextlib import ExitStack
 from dataclasses import dataclass, field
 from threading import Lock
 
@@ -29,6 +31,7 @@ from torchvision.models.optical_flow.raft import ConvGRU, FeatureEncoder
 
 from vsodpipe.flows.engines.raft.free_memory import release_freed_memory
 from vsodpipe.flows.engines.raft.refinement import PairBatch, Refinement, concatenate
+from vsodpipe.flows.engines.raft.thin_convolutions import replace_thin_convolutions
 from vsodpipe.flows.engines.raft.volume import CorrelationVolume, create_volume
 from vsodpipe.flows.engines.raft.winograd import Convolution, replace_convolutions
 
@@ -56,7 +59,7 @@ class EncodedFrame:
     """An encoded frame, from `StreamingRaft.encode`."""
 
     image: Tensor | None
-    """(H, W, 3); kept until the context is computed."""
+    """(1, 3, H, W); kept until the context is computed."""
     size: tuple[int, int]
     """h and w."""
     levels: list[Tensor]
@@ -70,7 +73,7 @@ class StreamingRaft:
     """The rearranged network. `network` is modified and must not be used afterwards.
 
     `dtype` is that of the convolutions; correlation, coordinates and flow are float32. `winograd`
-    uses the convolutions of that module, for float32 on a CPU.
+    uses the convolutions of that module and of `thin_convolutions`, for float32 on a CPU.
     """
 
     def __init__(self, network: RAFT, dtype: torch.dtype, winograd: bool = False) -> None:
@@ -90,20 +93,44 @@ class StreamingRaft:
         del block.recurrent_block
         if winograd:
             replace_convolutions(network)
+            replace_thin_convolutions(network)
 
-    def encode(self, image: Tensor) -> EncodedFrame:
-        """Return the features of an RGB `image`, (H, W, 3), as uint8 or as floats in 0..1.
+    def encode(self, images: Tensor) -> list[EncodedFrame]:
+        """Return the features of RGB `images`, (B, 3, H, W), as uint8 or as floats in 0..1.
 
         H and W are multiples of 8.
         """
-        features = _run_encoder(self._network.feature_encoder, self._normalise_image(image)).float()
+        encoder = self._network.feature_encoder
+        features = _to_channels_last(_run_encoder(encoder, self._normalise_images(images)).float())
         # the factor 1 / sqrt(C) of the product, split between both sides
         features *= features.shape[1] ** -0.25
         size = (features.shape[2], features.shape[3])
         levels = [features]
         for _ in range(self._network.corr_block.num_levels - 1):
             levels.append(F.avg_pool2d(levels[-1], 2))
-        return EncodedFrame(image, size, [level[0].flatten(1).t() for level in levels])
+        pyramids = zip(*(level.flatten(2).mT for level in levels), strict=True)
+        return [
+            EncodedFrame(image, size, list(pyramid))
+            for image, pyramid in zip(images.split(1), pyramids, strict=True)
+        ]
+
+    def add_contexts(self, frames: Sequence[EncodedFrame]) -> None:
+        """Compute the contexts that distinct `frames` still lack, as one batch."""
+        with ExitStack() as locks:
+            for frame in frames:
+                locks.enter_context(frame.lock)
+            images = [frame.image for frame in frames if frame.image is not None]
+            if not images:
+                return
+            encoder = self._network.context_encoder
+            out = _run_encoder(encoder, self._normalise_images(concatenate(images)))
+            states = torch.tanh(out[:, : self._hidden_size]).split(1)
+            context = F.relu(out[:, self._hidden_size :])
+            terms = [unit.convolve_context(context).split(1) for unit in self._units]
+            lacking = [frame for frame in frames if frame.context is None]
+            for frame, hidden, *context_terms in zip(lacking, states, *terms, strict=True):
+                frame.context = Context(hidden, context_terms)
+                frame.image = None
 
     def allocate_volume(
         self, pairs: int, like: EncodedFrame, kind: str = "full"
@@ -126,23 +153,10 @@ class StreamingRaft:
     ) -> tuple[Tensor, list[int]]:
         """Return the flow from `sources`, (B, 2, H, W) in pixels, and the iterations of each pair.
 
-        `volume` must be filled with their pairs. With a `tolerance` in pixels, `iterations` is the
-        maximum; see `refinement`.
+        The sources must have their contexts, and `volume` must be filled with their pairs. With a
+        `tolerance` in pixels, `iterations` is the maximum; see `refinement`.
         """
-        contexts = [self._encode_context(source) for source in sources]
-        grid = _make_coordinate_grid(sources[0].size, contexts[0].hidden.device)
-        batch = PairBatch(
-            slots=list(range(len(sources))),
-            # the memory layout that an iteration returns, so that each size is compiled only once
-            flow=self._to_channels_last(grid.new_zeros(len(sources), *grid.shape[1:])),
-            hidden=self._to_channels_last(concatenate([context.hidden for context in contexts])),
-            context_terms=[
-                concatenate(list(unit))
-                for unit in zip(*(context.context_terms for context in contexts), strict=True)
-            ],
-        )
-        _release_memory_if_large(grid[0, 0].numel() * SCALE**2, grid.device)
-        refinement = Refinement(self._run_iteration, volume, grid)
+        refinement, batch = self._start_refinement(sources, volume)
         if tolerance is None:
             flow, hidden, counts = refinement.run_fixed(batch, iterations)
         else:
@@ -151,6 +165,36 @@ class StreamingRaft:
             )
         del batch  # memory peaks during the upsampling
         return self._upsample_flow(flow, hidden), counts
+
+    def compute_all_flows(
+        self, sources: Sequence[EncodedFrame], volume: CorrelationVolume, iterations: int
+    ) -> list[Tensor]:
+        """Return the flow of `compute_flow` after each iteration."""
+        refinement, batch = self._start_refinement(sources, volume)
+        flows = []
+        for _ in range(iterations):
+            flow, hidden, _counts = refinement.run_fixed(batch, 1)
+            flows.append(self._upsample_flow(flow, hidden))
+        return flows
+
+    def _start_refinement(
+        self, sources: Sequence[EncodedFrame], volume: CorrelationVolume
+    ) -> tuple[Refinement, PairBatch]:
+        contexts = [source.context for source in sources if source.context is not None]
+        assert len(contexts) == len(sources)
+        grid = _make_coordinate_grid(sources[0].size, contexts[0].hidden.device)
+        batch = PairBatch(
+            slots=list(range(len(sources))),
+            # the memory layout that an iteration returns, so that each size is compiled only once
+            flow=_to_channels_last(grid.new_zeros(len(sources), *grid.shape[1:])),
+            hidden=_to_channels_last(concatenate([context.hidden for context in contexts])),
+            context_terms=[
+                concatenate(list(unit))
+                for unit in zip(*(context.context_terms for context in contexts), strict=True)
+            ],
+        )
+        _release_memory_if_large(grid[0, 0].numel() * SCALE**2, grid.device)
+        return Refinement(self._run_iteration, volume, grid), batch
 
     def compile(self) -> None:
         """Compile the update block at its first call for each frame size."""
@@ -164,55 +208,48 @@ class StreamingRaft:
     ) -> tuple[Tensor, Tensor]:
         """Return flow and hidden state after one iteration of the update block."""
         block = self._network.update_block
-        motion = block.motion_encoder(self._to_channels_last(flow.to(self._dtype)), correlation)
+        motion = block.motion_encoder(_to_channels_last(flow.to(self._dtype)), correlation)
         for unit, context_term in zip(self._units, context_terms, strict=True):
             hidden = unit(hidden, motion, context_term)
         return flow + block.flow_head(hidden).float(), hidden
 
-    def _to_channels_last(self, tensor: Tensor) -> Tensor:
-        return tensor.contiguous(memory_format=torch.channels_last)
-
-    def _normalise_image(self, image: Tensor) -> Tensor:
-        """Return the `image` in -1..1, as the network expects."""
-        _release_memory_if_large(image.shape[0] * image.shape[1], image.device)
-        scaled = image.permute(2, 0, 1)[None].to(torch.float32, copy=True)
-        if image.dtype == torch.uint8:
+    def _normalise_images(self, images: Tensor) -> Tensor:
+        """Return the `images` in -1..1, as the network expects."""
+        _release_memory_if_large(images.shape[2] * images.shape[3], images.device)
+        scaled = images.to(torch.float32, copy=True, memory_format=torch.channels_last)
+        if images.dtype == torch.uint8:
             scaled.div_(255)
-        return self._to_channels_last(scaled.mul_(2).sub_(1).to(self._dtype))
-
-    def _encode_context(self, frame: EncodedFrame) -> Context:
-        with frame.lock:
-            if frame.context is None:
-                assert frame.image is not None
-                out = _run_encoder(
-                    self._network.context_encoder, self._normalise_image(frame.image)
-                )
-                hidden = torch.tanh(out[:, : self._hidden_size])
-                context = F.relu(out[:, self._hidden_size :])
-                frame.context = Context(
-                    hidden, [unit.convolve_context(context) for unit in self._units]
-                )
-                frame.image = None
-            return frame.context
+        return scaled.mul_(2).sub_(1).to(self._dtype)
 
     def _upsample_flow(self, flow: Tensor, hidden: Tensor) -> Tensor:
         """Upsample `flow` to frame pixels, with the learned mask (large) or bilinearly."""
-        flow = flow * SCALE
-        batch, _, h, w = flow.shape
+        flow = (flow * SCALE).contiguous()
+        h, w = flow.shape[2:]
         predictor = self._network.mask_predictor
         if predictor is None:
             size = (h * SCALE, w * SCALE)
             return F.interpolate(flow, size=size, mode="bilinear", align_corners=True)
         _release_memory_if_large(h * w * SCALE * SCALE, flow.device)
         mask = predictor.conv(predictor.convrelu(hidden)).float()
-        # like torchvision's upsample_flow, with (9, 8, 8) weights per pixel, but one channel at a
-        # time, since memory peaks here
-        mask = mask.reshape(batch, 9, SCALE * SCALE, h * w)
-        mask = mask.mul_(predictor.multiplier).softmax(1)
-        window = F.unfold(flow.contiguous(), 3, padding=1).view(batch, 2, 9, 1, h * w)
-        fine = torch.stack([(mask * weighted).sum(1) for weighted in window.unbind(1)], 1)
-        fine = fine.view(batch, 2, SCALE, SCALE, h, w)
-        return fine.permute(0, 1, 4, 2, 5, 3).reshape(batch, 2, h * SCALE, w * SCALE)
+        return _combine_neighbours(flow, mask.mul_(predictor.multiplier))
+
+
+def _combine_neighbours(flow: Tensor, mask: Tensor) -> Tensor:
+    """Return the convex upsampling of `flow`; `mask` has (9, 8, 8) logits for each pixel."""
+    batch, _, h, w = flow.shape
+    weights = mask.permute(0, 2, 3, 1).reshape(-1, 9, SCALE * SCALE).softmax(1)
+    windows = F.pad(flow, (1, 1, 1, 1)).unfold(2, 3, 1).unfold(3, 3, 1)
+    neighbours = windows.permute(0, 2, 3, 1, 4, 5).reshape(-1, 2, 9)
+    if flow.device.type == "cpu":
+        fine = torch.bmm(neighbours, weights)
+    else:  # where a matrix product may round the flow to TF32
+        fine = torch.stack([(weights * part[..., None]).sum(1) for part in neighbours.unbind(1)], 1)
+    fine = fine.view(batch, h, w, 2, SCALE, SCALE)
+    return fine.permute(0, 3, 1, 4, 2, 5).reshape(batch, 2, h * SCALE, w * SCALE)
+
+
+def _to_channels_last(tensor: Tensor) -> Tensor:
+    return tensor.contiguous(memory_format=torch.channels_last)
 
 
 class _SplitConvGRU:
@@ -241,16 +278,16 @@ class _SplitConvGRU:
         self._hidden_size = hidden_size
 
     def convolve_context(self, context: Tensor) -> Tensor:
-        """Return the contribution of `context` to z, r and q, (1, 3C, h, w)."""
+        """Return the contribution of `context` to z, r and q, (B, 3C, h, w)."""
         return self._context_convolution(context)
 
     def __call__(self, hidden: Tensor, motion: Tensor, context_term: Tensor) -> Tensor:
         gate_channels = 2 * self._hidden_size
         zr = self._zr(hidden, motion)
         z, r = zr.add_(context_term[:, :gate_channels]).sigmoid_().chunk(2, 1)
-        q = self._q(r * hidden, motion)
+        q = self._q(r * hidden, motion).add_(context_term[:, gate_channels:])
         # tanh(q) = 2 sigmoid(2 q) - 1, which takes a CPU half the time
-        q = q.add_(context_term[:, gate_channels:]).mul_(2).sigmoid_().mul_(2).sub_(1)
+        q = q.mul_(2).sigmoid_().mul_(2).sub_(1) if q.device.type == "cpu" else q.tanh_()
         return torch.lerp(hidden, q, z)
 
 
@@ -275,15 +312,20 @@ def _run_encoder(encoder: FeatureEncoder, x: Tensor) -> Tensor:
     return encoder.conv(x)
 
 
+class _InstanceNorm(nn.InstanceNorm2d):
+    """Uses batch norm for a single image, where it is equal, and keeps the memory layout."""
+
+    def forward(self, input: Tensor) -> Tensor:
+        if len(input) > 1:
+            return super().forward(input)
+        return F.batch_norm(input, None, None, training=True, eps=self.eps)
+
+
 def _replace_norms(encoder: FeatureEncoder) -> None:
-    """Replace instance norm by batch norm, which is equal for one image, and faster."""
     for module in list(encoder.modules()):
         for name, child in module.named_children():
             if isinstance(child, nn.InstanceNorm2d):
-                norm = nn.BatchNorm2d(
-                    child.num_features, child.eps, affine=False, track_running_stats=False
-                )
-                setattr(module, name, norm)
+                setattr(module, name, _InstanceNorm(child.num_features, child.eps))
 
 
 def _fold_norms(encoder: FeatureEncoder) -> None:

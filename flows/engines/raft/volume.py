@@ -81,22 +81,6 @@ class _StoredVolume:
         n = size[0] * size[1]
         self._levels = [like.new_empty(pairs, n, h * w) for h, w in self._sizes]
 
-    def fill(self, pairs: Sequence[tuple[Features, Features]]) -> None:
-        """See `CorrelationVolume`."""
-        for number, (source, target) in enumerate(pairs):
-            for level, features in zip(self._levels, target.levels, strict=True):
-                multiply_into(level[number], source.levels[0], features.t())
-
-    def reverse(self, pairs: Sequence[tuple[Features, Features]]) -> None:
-        """See `CorrelationVolume`."""
-        if self._levels[0].device.type != "cpu":  # where each block would be a kernel launch
-            self.fill([(target, source) for source, target in pairs])
-            return
-        for number, (source, target) in enumerate(pairs):
-            _transpose_in_place(self._levels[0][number])
-            for level, features in zip(self._levels[1:], source.levels[1:], strict=True):
-                multiply_into(level[number], target.levels[0], features.t())
-
 
 class FullVolume(_StoredVolume):
     """The `full` kind on a GPU."""
@@ -111,11 +95,23 @@ class FullVolume(_StoredVolume):
         # pixel size of each level in the -1..1 range of grid_sample, (2, 1)
         pixels = [[[2 / (w - 1)], [2 / (h - 1)]] for h, w in self._sizes]
         on_host = torch.tensor(pixels, dtype=like.dtype, device="cpu")
-        self._pixels = copy_to_device(on_host, like.device).unbind()
-        self._offsets = [offsets * pixel for pixel in self._pixels]
+        on_device = copy_to_device(on_host, like.device)
+        self._scales = [pixel / 2**level for level, pixel in enumerate(on_device)]
+        self._offsets = (offsets * on_device - 1).unbind()
         self._window = 2 * radius + 1
         # reused by all lookups: allocating it each time is slow
         self._grid = like.new_empty(pairs * size[0] * size[1], 2, self._window**2)
+
+    def fill(self, pairs: Sequence[tuple[Features, Features]]) -> None:
+        """See `CorrelationVolume`."""
+        sources = torch.stack([source.levels[0] for source, _ in pairs])
+        for number, level in enumerate(self._levels):
+            targets = torch.stack([target.levels[number] for _, target in pairs])
+            multiply_into(level[: len(pairs)], sources, targets.mT)
+
+    def reverse(self, pairs: Sequence[tuple[Features, Features]]) -> None:
+        """See `CorrelationVolume`."""
+        self.fill([(target, source) for source, target in pairs])
 
     def lookup(self, centres: Tensor, first_pair: int = 0) -> Tensor:
         """See `CorrelationVolume`."""
@@ -124,8 +120,8 @@ class FullVolume(_StoredVolume):
         levels = []
         for number, level in enumerate(self._levels):
             # centres and offsets are normalised separately, as all windows share the offsets
-            normalised = centres * (self._pixels[number] / 2**number) - 1
-            grid = torch.add(normalised, self._offsets[number], out=self._grid[: len(normalised)])
+            grid = self._grid[: len(centres)]
+            torch.addcmul(self._offsets[number], centres, self._scales[number], out=grid)
             # a view of (B * n, 2, k * k) as (B * n, k, k, 2), without copying
             grid = grid.unflatten(2, (self._window, self._window)).permute(0, 2, 3, 1)
             planes = level[first_pair : first_pair + batch].view(-1, 1, *self._sizes[number])
@@ -152,12 +148,17 @@ class CachedVolume(_StoredVolume):
 
     def fill(self, pairs: Sequence[tuple[Features, Features]]) -> None:
         """See `CorrelationVolume`."""
-        super().fill(pairs)
+        for number, (source, target) in enumerate(pairs):
+            for level, features in zip(self._levels, target.levels, strict=True):
+                multiply_into(level[number], source.levels[0], features.t())
         self._cache.clear()
 
     def reverse(self, pairs: Sequence[tuple[Features, Features]]) -> None:
         """See `CorrelationVolume`."""
-        super().reverse(pairs)
+        for number, (source, target) in enumerate(pairs):
+            _transpose_in_place(self._levels[0][number])
+            for level, features in zip(self._levels[1:], source.levels[1:], strict=True):
+                multiply_into(level[number], target.levels[0], features.t())
         self._cache.clear()
 
     def lookup(self, centres: Tensor, first_pair: int = 0) -> Tensor:

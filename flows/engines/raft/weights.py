@@ -10,11 +10,11 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from functools import cache
 from pathlib import Path
-from typing import Any
+from typing import Any, TypeAlias
 from urllib.parse import urlsplit
 
 import torch
-from torchvision.models import optical_flow
+from torchvision.models import WeightsEnum, optical_flow
 
 from vsodpipe.errors import WeightsError
 from vsodpipe.flows.engines.raft.princeton import convert_keys
@@ -33,7 +33,7 @@ DEFAULT_WEIGHTS = {
 }
 
 
-Weights = str | Path | Mapping[str, torch.Tensor]
+Weights: TypeAlias = str | Path | WeightsEnum | Mapping[str, torch.Tensor]
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -141,12 +141,17 @@ def _locate_file(name: str, weights: str | Path | None) -> tuple[Path, str, str]
 
 
 def _find_pretrained(name: str, weights: str | Path | None) -> Any:
-    """Return the torchvision weights with this name, None for a file."""
-    return (
-        DEFAULT_WEIGHTS[name]
-        if weights is None
-        else type(DEFAULT_WEIGHTS[name]).__members__.get(str(weights))
-    )
+    """Return the torchvision weights that are named in any of its ways; None for a file."""
+    if weights is None:
+        return DEFAULT_WEIGHTS[name]
+    member = str(weights)  # an enum gives a name such as Raft_Large_Weights.C_T_V2
+    for network, default in DEFAULT_WEIGHTS.items():
+        prefix = f"{type(default).__name__}."
+        if member.startswith(prefix) and member.removeprefix(prefix) in type(default).__members__:
+            if network != name:
+                raise WeightsError(f"{name} weights: {member} needs the engine {network}.")
+            member = member.removeprefix(prefix)
+    return type(DEFAULT_WEIGHTS[name]).__members__.get(member)
 
 
 def _get_cache_path(record: Any) -> Path:

@@ -48,9 +48,10 @@ def test_a_pair_has_one_device_and_no_waiting(
                 module._parameters[key] = nn.Parameter(there(value), requires_grad=False)
     # cuDNN's grid_sample cannot be simulated
     with torch.backends.cudnn.flags(enabled=False), fake, torch.no_grad():
-        pictures = [torch.zeros(128, 136, 3, dtype=torch.uint8, device=GPU) for _ in range(2)]
+        pictures = torch.zeros(2, 3, 128, 136, dtype=torch.uint8, device=GPU)
         with watched():
-            before, after = map(streaming.encode, pictures)
+            before, after = streaming.encode(pictures)
+            streaming.add_contexts([before, after])
             volume = streaming.allocate_volume(2, before, kind)
             volume.fill([(before, after)])
             flow, _ = streaming.compute_flow([before], volume, iterations=2)
@@ -103,4 +104,4 @@ def test_reversing_a_volume_takes_a_gpu_one_product_per_level():
     volume = create_volume("full", 4, (60, 107), 4, 4, frame.levels[0])
     with Count() as count:
         volume.reverse([(frame, frame)] * 4)
-    assert count.operations == 4 * 4
+    assert count.operations == 1 + 4 + 4, "the stacked sources and targets, and their products"

@@ -6,7 +6,6 @@ import time
 import weakref
 import zlib
 from collections.abc import Callable, Iterator
-from copy import deepcopy
 from itertools import product
 from pathlib import Path
 from typing import Any
@@ -17,7 +16,7 @@ import torch
 from numpy.typing import NDArray
 from torchvision.models import optical_flow
 
-from helpers import TESTS
+from helpers import TESTS, fake_gpu
 from helpers.raft_clips import assert_same_flow, made_clip, network
 from helpers.slow import slow_except
 from vsodpipe import flows
@@ -81,14 +80,39 @@ def test_a_batch_equals_torchvision(name, networks, states):
     assert engine.tally.take() == (2, 4)
 
 
-def test_the_direct_convolutions_of_a_gpu_equal_torchvision(networks):
-    clip = made_clip(1, 2, 128, 136)
-    raft = stream.StreamingRaft(deepcopy(networks["raft_small"]), torch.float32)
-    source, target = (raft.encode(torch.from_numpy(frame)) for frame in clip)
-    correlation = raft.allocate_volume(1, source)
-    correlation.fill([(source, target)])
-    flow, _ = raft.compute_flow([source], correlation, 2)
-    assert_same_flow(flow[0].permute(1, 2, 0).numpy(), plain(networks["raft_small"], *clip, 2))
+@pytest.mark.parametrize("name", slow_except(["raft_small"], NAMES))
+def test_the_batched_encoders_of_a_gpu_equal_torchvision(name, networks, states, monkeypatch):
+    clip = made_clip(1, 4, 128, 136)
+    clip[1] = clip[1] // 3  # a norm over the batch would notice the darker frame
+    expected = [plain(networks[name], *clip[t : t + 2], 1) for t in range(3)]
+    batches = []
+    run = stream._run_encoder
+    monkeypatch.setattr(stream, "_run_encoder", lambda *a: batches.append(len(a[1])) or run(*a))
+    with fake_gpu.computing():
+        engine = flows.create(name, weights=states[name], updates=1, batch=2, device="cuda")
+        assert_same_flow(list(engine.clip(clip)), expected)
+    assert batches == [3, 2, 1, 1], "features and contexts of two batches"
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("batch", "started_pairs"), [(1, 1), (2, 4)])
+def test_a_gpu_starts_the_next_batch_before_it_delivers_one(states, batch, started_pairs):
+    options = {"weights": states["raft_small"], "updates": 1, "batch": batch, "device": "cuda"}
+    with fake_gpu.computing():
+        engine = flows.create("raft_small", **options)
+        flow = next(engine.clip(made_clip(1, 7, 128, 128)))
+    assert engine.tally.take()[0] == started_pairs and flow.flags.owndata
+
+
+@pytest.mark.slow
+def test_the_operations_of_a_gpu_equal_torchvision(networks, states, monkeypatch):
+    monkeypatch.setattr(stream, "_fold_norms", lambda _: None)  # simulated tensors have no deepcopy
+    clip = made_clip(1, 3, 128, 136)
+    pairs = (clip[:2], clip[1:])
+    expected = [[plain(networks[NAMES[0]], *way, 2) for way in (p, p[::-1])] for p in pairs]
+    with fake_gpu.apple():  # whose tensors take every branch for GPUs, and have values
+        engine = flows.create(NAMES[0], weights=states[NAMES[0]], updates=2, device="mps")
+        assert_same_flow(list(engine.clip(clip, "both")), expected)
 
 
 @pytest.mark.slow
@@ -256,10 +280,10 @@ def test_clips_are_not_held_in_memory(
     alive: list[weakref.ref[Any]] = []
     encode = stream.StreamingRaft.encode
 
-    def noted(self: Any, picture: Any) -> Any:
-        frame = encode(self, picture)
-        alive.append(weakref.ref(frame))
-        return frame
+    def noted(self: Any, images: Any) -> Any:
+        frames = encode(self, images)
+        alive.extend(map(weakref.ref, frames))
+        return frames
 
     monkeypatch.setattr(stream.StreamingRaft, "encode", noted)
     for done, _ in enumerate(make(batch=batch, updates=1).clip(made_clip(4, 9, 16, 16)), 1):
@@ -289,6 +313,27 @@ def test_lower_precision_is_close_and_recorded(
     lengths = np.linalg.norm(expected, axis=-1)
     assert 0 < errors.mean() < 0.05 * lengths.mean()
     assert engine.fingerprint == {**make(device=device).fingerprint, "precision": precision}
+
+
+@pytest.mark.parametrize(
+    ("precision", "is_allowed", "used"),
+    [(None, True, "tf32"), (None, False, "fp32"), ("fp32", True, "fp32"), ("tf32", False, "tf32")],
+)
+def test_the_default_precision_is_that_of_torch(states, precision, is_allowed, used, monkeypatch):
+    def report_switch(*_):
+        raise LookupError("tf32" if torch.backends.cudnn.allow_tf32 else "fp32")
+
+    monkeypatch.setattr(torch.backends.cudnn, "allow_tf32", is_allowed)
+    monkeypatch.setattr(stream, "_run_encoder", report_switch)
+    if precision is None:
+        monkeypatch.delattr(devices, "_set_cudnn_tf32")
+    options = {"weights": states["raft_small"], "device": "cuda", "precision": precision}
+    with fake_gpu.computing():
+        engine = flows.create("raft_small", **options)
+        with pytest.raises(LookupError, match=used):
+            list(engine.clip(made_clip(1, 2, 16, 16)))
+    assert engine.fingerprint["precision"] == used
+    assert torch.backends.cudnn.allow_tf32 == is_allowed
 
 
 def test_tf32_needs_a_gpu_that_has_it(

@@ -89,6 +89,10 @@ def test_large_frames_return_free_memory(
 @pytest.mark.parametrize(
     ("device", "size", "gib", "expected", "note"),
     [
+        ("cuda", (128, 160), 30, (24, "full"), ""),
+        ("cuda", (256, 448), 30, (12, "full"), ""),
+        ("cuda", (256, 448), 0.7, (6, "full"), "because 12 with a full volume"),
+        ("cuda", (480, 856), 30, (4, "full"), ""),
         ("cuda", (1080, 1920), 30, (4, "full"), ""),
         ("cuda", (1080, 1920), 14, (2, "full"), "because 4 with a full volume"),
         ("cuda", (1080, 1920), 7, (1, "full"), "because 4 with a full volume"),
@@ -109,9 +113,26 @@ def test_plan_follows_device_size_and_memory(device, size, gib, expected, note, 
     planner = raft_plan.MemoryPlanner("raft_large", device, None, None, 4, device == "cpu")
     said: list[str] = []
     planner.say = said.append
-    plan = planner.start_plan(size, gap=1)
+    plan = planner.start_plan(raft_plan.PlanRequest(size))
     assert (plan.batch, plan.volume) == expected and plan.bytes <= gib * GIB
     assert len(said) == bool(note) and note in "".join(said)
+
+
+@pytest.mark.parametrize(
+    ("size", "pairs", "batch", "encoder_batch", "counted_mib"),
+    [((256, 256), 16, 16, 32, 544), ((480, 856), 16, 10, 20, 3250), ((1080, 1920), 1, 1, 1, 5849)],
+)
+def test_a_gpu_plans_for_the_pairs_of_a_call_and_their_encoders(
+    size, pairs, batch, encoder_batch, counted_mib, monkeypatch
+):
+    """`counted_mib` is the peak of torch's CUDA allocator."""
+    monkeypatch.setattr(raft_plan, "get_memory_budget", lambda *_: 30 * GIB)
+    planner = raft_plan.MemoryPlanner("raft_large", "cuda", None, None, 4, False)
+    request = raft_plan.PlanRequest(size, pairs=pairs, clips=pairs)
+    plan = planner.choose_plan(request)
+    assert plan.batch == batch and 1 < plan.bytes / 2**20 / counted_mib < 2.1
+    assert planner.choose_encoder_batch(request, plan.batch, plan.volume) == encoder_batch
+    assert planner.choose_encoder_batch(request, 1, "on demand") == 1
 
 
 @pytest.mark.parametrize("device", ["cpu", "cuda"])

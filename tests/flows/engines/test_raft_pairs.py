@@ -14,8 +14,8 @@ class Pairing:
     def __init__(self):
         self.batches = []
 
-    def encode(self, image):
-        return str(image)
+    def encode(self, images):
+        return list(map(str, images))
 
     def allocate_volume(self, pairs, like):
         assert isinstance(like, str)

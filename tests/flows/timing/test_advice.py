@@ -13,6 +13,7 @@ from helpers.videos import render_shot, write_file
 from vsodpipe import commands, flows
 from vsodpipe.errors import VsodpipeError
 from vsodpipe.flows.engines.raft import engine as raft_engine
+from vsodpipe.flows.engines.raft import plan as raft_plan
 from vsodpipe.flows.engines.raft.engine import Raft
 from vsodpipe.flows.timing import advice, trials
 from vsodpipe.store.reader import Store
@@ -63,6 +64,8 @@ def machine(monkeypatch):
     monkeypatch.setattr(raft_engine, "build_network", lambda *_: torch.nn.Identity())
     monkeypatch.setattr(raft_engine, "StreamingRaft", lambda *_: SimpleNamespace(compile=dict))
     monkeypatch.setattr(torch.cuda, "empty_cache", lambda: None)
+    monkeypatch.setattr(torch.backends.cudnn, "allow_tf32", False)
+    monkeypatch.setattr(raft_plan, "_GPU_VIDEO_PIXELS", 0)  # the batches of full-size frames
     with fake_gpu.computing():
         yield machine
 
@@ -161,6 +164,13 @@ def test_an_unstable_pair_is_reported_apart(machine, bright, is_chaotic, gap, is
     assert (words in trial.format_line()) == is_proposed
 
 
+def test_tf32_is_not_tried_as_the_default_and_replaces_no_flow(machine, monkeypatch):
+    trial = list_trials(create(), plan_work(finished=30_000))["--precision tf32"]
+    assert trial.factor == pytest.approx(2)
+    monkeypatch.setattr(torch.backends.cudnn, "allow_tf32", True)
+    assert list(list_trials(create()))[:2] == ["--precision bf16", "--precision fp16"]
+
+
 def test_a_chosen_precision_stays(machine):
     assert list(list_trials(create(precision="tf32"))) == ["--tolerance 0.1"]
 
@@ -184,6 +194,7 @@ def test_random_weights_give_times_but_no_errors(machine):
 
 
 def test_finished_flow_counts_against_another_setting(machine):
+    machine.seconds["tf32"] = 0.15
     (line,) = announce(create(), plan_work(finished=90_000))
     assert "--precision fp16 --tolerance 0.1 --force is 2.0 times as fast" in line
 

@@ -1,0 +1,49 @@
+"""Faster forms, for float32 on a CPU, of the convolutions that are too thin for `winograd`."""
+
+import torch
+import torch.nn.functional as F
+from torch import Tensor, nn
+from torchvision.models.optical_flow import RAFT
+
+
+def replace_thin_convolutions(network: RAFT) -> None:
+    """Replace the last convolution of the flow head, and on x86 those with a 1x1 kernel."""
+    head = network.update_block.flow_head
+    head.conv2 = _FoldedConvolution(head.conv2.weight, head.conv2.bias)
+    is_x86 = torch.backends.cpu.get_cpu_capability().startswith("AVX")
+    if not (is_x86 and torch.backends.mkldnn.is_available()):
+        return
+    for parent in list(network.modules()):
+        for name, child in parent.named_children():
+            if isinstance(child, nn.Conv2d) and child.kernel_size == child.stride == (1, 1):
+                setattr(parent, name, _PointwiseConvolution(child.weight, child.bias))
+
+
+class _FoldedConvolution(nn.Module):
+    """A 3x3 convolution with too few output channels to fill a CPU's vectors.
+
+    One matrix product gives what each pixel adds to its nine neighbours, and `fold` sums these up.
+    """
+
+    def __init__(self, weight: Tensor, bias: Tensor) -> None:
+        super().__init__()
+        self._taps = weight.flip(2, 3).permute(0, 2, 3, 1).flatten(0, 2)
+        self._bias = bias[:, None, None]
+
+    def forward(self, x: Tensor) -> Tensor:
+        contributions = torch.bmm(self._taps.expand(len(x), -1, -1), x.flatten(2))
+        return F.fold(contributions, (x.shape[2], x.shape[3]), 3, padding=1).add_(self._bias)
+
+
+class _PointwiseConvolution(nn.Module):
+    """A 1x1 convolution by oneDNN, which torch would not use with a single thread."""
+
+    def __init__(self, weight: Tensor, bias: Tensor | None) -> None:
+        super().__init__()
+        self._weight = weight
+        self._bias = bias
+
+    def forward(self, x: Tensor) -> Tensor:
+        # Dilation does not change a 1x1 kernel, but it changes torch's choice.
+        dilation = 2 if torch.get_num_threads() == 1 else 1
+        return F.conv2d(x, self._weight, self._bias, dilation=dilation)
