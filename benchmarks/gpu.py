@@ -3,13 +3,14 @@
     python benchmarks/gpu.py [--device cuda] > gpu.md
     python benchmarks/gpu.py --device cpu --small        the same code on tiny sizes
 
-Flow, masks and logits are compared with those of the CPU first, at the precision that the commands
-use; if they differ, their row says so and the exit code is 1. "Idle" is the share of the time in
-which the device computed nothing, by torch's profiler. The clips are synthetic. Inference uses the
-weights that come with vsodpipe and the downloads of `objects`; all other weights are random.
+Flow, masks and logits are compared with those of the CPU first, with flow in fp32; if they differ,
+their row says so and the exit code is 1. "Idle" is the share of the time in which the device
+computed nothing, by torch's profiler. The clips are synthetic. Inference uses the weights that come
+with vsodpipe and the downloads of `objects`; all other weights are random.
 
 The engine is measured in each precision that the GPU has. torchvision's loop always runs under
-PyTorch's defaults, which since Ampere compute convolutions in TF32.
+PyTorch's defaults, which since Ampere compute convolutions in TF32. So do all variants in the table
+of batches, whose frames and flow stay on the device.
 """
 
 from __future__ import annotations
@@ -24,6 +25,7 @@ import tempfile
 import time
 from collections.abc import Callable
 from dataclasses import replace
+from functools import partial
 from itertools import product
 from pathlib import Path
 
@@ -32,7 +34,7 @@ import torch
 from flow import build_untrained_raft, compute_reference_flow, is_same_flow, make_frames
 
 from timing import measure_variants
-from vsodpipe import flows, models, synthetic
+from vsodpipe import FlowEstimator, flows, models, raft, synthetic
 from vsodpipe.datasets import catalogue
 from vsodpipe.flows import job as flow_job
 from vsodpipe.flows.engines.raft.engine import ENGINES
@@ -62,6 +64,8 @@ PREDICTORS = (("objects", "dis"), ("motion", "dis"), ("motion", "raft_small"))
 """Networks and their flow engines; RAFT shares the device with the network."""
 LEAST_IOU = 0.98
 """Of the masks of a device with those of the CPU."""
+MAX_TF32_ERROR = 0.02
+"""Mean difference from torchvision's flow on the same device, as a share of its mean magnitude."""
 unequal: list[str] = []
 """Networks that give other results than on the CPU."""
 
@@ -79,6 +83,7 @@ def main() -> None:
     name = torch.cuda.get_device_name(device) if device.startswith("cuda") else device
     print(f"{name}, {platform.machine()}, {cores.count_cores()} cores, torch {torch.__version__}\n")
     print_flow_table(device, chosen.small)
+    print_batch_table(device, chosen.small)
     print_inference_table(device, chosen.small)
     with tempfile.TemporaryDirectory() as folder:
         source = write_dataset(Path(folder), chosen.small)
@@ -127,7 +132,7 @@ def print_flow_table(device: str, small: bool) -> None:
         network = build_untrained_raft(name)
         options = {"weights": network.state_dict(), "updates": updates, "device": device}
         clip = make_frames(3, 128, 136)
-        exact = flows.create(name, **options)
+        exact = flows.create(name, **options, precision="fp32")
         if not is_same_flow(
             np.stack(list(exact.clip(clip))),
             compute_reference_flow(network, clip, updates),
@@ -161,6 +166,47 @@ def print_flow_table(device: str, small: bool) -> None:
             print(f"{row} {ours:.3g} | {waited} | {theirs:.3g} | {ours / theirs:.2f} |", flush=True)
 
 
+def print_batch_table(device: str, small: bool) -> None:
+    shapes = [(2, 128, 136)] if small else [(1, 256, 256), (16, 256, 256), (4, 480, 856)]
+    updates, rounds = (2, 1) if small else (12, 20)
+    print("\n| batches of pairs | torchvision, pairs/s | FlowEstimator, x | vsodpipe.raft, x |")
+    print("| --- | ---: | ---: | ---: |")
+    for name, (count, height, width) in product(ENGINES, shapes):
+        frames = torch.from_numpy(np.stack(make_frames(count + 1, height, width)))
+        frames = frames.to(device).movedim(-1, 1).contiguous() / 127.5 - 1
+        row = f"| {name}, {count} x {height}x{width} |"
+        variants = build_batch_variants(name, frames[:-1], frames[1:], updates)
+        expected, *found = (run() for run in variants.values())
+        limit = MAX_TF32_ERROR * expected.abs().mean()
+        if not all((flow - expected).abs().mean() <= limit for flow in found):
+            unequal.append(f"batches of {name}")
+            print(f"{row} differs from torchvision's flow | | |", flush=True)
+            continue
+        theirs, *ours = measure_variants(variants, rounds).values()
+        ratios = " | ".join(f"{theirs / seconds:.2f}" for seconds in ours)
+        print(f"{row} {count / theirs:.3g} | {ratios} |", flush=True)
+
+
+def build_batch_variants(
+    name: str, first: torch.Tensor, second: torch.Tensor, updates: int
+) -> dict[str, Callable[[], torch.Tensor]]:
+    """Return functions that compute the flow of frames in -1..1, and wait for their device."""
+    network = build_untrained_raft(name).to(first.device)
+    state = network.state_dict()
+    estimate = FlowEstimator(name, value_range=(-1, 1), weights=state, updates=updates)
+    replacement = getattr(raft, name)().to(first.device).eval()
+    replacement.load_state_dict(state)
+
+    @torch.no_grad()
+    def run(model: Callable) -> torch.Tensor:
+        flow = estimate(first, second) if model is estimate else model(first, second, updates)[-1]
+        synchronize_device(first.device.type)
+        return flow
+
+    by_title = {"torchvision": network, "FlowEstimator": estimate, "vsodpipe.raft": replacement}
+    return {title: partial(run, model) for title, model in by_title.items()}
+
+
 def print_inference_table(device: str, small: bool) -> None:
     """Run what `vsodpipe predict` runs: from frames to maps, with the flow on the way."""
     print("\n| predict, flow included | IoU with the CPU's masks | frames/s |")
@@ -170,6 +216,7 @@ def print_inference_table(device: str, small: bool) -> None:
     for name, engine in PREDICTORS:
         options = {"engine": engine, "size": (64, 96) if small else None}
         if engine != "dis":
+            options["precision"] = "fp32"
             options["weights"] = build_untrained_raft(engine).state_dict()
         on_cpu, on_device = (Predictor(name, device=where, **options) for where in ("cpu", device))
         expected, masks = (np.stack(list(run(frames[:9]))) > 0.5 for run in (on_cpu, on_device))

@@ -11,6 +11,7 @@ MODULES = (
     "vsodpipe.models",
     "vsodpipe.models.checkpoint",
     "vsodpipe.predict.crf",
+    "vsodpipe.raft",
     "vsodpipe.store.reader",
 )
 METHODS = {
@@ -19,7 +20,7 @@ METHODS = {
     "Predictor": ("__call__",),
     "Scores": ("update", "compute", "per_video", "per_object", "reset"),
     "Store": ("read", "read_clip", "read_into", "frames"),
-    "FlowEstimator": ("__call__",),
+    "FlowEstimator": ("__call__", "to"),
 }
 """The public methods of the classes; their other methods serve the package itself."""
 
@@ -30,6 +31,7 @@ def list_public_names() -> Iterator[tuple[str, Any]]:
     for module in map(import_module, MODULES):
         for name in module.__all__:
             value = getattr(module, name)
-            if callable(value) and value not in seen:
+            is_own = callable(value) and not value.__module__.startswith("torchvision")
+            if is_own and value not in seen:
                 seen.append(value)
                 yield f"{module.__name__}.{name}", value

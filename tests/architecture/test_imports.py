@@ -15,8 +15,8 @@ from helpers.package import nodes, sources
 
 WINGS = (
     *("environment", "redaction", "errors", "arrays", "record_files"),
-    *("synthetic", "runtime", "io", "datasets"),
-    *("flows", "manifest", "models", "store", "resolve", "provenance", "stats", "curate", "score"),
+    *("synthetic", "runtime", "io", "datasets", "flows", "raft"),
+    *("manifest", "models", "store", "resolve", "provenance", "stats", "curate", "score"),
     *("stream", "predict", "pack", "train", "report", "run", "demo", "doctor", "cli", "commands"),
     *("service", "__main__"),
 )

@@ -1,4 +1,4 @@
 """RAFT for whole videos: encodes every frame once and adapts to the available memory.
 
-Read `engine` first.
+Read `engine` first. `adapter` and `equivalence` serve `vsodpipe.raft`.
 """

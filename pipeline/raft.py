@@ -1,0 +1,149 @@
+"""A replacement for `torchvision.models.optical_flow` that infers with the RAFT of vsodpipe.
+
+    from vsodpipe.raft import Raft_Large_Weights, raft_large
+
+    model = raft_large(weights=Raft_Large_Weights.DEFAULT).eval()
+    with torch.no_grad():
+        flow = model(first, second)[-1]
+
+For clips, frames of any size and other engines, use `vsodpipe.FlowEstimator`.
+"""
+
+import os
+from collections.abc import Callable
+from typing import Any, Self
+
+from torch import Tensor
+from torchvision.models import optical_flow
+from torchvision.models.optical_flow import Raft_Large_Weights as Raft_Large_Weights
+from torchvision.models.optical_flow import Raft_Small_Weights as Raft_Small_Weights
+
+from vsodpipe.flows.engines.raft import adapter, equivalence
+from vsodpipe.flows.engines.raft.weights import NETWORKS, build_network, load_weights
+
+__all__ = ["RAFT", "Raft_Large_Weights", "Raft_Small_Weights", "raft_large", "raft_small"]
+
+
+class RAFT(optical_flow.RAFT):
+    """torchvision's RAFT, with its parameters, errors, and list of the flow after each iteration.
+
+    In eval mode, when no gradient is needed, a call runs the engine of vsodpipe, which gives the
+    same flow up to rounding. The engine has a rearranged copy of the weights. Each call compares
+    the weights by value, and renews that copy after any change.
+
+    A call runs torchvision's own `forward` in these cases:
+
+    - The model or one of its parts is in training mode.
+    - Gradients are enabled, and a frame or a parameter requires one.
+    - The call is compiled, exported, traced, scripted, or transformed by `torch.func`.
+    - A part has a hook, was replaced, or has other settings or patched methods. This includes the
+      replicas that `DataParallel` makes for several GPUs.
+    - Frames or weights are not plain float32 tensors, autocast is on, or a CPU is set to multiply
+      float32 matrices in bf16.
+    - torchvision refuses the arguments, or there is no pair or no iteration.
+
+    Args:
+        feature_encoder: As in torchvision.
+        context_encoder: As in torchvision.
+        corr_block: As in torchvision. The engine does not fill its `corr_pyramid`.
+        update_block: As in torchvision.
+        mask_predictor: As in torchvision.
+
+    Raises:
+        ValueError: From a call, if the sides of the frames differ, are below 128, or are not
+            divisible by 8.
+
+    Examples:
+        >>> from vsodpipe.raft import RAFT, raft_small
+        >>> isinstance(raft_small(), RAFT)
+        True
+    """
+
+    def forward(self, image1: Tensor, image2: Tensor, num_flow_updates: int = 12) -> list[Tensor]:
+        """Return the flow after each iteration, (B, 2, H, W), for frames (B, 3, H, W) in -1..1."""
+        if equivalence.can_use_engine(self, image1, image2, num_flow_updates):
+            return adapter.compute_flows(self, image1, image2, num_flow_updates)
+        return super().forward(image1, image2, num_flow_updates)
+
+    def __prepare_scriptable__(self) -> optical_flow.RAFT:  # torch.jit.script compiles the result
+        plain = optical_flow.RAFT(**equivalence.get_parts(self))
+        plain.training = self.training
+        return plain
+
+    def _apply(self, fn: Callable[[Tensor], Tensor], recurse: bool = True) -> Self:
+        super()._apply(fn, recurse)
+        adapter.release_if_moved(self)  # programs call `cpu()` to free the GPU
+        return self
+
+
+def raft_large(
+    *,
+    weights: Raft_Large_Weights | str | os.PathLike[str] | None = None,
+    progress: bool = True,
+    **kwargs: Any,
+) -> RAFT:
+    """Return RAFT-large in training mode, as torchvision's function of this name does.
+
+    Args:
+        weights: Weights of torchvision, their name, or a checkpoint of torchvision or of RAFT's
+            authors, such as `raft-things.pth`. As in torchvision, None gives random weights.
+        progress: Whether a download shows a progress bar.
+        **kwargs: Further arguments of torchvision's function.
+
+    Returns:
+        The model.
+
+    Raises:
+        WeightsError: If a file is missing, or has no weights of this network.
+
+    Examples:
+        >>> from vsodpipe.raft import raft_large
+        >>> model = raft_large(weights="DEFAULT").eval()  # doctest: +SKIP
+    """
+    return _build_model("raft_large", weights, progress=progress, **kwargs)
+
+
+def raft_small(
+    *,
+    weights: Raft_Small_Weights | str | os.PathLike[str] | None = None,
+    progress: bool = True,
+    **kwargs: Any,
+) -> RAFT:
+    """Return RAFT-small in training mode, as torchvision's function of this name does.
+
+    Args:
+        weights: Weights of torchvision, their name, or a checkpoint of torchvision or of RAFT's
+            authors, such as `raft-small.pth`. As in torchvision, None gives random weights.
+        progress: Whether a download shows a progress bar.
+        **kwargs: Further arguments of torchvision's function.
+
+    Returns:
+        The model.
+
+    Raises:
+        WeightsError: If a file is missing, or has no weights of this network.
+
+    Examples:
+        >>> from vsodpipe.raft import raft_small
+        >>> model = raft_small(weights="raft-small.pth").eval()  # doctest: +SKIP
+    """
+    return _build_model("raft_small", weights, progress=progress, **kwargs)
+
+
+def _build_model(name: str, weights: Any, **options: Any) -> RAFT:
+    is_file = _names_file(weights)
+    if weights is not None and not is_file:  # torchvision refuses None beside `pretrained`
+        options["weights"] = weights
+    network = NETWORKS[name](**options)
+    if is_file:
+        state, source, _, _ = load_weights(name, os.fspath(weights))
+        network.load_state_dict(build_network(name, state, source).state_dict())
+    return RAFT(**equivalence.get_parts(network))
+
+
+def _names_file(weights: object) -> bool:
+    """Return whether `weights` is a path. A misspelt name gets torchvision's error."""
+    if not isinstance(weights, str):
+        return isinstance(weights, os.PathLike)
+    member = weights.removeprefix("Raft_Large_Weights.").removeprefix("Raft_Small_Weights.")
+    return not member.isidentifier() or os.path.isfile(weights)
