@@ -100,7 +100,7 @@ def export(model):
         scripted = torch.jit.script(model)(*pair, 1) if HAS_TORCHSCRIPT else []
         compiled = torch.compile(model, backend="eager", fullgraph=True)(*pair, 1)
         exported = torch.export.export(model, (*pair, 1)).module()(*pair, 1)
-    return scripted + compiled + exported
+    return scripted + compiled + exported + infer(model)
 
 
 ENGINE_CALLS = {
@@ -118,7 +118,7 @@ ENGINE_CALLS = {
     ("name", "program", "engine_calls"),
     [
         ("raft_small", infer, 1),
-        pytest.param("raft_small", export, 0, marks=pytest.mark.slow),
+        pytest.param("raft_small", export, 1, marks=pytest.mark.slow),
         *(
             pytest.param(name, *case, marks=pytest.mark.slow)
             for name in NAMES

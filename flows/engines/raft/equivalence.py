@@ -6,6 +6,7 @@ of a new `raft_large` or `raft_small`. The docstring of `vsodpipe.raft.RAFT` lis
 
 from collections.abc import Iterator
 from functools import cache
+from inspect import isfunction
 from numbers import Integral
 from operator import attrgetter
 from typing import Any
@@ -100,11 +101,13 @@ def _has_lower_precision(device: torch.device) -> bool:
     return torch.get_float32_matmul_precision() == "medium"
 
 
-def _list_functions() -> Iterator[Any]:
-    """Yield the functions and methods that torchvision's module of RAFT has now."""
-    for value in vars(raft).values():
-        is_own_class = isinstance(value, type) and value.__module__ == raft.__name__
-        yield from filter(callable, vars(value).values() if is_own_class else [value])
+def _list_functions() -> Iterator[tuple[Any, str, Any]]:
+    """Yield owner, name and value of the functions and methods in torchvision's module of RAFT."""
+    classes = [value for value in vars(raft).values() if isinstance(value, type)]
+    for owner in (raft, *(value for value in classes if value.__module__ == raft.__name__)):
+        for name, value in vars(owner).items():
+            if isfunction(value) and not name.startswith("__"):  # torch.compile adds such names
+                yield owner, name, value
 
 
 _ORIGINAL_FUNCTIONS = list(_list_functions())
@@ -115,7 +118,7 @@ def _is_patched() -> bool:
     registry = nn.modules.module
     if registry._global_forward_hooks or registry._global_forward_pre_hooks:
         return True
-    return list(_list_functions()) != _ORIGINAL_FUNCTIONS
+    return any(vars(owner).get(name) is not value for owner, name, value in _ORIGINAL_FUNCTIONS)
 
 
 def _is_like(value: Any, original: Any) -> bool:
