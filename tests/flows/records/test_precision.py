@@ -34,7 +34,8 @@ class Machine:
         self.used = []
 
     def clip(self, engine, frames, direction="forward", gap=1):
-        if direction == "forward":  # the last frame of a video gets a backward clip
+        frames = list(frames)
+        if len(frames) > 2:  # the last frame of a video gets a clip of its own
             self.used.append(engine.fingerprint["precision"])
         return flows.pairwise(
             lambda a, _: a[..., :2] / np.float32(50), frames, direction, gap, least=1

@@ -194,7 +194,7 @@ def test_random_weights_give_times_but_no_errors(machine):
 
 
 def test_finished_flow_counts_against_another_setting(machine):
-    machine.seconds["tf32"] = 0.15
+    machine.seconds["tf32"] = 0.2  # which would keep the finished flow
     (line,) = announce(create(), plan_work(finished=90_000))
     assert "--precision fp16 --tolerance 0.1 --force is 2.0 times as fast" in line
 
