@@ -42,12 +42,7 @@ class RAFT(optical_flow.RAFT):
       float32 matrices in bf16.
     - torchvision refuses the arguments, or there is no pair or no iteration.
 
-    Args:
-        feature_encoder: As in torchvision.
-        context_encoder: As in torchvision.
-        corr_block: As in torchvision. The engine does not fill its `corr_pyramid`.
-        update_block: As in torchvision.
-        mask_predictor: As in torchvision.
+    The constructor is torchvision's. The engine does not fill `corr_block.corr_pyramid`.
 
     Raises:
         ValueError: From a call, if the sides of the frames differ, are below 128, or are not

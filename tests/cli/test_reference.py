@@ -30,7 +30,7 @@ def test_a_docstring_has_its_sections(name):
     sections = dict(zip(parts[1::2], parts[2::2], strict=True))
     assert "Examples" in sections
     assert ("Raises" in sections) == (value.__name__ not in RAISE_NOTHING)
-    if value.__name__ == "Flow":  # a type of tensor
+    if value.__name__ in ("Flow", "RAFT"):  # their constructors are those of other libraries
         return
     signature = inspect.signature(value)
     described = re.findall(r"(?m)^    \**(\w+):", sections.get("Args", ""))
