@@ -27,7 +27,7 @@ from vsodpipe.flows.compute.video_plan import (
     count_entries,
     hash_sources,
     index_video_flow_files,
-    is_intact,
+    is_done,
 )
 from vsodpipe.flows.engines.resized import unwrap_engine
 from vsodpipe.flows.flow_options import (
@@ -125,7 +125,7 @@ def compute_video_flow(
         VsodpipeError: If entries are missing at the end.
     """
     with ExitStack() as stack:
-        open_outputs = _open_drafts(task.video, options, task.pending_outputs, stack, say)
+        open_outputs = _open_drafts(task, options, stack, say)
         if not open_outputs:
             return WrittenFlow(
                 task.entry_count, largest_motion=0.0, still_count=0, was_up_to_date=True
@@ -145,36 +145,34 @@ def compute_video_flow(
 
 
 def _open_drafts(
-    video: VideoFiles,
+    task: FlowTask,
     options: FlowOptions,
-    todo: Sequence[Output],
     stack: ExitStack,
     say: Callable[[str], None],
 ) -> list[OpenOutput]:
     """Open a draft of each folder still to be written. Closing `stack` publishes the drafts."""
+    video = task.video
     source_digests = hash_sources(video)
     open_outputs = []
     # in the same order in all processes, or they could deadlock
-    for output in sorted(todo, key=lambda output: output.folder):
+    for output in sorted(task.pending_outputs, key=lambda output: output.folder):
         record = make_derived_record({**output.metadata, "source": source_digests})
         if options.engine_files:
             get_details(record)["files"] = options.engine_files
         hash_inputs = partial(hash_sources, video)
-        is_whole = partial(is_intact, video, output, force=True)
+
+        def is_reusable(say: Callable[[str], None], output: Output = output) -> bool:
+            # Another job may have written the folder since `plan_tasks` has checked it.
+            return is_done(video, output, force=task.force, made_from=source_digests, say=say)
+
         record_file = output.record_file
         if output.shared_video_name:  # all videos have their flow images in one folder
             draft_context = shared_folder.build_result(
-                record_file, output.shared_video_name, record, hash_inputs, is_whole, say
+                record_file, output.shared_video_name, record, hash_inputs, is_reusable, say
             )
-        else:  # with force, since `plan_tasks` has checked the existing flow
-            draft_context = derived.build_result(
-                record_file,
-                record,
-                hash_inputs,
-                force=True,
-                resume=True,
-                is_whole=is_whole,
-                say=say,
+        else:
+            draft_context = derived.build_result_with(
+                output.folder, record, hash_inputs, is_reusable, resume=True, say=say
             )
         draft = stack.enter_context(draft_context)
         if draft is None:  # the folder is already complete
@@ -244,6 +242,7 @@ def _complete_record(folder: OpenOutput, video: VideoFiles, written_flow: Writte
     facts["cuts"] = written_flow.cuts.get(video.name, [])
     files = index_video_flow_files(video, folder.output.format_name, folder.draft)
     facts["content"] = read_fingerprint(files)
+    (folder.draft / record_files.FLOW).write_bytes(folder.record.dump())
 
 
 def find_video_cuts(video: VideoFiles) -> list[str]:

@@ -15,7 +15,8 @@ from typing import Any
 
 from vsodpipe import record_files
 from vsodpipe.datasets.catalogue import DatasetFolder, VideoFiles
-from vsodpipe.errors import DataError
+from vsodpipe.datasets.naming import folders
+from vsodpipe.errors import DataError, shell
 from vsodpipe.flows import Engine
 from vsodpipe.flows.compute import pairs as flow_pairs
 from vsodpipe.flows.files import read_flo, read_kitti
@@ -25,7 +26,7 @@ from vsodpipe.flows.records import record as flow_record
 from vsodpipe.flows.records.record import FlowMetadata, FlowSettings
 from vsodpipe.io import derived, images
 from vsodpipe.io import video as video_files
-from vsodpipe.io.files import is_being_made
+from vsodpipe.io.files import is_being_made, shorten_path
 from vsodpipe.io.fingerprints import compute_digests, compute_fingerprints, read_fingerprint
 
 
@@ -57,6 +58,8 @@ class FlowTask:
     """The outputs that still have to be written."""
     entry_count: int
     """The number of flow fields per folder; only an estimate for a video file."""
+    force: bool = False
+    """Whether flow with other settings, or of another video, may be replaced."""
 
 
 def plan_tasks(
@@ -81,7 +84,7 @@ def plan_tasks(
             output for output in all_outputs if not is_complete(output) or _has_leftovers(output)
         )
         frame_count = video_files.length(video.file) if video.file else len(video.frames)
-        tasks.append(FlowTask(video, all_outputs, todo, count_entries(frame_count, options)))
+        tasks.append(FlowTask(video, all_outputs, todo, count_entries(frame_count, options), force))
     for task in tasks:
         # The length of a video file is only known once it has been read.
         if task.pending_outputs and task.video.file is None:
@@ -200,14 +203,28 @@ def is_done(
     if output.shared_video_name and not output.record_file.is_file():
         shared_folder.check_is_free(output.record_file, output.shared_video_name)
         return False
-    return derived.can_reuse_result(
-        output.record_file,
-        flow_record.make_derived_record({**output.metadata, "source": made_from}),
-        force=force,
-        chosen=video.flow_is_elsewhere,
-        is_whole=partial(is_intact, video, output, force=force, say=say),
-        say=say,
-    )
+    try:
+        return derived.can_reuse_result(
+            output.record_file,
+            flow_record.make_derived_record({**output.metadata, "source": made_from}),
+            force=force,
+            chosen=video.flow_is_elsewhere,
+            is_whole=partial(is_intact, video, output, force=force, say=say),
+            say=say,
+        )
+    except derived.OtherInputsError as error:
+        if video.flow_inner:  # the video has its own folder already
+            raise
+        out = video.flow_base if video.flow_is_here else video.flow_base.parent
+        name = video.name
+        if video.frames and folders.guess_kind(Path(name)) == "img":  # such as bear/RGB
+            name = video.frames[0].img.absolute().parent.parent.name
+        # not inside `out`, which is replaced as a whole when its own video changes
+        own_folder = shorten_path(Path(f"{os.path.abspath(out)}-{name}"))
+        raise DataError(
+            f"{output.folder}: holds results for other inputs. Choose another folder for each "
+            f"video, such as {shell('--out', own_folder)}, or use --force to replace them."
+        ) from error
 
 
 def is_intact(

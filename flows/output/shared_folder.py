@@ -51,7 +51,7 @@ def build_result(
     video: str,
     record: derived.Record,
     inputs: Callable[[], Mapping[str, str]],
-    is_whole: Callable[[derived.Record], bool],
+    is_reusable: Callable[[Callable[[str], None]], bool],
     say: Callable[[str], None],
 ) -> Iterator[Path | None]:
     """Yield a temporary folder for the images, or None if the existing flow is up to date.
@@ -63,16 +63,9 @@ def build_result(
         video: The name of the video.
         record: The settings and input hashes to save.
         inputs: Hashes the frames again, to detect that they have changed meanwhile.
-        is_whole: Returns whether the files of an existing record are intact.
+        is_reusable: Returns whether the existing flow can stay; its argument reports why not.
         say: Prints notes.
     """
-
-    def is_reusable(say: Callable[[str], None]) -> bool:
-        existing_record = derived.read_record(record_file)
-        return existing_record is not None and derived.can_reuse_record(
-            record_file, existing_record, record, force=True, is_whole=is_whole, say=say
-        )
-
     # The lambda disables the usual final check for changed frames, which would come too late.
     # `check_unchanged` below does it before any image is replaced.
     with derived.build_result_with(
@@ -99,7 +92,6 @@ def build_result(
         for file in folders.list_images(draft):  # their writer has already synced them
             os.replace(file, record_file.with_name(file.name))
         sync.sync_path(record_file.parent)
-        (draft / record_files.FLOW).write_bytes(record.dump())
 
 
 def _remove_images(folder: Path, video: str) -> None:

@@ -35,6 +35,10 @@ from vsodpipe.io.files import (
 )
 
 
+class OtherInputsError(DataError):
+    """A folder that the user has chosen holds the result of other inputs."""
+
+
 @dataclass(frozen=True)
 class Record:
     """The provenance of a result folder."""
@@ -222,7 +226,7 @@ def can_reuse_record(
         )
     if changed := list_changed_keys(found.inputs, inputs):
         if chosen and not force and 2 * len(changed) > len({**found.inputs, **inputs}):
-            raise DataError(
+            raise OtherInputsError(
                 f"{folder}: holds results for other inputs. "
                 "Choose another folder, or use --force to replace them."
             )

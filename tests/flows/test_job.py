@@ -153,6 +153,27 @@ def test_a_chosen_folder_keeps_the_flow_of_another_video(root: Path, quiet: Repo
     assert {file: file.read_bytes() for file in out.iterdir()} != before
 
 
+@pytest.mark.parametrize(
+    ("video", "tail", "refusal"),
+    [("b", "zero", "for each video, such as --out .*flows-b"), ("a", "repeat", "other settings")],
+)
+def test_flow_that_appears_after_the_planning_is_kept(
+    root, quiet, monkeypatch, video, tail, refusal
+):
+    out = root / "flows"
+    first, second = (
+        flow_video.redirect_flow(catalogue.find(str(root / "S" / name / "RGB"), root), out)
+        for name in ("a", video)
+    )
+    tasks = flow_video.plan_tasks(second, Difference(), FlowOptions(tail=tail), force=False)
+    flow_job.compute_dataset_flow(first, Difference(), FlowOptions(tail="zero"), quiet)
+    before = {file: file.read_bytes() for file in out.iterdir()}
+    monkeypatch.setattr(flow_job, "plan_tasks", lambda *_, **__: tasks)
+    with pytest.raises(DataError, match=refusal):
+        flow_job.compute_dataset_flow(second, Difference(), FlowOptions(tail=tail), quiet)
+    assert {file: file.read_bytes() for file in out.iterdir()} == before
+
+
 def test_missing_frames_are_reported(root: Path, capsys: pytest.CaptureFixture[str]) -> None:
     frames = root / "S/a/RGB"
     for number in range(5, 9):
