@@ -50,9 +50,9 @@ class Stop:
 
 @contextmanager
 def catch_stop_signals(say: Callable[[str], None]) -> Iterator[Stop]:
-    """Yield a Stop that the first signal sets; a second Ctrl-C or SIGTERM interrupts at once.
+    """Yield a Stop that the first signal sets; only Ctrl-C then interrupts at once.
 
-    A scheduler's notice may come twice, or be followed by its SIGTERM, without preventing the save.
+    Other signals may repeat: Slurm sends SIGTERM to every process, and torchrun passes its own on.
     """
     stop = Stop()
     if threading.current_thread() is not threading.main_thread():
@@ -67,14 +67,12 @@ def catch_stop_signals(say: Callable[[str], None]) -> Iterator[Stop]:
     def request_stop(number: int, frame: FrameType | None) -> None:
         is_repeated = stop.requested
         stop.requested = True
-        restore_handlers(
-            [signal.SIGINT] if number in PREEMPTION_SIGNALS else [signal.SIGINT, signal.SIGTERM]
-        )
+        restore_handlers([signal.SIGINT])
         if is_repeated:
             return
         if isinstance(ctrl_c := handlers[signal.SIGINT], InterruptHandler):
             ctrl_c.pressed = time.monotonic()  # so that a double tap does not prevent the saving
-        say("stopping after this step; everything is saved (press Ctrl-C again to stop at once)")
+        say("stopping after this step to save a checkpoint (press Ctrl-C again to stop at once)")
 
     for number in STOP_SIGNALS:
         signal.signal(number, request_stop)

@@ -12,6 +12,7 @@ import time
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, field
+from typing import NoReturn
 
 from vsodpipe.models import optimisers
 from vsodpipe.runtime import devices
@@ -33,6 +34,9 @@ from vsodpipe.train.step import (
 
 SAVE_SECONDS = 300.0
 """Maximum time between two saves of last.pt."""
+VALIDATION_SAVE_SECONDS = 30.0
+"""Training time from which last.pt is saved before a validation. A signal does not end a
+validation, which may take longer than a scheduler waits before it kills the job."""
 
 
 @contextmanager
@@ -102,7 +106,7 @@ class StageTrainer:
         if epoch + 1 < run.stage.epochs or run.later_steps:
             (stop_share,) = run.job.ranks.all_reduce_mean([self.stop.requested])
             if stop_share > 0:  # a signal arrived during the validation
-                raise KeyboardInterrupt
+                self._stop_after_saving()
         if self.are_leaks_deferred and epoch == self.start.epoch:
             leaks.report_leaks(run, may_defer=False)
 
@@ -146,15 +150,25 @@ class StageTrainer:
         """Save after the step at `position` if a signal asks to stop, or SAVE_SECONDS are over."""
         run = self.run
         is_last_step = position.step + 1 == run.clips.steps()
-        epoch_end_saves = is_last_step and not run.needs_validation(position.epoch)
-        is_overdue = time.monotonic() - self.saved_at > SAVE_SECONDS and not epoch_end_saves
+        unsaved_seconds = time.monotonic() - self.saved_at
+        if not is_last_step:
+            is_overdue = unsaved_seconds > SAVE_SECONDS
+        elif run.needs_validation(position.epoch):
+            is_overdue = unsaved_seconds > min(SAVE_SECONDS, VALIDATION_SAVE_SECONDS)
+        else:
+            is_overdue = False  # `save_epoch` follows at once
         # If one rank stops or saves, all must. A mean above 0 says that some rank has the flag.
         stop_share, overdue_share = run.job.ranks.all_reduce_mean([self.stop.requested, is_overdue])
         if stop_share > 0 or overdue_share > 0:
             self.log.log_pending()
             self._save_last(run.advance_step(position))
         if stop_share > 0:
-            raise KeyboardInterrupt
+            self._stop_after_saving()
+
+    def _stop_after_saving(self) -> NoReturn:
+        self.run.reporter.say(f"saved {self.run.job.last}")
+        self.run.job.ranks.barrier()  # a launcher may kill rank 0 as soon as another rank exits
+        raise KeyboardInterrupt
 
     def _save_last(self, resume_at: Position) -> None:
         self.log.events.flush()

@@ -88,7 +88,7 @@ def assert_same_weights(run, other):
 
 STOPS = [
     [signal.SIGINT],
-    [signal.SIGTERM],
+    [signal.SIGTERM, signal.SIGTERM],
     *([n, n, signal.SIGTERM] for n in signals.PREEMPTION_SIGNALS),
 ]
 
@@ -98,7 +98,7 @@ STOPS = [
 def test_the_same_command_continues(train, monkeypatch, numbers):
     train("--run", "whole")
     signal_once(monkeypatch, epoch_loop, "train_step", *numbers)
-    train("--run", "run", code=130)
+    assert "saved run/checkpoints/last.pt" in train("--run", "run", code=130)
     assert "continuing stage train at epoch 1, step 2" in train("--run", "run")
     assert_same_weights("run", "whole")
     assert "run is finished" in train("--run", "run")

@@ -92,15 +92,19 @@ def test_checkpoints_events_and_logs_follow_the_progress(interrupted, monkeypatc
 
 
 @pytest.mark.parametrize(
-    "seconds, expected",
+    "seconds, before_validation, expected",
     [
-        (300, [(0, 0, 0), (0, 1, 0), (1, 0, 0)]),
-        (-1, [(0, 0, 0), (0, 0, 1), (0, 1, 0), (0, 1, 1), (0, 1, 2), (1, 0, 0)]),
+        (300, 300, [(0, 0, 0), (0, 1, 0), (1, 0, 0)]),
+        (300, -1, [(0, 0, 0), (0, 1, 0), (0, 1, 2), (1, 0, 0)]),
+        (-1, 300, [(0, 0, 0), (0, 0, 1), (0, 1, 0), (0, 1, 1), (0, 1, 2), (1, 0, 0)]),
     ],
 )
-def test_a_run_saves_after_each_epoch_and_when_overdue(job, quiet, monkeypatch, seconds, expected):
+def test_a_run_saves_after_each_epoch_and_when_overdue(
+    job, quiet, monkeypatch, seconds, before_validation, expected
+):
     save_last = Mock()
     monkeypatch.setattr(epoch_loop, "SAVE_SECONDS", seconds)
+    monkeypatch.setattr(epoch_loop, "VALIDATION_SAVE_SECONDS", before_validation)
     monkeypatch.setattr(run_folder, "save_last", save_last)
     stage = job.stages[0]
     stage = replace(stage, validate=replace(stage.validate, every=2))
