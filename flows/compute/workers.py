@@ -1,13 +1,14 @@
 """Create and cache flow engines on the workers of a dask cluster.
 
-The client sends an `EngineSpec` instead of an engine. Each worker thread builds an engine from it,
-on its share of the GPUs and memory, and keeps that for the next video. `require_engine` also checks
-that the engine's fingerprint (all settings that affect the flow) equals the client's.
+The client sends an `EngineSpec` instead of an engine. Each worker builds an engine from it, on its
+share of the GPUs and memory, and keeps that for the next video. `require_engine` also checks that
+the engine's fingerprint (all settings that affect the flow) equals the client's.
 """
 
 import socket
 import threading
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
 from dataclasses import dataclass, field
 from typing import Any
 
@@ -23,12 +24,14 @@ class EngineSpec:
     name: str
     options: Mapping[str, Any] = field(default_factory=dict)
     threads: int | None = None
-    """Threads per engine; None for the default of its libraries."""
+    """Threads per engine; None for the cores of its worker."""
     workers_per_machine: int = 1
     """Workers per machine, which share the memory of its CPU or GPUs."""
 
 
-# One engine per thread, since engines need not be thread-safe.
+# Engines need not be thread-safe. One with a device plans with all memory of that, so the tasks of
+# a worker take turns with it. Of any other engine, each thread has its own.
+_worker_states: dict[int | None, dict[str, Any]] = {}
 _thread_state = threading.local()
 # Python 3.11 cannot parse source code in two threads at once, which `flows.create` does.
 _creation_lock = threading.Lock()
@@ -37,15 +40,33 @@ _creation_lock = threading.Lock()
 def get_engine(spec: EngineSpec) -> flows.Engine:
     """Return the cached engine of this worker, and tell the client on which device it computes."""
     key = repr((spec.name, sorted(spec.options.items()), spec.threads))
-    if getattr(_thread_state, "key", None) != key:
-        _thread_state.__dict__.clear()  # frees the memory of the last job's engine
+    if "device" in spec.options:
+        cluster.reserve_worker(_use_torch_threads)
+        state = _worker_states.setdefault(cluster.get_worker_number(), {})
+    else:
+        state = vars(_thread_state)
+    if state.get("key") != key:
+        state.clear()  # frees the memory of the last job's engine
         with _creation_lock:
-            _thread_state.engine, _thread_state.device = _create_engine(spec)
-        _thread_state.key = key
-    if _thread_state.device is not None:
-        cluster.report_device(_thread_state.device)
-    engine: flows.Engine = _thread_state.engine
+            state["engine"], state["device"] = _create_engine(spec)
+        state["key"] = key
+    if state["device"] is not None:
+        cluster.report_device(state["device"])
+    engine: flows.Engine = state["engine"]
     return engine
+
+
+@contextmanager
+def _use_torch_threads(count: int) -> Iterator[None]:
+    """Set torch's threads during the block, since dask starts its workers with a single one."""
+    import torch
+
+    previous_count = torch.get_num_threads()
+    torch.set_num_threads(count)
+    try:
+        yield
+    finally:
+        torch.set_num_threads(previous_count)
 
 
 def _create_engine(spec: EngineSpec) -> tuple[flows.Engine, str | None]:

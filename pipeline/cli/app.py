@@ -21,8 +21,9 @@ from vsodpipe.cli import choices, completion, help_page, local_paths, windows_ar
 from vsodpipe.errors import UsageError
 from vsodpipe.redaction import redact
 from vsodpipe.runtime.global_state import pause_garbage_collection
+from vsodpipe.runtime.launcher import read_launch
 from vsodpipe.runtime.outcome import Outcome
-from vsodpipe.runtime.progress import Reporter, escape_unprintable, is_main_process
+from vsodpipe.runtime.progress import Reporter, escape_unprintable
 from vsodpipe.runtime.tables import print_tables
 
 Function = TypeVar("Function", bound=Callable[..., Any])
@@ -264,8 +265,10 @@ def command(
                 outcome = run_job(job_options, reporter)
             else:
                 outcome = function(reporter=reporter, **options)
-            if is_main_process():
+            if not _leaves_output_to_rank_0(name or function.__name__):
                 print_outcome(outcome, reporter, as_json=as_json)
+            elif receive := outcome_receiver.get():  # a call from Python returns its result
+                receive(outcome, Reporter(quiet=True))
 
         signature = _build_signature(function)
         del run.__wrapped__  # typer would read the signature of the function itself
@@ -275,6 +278,12 @@ def command(
         return function
 
     return register
+
+
+def _leaves_output_to_rank_0(command_name: str) -> bool:
+    """Return whether another process prints the result. Tasks of srun only train together."""
+    launch = read_launch()
+    return launch.rank > 0 and (launch.launcher == "torchrun" or command_name == "train")
 
 
 def _build_signature(function: Callable[..., Any]) -> inspect.Signature:
@@ -293,7 +302,7 @@ def _load_job(
     command_name: str, job: str, options: dict[str, Any]
 ) -> tuple[Callable[..., Outcome], Any]:
     """Import a job, and build its options, which have the names of the command's parameters."""
-    is_rank = "WORLD_SIZE" in os.environ  # ranks stop together, once they have connected
+    is_rank = read_launch().world_size > 1  # ranks stop together, once they have connected
     if command_name in ("train", "test", "run", "pack") and not is_rank:
         from vsodpipe.cli.typos import refuse_typos
 

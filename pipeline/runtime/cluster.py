@@ -1,7 +1,7 @@
 """Running tasks in this process, in local workers, or on a dask cluster.
 
-If a worker dies, its task runs again on another one; after four deaths the job fails. A task may
-thus run twice, but its result is returned once.
+If a worker dies or expires, its task runs again on another one. The job fails once a task has lost
+four workers while nothing advanced. A task may thus run twice, but its result is returned once.
 """
 
 from __future__ import annotations
@@ -15,12 +15,13 @@ import time
 from asyncio import CancelledError
 from collections import Counter
 from collections.abc import Callable, Generator, Iterable, Iterator, Mapping, Sequence
-from contextlib import ExitStack, contextmanager
+from contextlib import AbstractContextManager, ExitStack, contextmanager
 from contextvars import ContextVar
 from dataclasses import dataclass
 from functools import partial
 from typing import TYPE_CHECKING, Any, TypeVar
 from urllib.parse import urlsplit
+from weakref import WeakKeyDictionary
 
 from vsodpipe.errors import UsageError, VsodpipeError, format_notes
 from vsodpipe.runtime import allocator, cores, worker_errors
@@ -29,7 +30,7 @@ from vsodpipe.runtime.cluster_watch import ClusterWatch, describe_workers
 from vsodpipe.runtime.signals import ignore_interrupt
 
 if TYPE_CHECKING:
-    from dask.distributed import Client, Worker
+    from dask.distributed import Client, Future, Worker
 
 log = logging.getLogger(__name__)
 
@@ -58,12 +59,18 @@ class _RunningTask:
 
     worker: Worker
     topic: str
+    share: CoreShare
+    resources: ExitStack
+    """What is released when the task ends."""
+    has_reserved_worker: bool = False
 
 
 _running_task: ContextVar[_RunningTask | None] = ContextVar("running_task", default=None)
 """The task of this thread. Threads that it starts may report in a copy of its context."""
 _reported = threading.local()
 """On a worker: the topic and `device` that this thread has reported last."""
+_worker_locks: WeakKeyDictionary[Worker, threading.Lock] = WeakKeyDictionary()
+"""Held by the task that has reserved a worker."""
 
 
 def map_unordered(
@@ -185,30 +192,50 @@ def _run_tasks(
     share: CoreShare,
 ) -> Iterator[R]:
     """Submit one task per item and yield the results; cancel the rest after an error."""
-    from dask.distributed import as_completed
+    from dask.distributed import KilledWorker, as_completed
 
-    futures = client.map(
-        _run_on_worker,
-        range(len(items)),  # tells whose progress is reported
-        items,
-        files,
-        function=_send_function(client, function),
-        topic=_subscribe_to_reports(client, advance, watch),
-        has_progress=advance is not None,
-        share=share,
-        key="vsodpipe",
-        pure=False,
-    )
+    units_by_task = [0] * len(items)
+    finished_count = 0
+    options: dict[str, Any] = {
+        "function": _send_function(client, function),
+        "topic": _subscribe_to_reports(client, advance, watch, units_by_task),
+        "has_progress": advance is not None,
+        "share": share,
+    }
+    futures: dict[Future[Any], tuple[int, int]] = {}  # -> its task, and the progress at its start
+    completed = as_completed()
+
+    def measure_progress() -> int:
+        return finished_count + sum(units_by_task)
+
+    def submit(numbers: Sequence[int]) -> None:
+        progress = measure_progress()
+        arguments = numbers, [items[n] for n in numbers], [files[n] for n in numbers]
+        new_futures = client.map(_run_on_worker, *arguments, key="vsodpipe", pure=False, **options)
+        for number, future in zip(numbers, new_futures, strict=True):
+            futures[future] = number, progress
+        completed.update(new_futures)
+
+    submit(range(len(items)))
     try:
-        for future in as_completed(futures):
-            result = future.result()
+        for future in completed:
+            # Without a future, dask forgets a task, and does not repeat it when its worker expires.
+            number, progress_at_start = futures.pop(future)
+            try:
+                result = future.result()
+            except KilledWorker:
+                if measure_progress() == progress_at_start:
+                    raise
+                submit([number])
+                continue
+            finished_count += 1
             if isinstance(result, worker_errors.Failure):
                 raise result.explain()
             yield result
         watch.report_devices()
     except BaseException:
         if client.status == "running":
-            client.cancel(futures, force=True)
+            client.cancel(list(futures), force=True)
             deadline = time.monotonic() + _CLEANUP_SECONDS
             while time.monotonic() < deadline and any(client.processing().values()):
                 time.sleep(0.1)
@@ -238,10 +265,13 @@ def _translate_cluster_errors(client: Client, cluster: str) -> Iterator[None]:
     try:
         yield
     except KilledWorker as error:
-        limit = "" if parse_local_workers(cluster) else ", and start them with --memory-limit 0"
+        limit = ""
+        if not parse_local_workers(cluster):
+            limit = ", and start them with --memory-limit 0. If they expire, give them more time"
         raise VsodpipeError(
             f"cluster: four workers died running the same task, the last at "
-            f"{error.last_worker.address}; they may be out of memory. Use fewer workers{limit}."
+            f"{error.last_worker.address}, and nothing advanced meanwhile. If they are out of "
+            f"memory, use fewer workers{limit}."
         ) from error
     except (Exception, CancelledError) as error:
         if client.status != "running" and not isinstance(error, VsodpipeError):
@@ -257,10 +287,14 @@ def _translate_cluster_errors(client: Client, cluster: str) -> Iterator[None]:
         raise
 
 
-def _subscribe_to_reports(client: Client, advance: Advance | None, watch: ClusterWatch) -> str:
-    """Return a new topic on which tasks report their progress, their device and warnings."""
+def _subscribe_to_reports(
+    client: Client, advance: Advance | None, watch: ClusterWatch, counts: list[int]
+) -> str:
+    """Return a new topic on which tasks report their progress, their device and warnings.
+
+    `counts` gets the most units that each task has reported.
+    """
     topic = f"vsodpipe-{secrets.token_hex(8)}"
-    counts: dict[int, int] = {}
 
     def receive(event: tuple[float, dict[str, Any]]) -> None:
         report = event[1]
@@ -270,33 +304,50 @@ def _subscribe_to_reports(client: Client, advance: Advance | None, watch: Cluste
             log.warning("worker %s: %s", report["address"], report["warning"])
         elif advance is not None:
             number = report["task"]
-            for _ in range(report["count"] - counts.get(number, 0)):  # a second try starts from 0
+            for _ in range(report["count"] - counts[number]):  # a second try starts from 0
                 advance()
-            counts[number] = max(report["count"], counts.get(number, 0))
+            counts[number] = max(report["count"], counts[number])
 
     client.subscribe_topic(topic, receive)
     return topic
 
 
 def _run_on_worker(
-    number: int, item: Any, files: list[str] | None, *, share: CoreShare, **options: Any
+    number: int, item: Any, files: list[str] | None, *, share: CoreShare, topic: str, **options: Any
 ) -> Any:
     """Run a task that reads `files` of the client; these are None on a worker of `local:N`."""
-    task = partial(_run_and_report, number, item, **options)
-    with cores.use_cores(_count_task_cores(share)):
+    from dask.distributed import get_worker
+
+    worker = get_worker()
+    task = partial(_run_and_report, number, item, topic=topic, **options)
+    task_cores = max(1, _count_worker_cores(worker, share) // worker.state.nthreads)
+    with cores.use_cores(task_cores), ExitStack() as resources:
+        _running_task.set(_RunningTask(worker, topic, share, resources))
         return task() if files is None else worker_errors.run_checked(task, files)
 
 
-def _count_task_cores(share: CoreShare) -> int:
-    """Return the cores of a task on this worker."""
-    from dask.distributed import get_worker
-
+def _count_worker_cores(worker: Worker, share: CoreShare) -> int:
+    """Return the cores of all tasks of a worker together."""
     if isinstance(share, int):
         return share
-    worker = get_worker()
     own_tasks = worker.state.nthreads
     # a host that has joined since the tasks were submitted is not listed
     return cores.share_machine(own_tasks, share.get(urlsplit(worker.address).hostname, own_tasks))
+
+
+def reserve_worker(use_threads: Callable[[int], AbstractContextManager[None]]) -> None:
+    """On a worker, give this task all cores until it ends; other tasks that ask wait meanwhile.
+
+    `use_threads(cores)` is entered for that time, to tell a library the number of cores.
+    """
+    task = _running_task.get()
+    if task is None or task.has_reserved_worker:
+        return
+    worker_cores = _count_worker_cores(task.worker, task.share)
+    task.resources.enter_context(_worker_locks.setdefault(task.worker, threading.Lock()))
+    task.resources.enter_context(cores.use_cores(worker_cores))
+    task.resources.enter_context(use_threads(worker_cores))
+    task.has_reserved_worker = True
 
 
 def _run_and_report(
@@ -307,7 +358,6 @@ def _run_and_report(
 
     run = pickle.loads(function)  # from the client, like every task of dask
     worker = get_worker()
-    _running_task.set(_RunningTask(worker, topic))
     if not has_progress:
         return run(item)
     key = worker.get_current_task()

@@ -1,7 +1,7 @@
 """How many threads to use. All commands that work on many frames ask here.
 
-A process takes the cores that it may use. Workers of a cluster and ranks of torchrun share those of
-their machine. Results never depend on the number of threads.
+A process takes the cores that it may use. Workers of a cluster and the processes of torchrun or
+srun share those of their machine. Results never depend on the number of threads.
 """
 
 import os
@@ -12,6 +12,7 @@ from functools import cache
 import psutil
 
 from vsodpipe.runtime import cgroups
+from vsodpipe.runtime.launcher import read_launch
 
 MAX_POOL_BYTES = 2**31
 """Memory that the threads of one pool may need together; with large frames, there are fewer."""
@@ -28,7 +29,7 @@ LOADER_THREAD_BYTES = 2**28
 """Memory of a data loading thread, which holds a batch or two."""
 
 _shares: list[int] = []
-"""The cores of each open block of `use_cores`."""
+"""The cores of each open block of `use_cores`; the largest number counts."""
 
 
 def count_cores() -> int:
@@ -73,12 +74,12 @@ def share_cores(processes: int) -> int:
 
 
 def share_machine(own_tasks: int, machine_tasks: int) -> int:
-    """Return the cores for a task of a worker that somebody else has started.
+    """Return the cores of a worker that somebody else has started.
 
     The worker runs `own_tasks` at once, and all workers of its machine `machine_tasks`. A scheduler
     such as Slurm may have given each worker its own cores already.
     """
-    return max(1, min(share_cores(own_tasks), (os.cpu_count() or 1) // machine_tasks))
+    return max(1, min(count_cores(), (os.cpu_count() or 1) * own_tasks // machine_tasks))
 
 
 @contextmanager
@@ -91,11 +92,19 @@ def use_cores(count: int) -> Iterator[None]:
         _shares.remove(count)
 
 
+def count_own_cores() -> int:
+    """Return the cores of `use_cores`, or else this process's share of its machine."""
+    if share := max(_shares, default=0):
+        return share
+    launch = read_launch()
+    if launch.launcher == "srun":
+        return share_machine(1, launch.local_processes)
+    return share_cores(launch.local_processes)
+
+
 def choose_threads(thread_bytes: int = 1) -> int:
     """Return the threads for a pool, each of which needs `thread_bytes` of memory."""
-    ranks = os.environ.get("LOCAL_WORLD_SIZE", "")  # set by torchrun
-    rank_cores = share_cores(max(1, int(ranks)) if ranks.isdecimal() else 1)
-    cores = next(iter(_shares[-1:]), rank_cores)
+    cores = count_own_cores()
     # ranks and workers share the memory as they share the cores
     memory = _read_memory_limit() * min(1, cores / count_cores())
     fitting = int(POOL_MEMORY_SHARE * memory) // thread_bytes

@@ -250,11 +250,6 @@ class _StatusColumn(progress.ProgressColumn):
         return Text(counter.status())
 
 
-def is_main_process() -> bool:
-    """Return whether this is the only process, or rank 0 of torchrun."""
-    return os.environ.get("WORLD_SIZE", "1") == "1" or os.environ["RANK"] == "0"
-
-
 def escape_unprintable(text: str) -> str:
     """Make untrusted `text` fit to print: redact its URLs, and escape control characters."""
     text = redact(text)

@@ -1,4 +1,4 @@
-"""Multi-GPU training (DDP) with torchrun, or training in a single process.
+"""Multi-GPU training (DDP) with torchrun or srun, or training in a single process.
 
     torchrun --nproc-per-node 2 -- $(which vsodpipe) train dbsnet --manifest manifests/davis.json
 
@@ -8,7 +8,6 @@ call its methods together; in a single process, they need no communication. Node
 disk: `share_checkpoints` broadcasts what rank 0 has read, and `check_agreement` compares the rest.
 """
 
-import os
 import re
 import socket
 from collections.abc import Callable, Iterator, Mapping, Sequence
@@ -23,8 +22,10 @@ from torch import distributed
 from vsodpipe import models
 from vsodpipe.errors import UsageError, VsodpipeError, few
 from vsodpipe.io import derived
+from vsodpipe.io.files import summarise_error
 from vsodpipe.models import recipe
 from vsodpipe.models.checkpoint import Checkpoint
+from vsodpipe.runtime.launcher import read_launch
 
 T = TypeVar("T")
 MAX_BARRIER_WAIT = timedelta(days=30)
@@ -109,21 +110,43 @@ class Distributed:
 
 
 def assign_device(device: str) -> str:
-    """Return the device of this process: with torchrun, each has its own GPU."""
-    if "WORLD_SIZE" not in os.environ or device == "cpu":
+    """Return the device of this process: each rank has its own GPU."""
+    launch = read_launch()
+    if launch.world_size == 1 or device == "cpu":
         return device
     if not device.startswith("cuda"):
-        raise UsageError(f"device {device}: torchrun only supports cuda and cpu.")
+        raise UsageError(f"device {device}: {launch.launcher} only supports cuda and cpu.")
     if ":" in device:
-        raise UsageError(f"device {device}: torchrun assigns the GPUs. Use --device cuda.")
-    local_rank = int(os.environ["LOCAL_RANK"])
+        raise UsageError(f"device {device}: {launch.launcher} assigns the GPUs. Use --device cuda.")
     count = torch.cuda.device_count()
-    if local_rank >= count:
+    if launch.launcher == "srun" and count == 1:  # with --gpus-per-task, a task sees only its own
+        return "cuda:0"
+    if launch.local_rank >= count:
+        option = "--ntasks-per-node" if launch.launcher == "srun" else "--nproc-per-node"
         raise UsageError(
-            f"torchrun started more processes than there are GPUs ({count}). "
-            "Lower --nproc-per-node."
+            f"{launch.launcher} started more processes than there are GPUs ({count}). "
+            f"Lower {option}."
         )
-    return f"cuda:{local_rank}"
+    return f"cuda:{launch.local_rank}"
+
+
+def explain_independence() -> str:
+    """Return how to start one training, if this process may be meant as a rank but is none."""
+    launch = read_launch()
+    tasks = launch.independent_tasks
+    ranks = tasks if tasks > 1 else launch.unused_world_size
+    if ranks == 1:
+        return ""
+    torchrun = f"torchrun --standalone --nproc-per-node {ranks} -- $(which vsodpipe) train ..."
+    if tasks == 1:
+        return (
+            f"WORLD_SIZE is {ranks}, but this process has no rank, so it trains alone. For "
+            f"{ranks} ranks, start it with srun -n {ranks}, or run: {torchrun}"
+        )
+    return (
+        f"Slurm's {tasks} tasks train independently. For one training, export MASTER_ADDR, "
+        f"MASTER_PORT and WORLD_SIZE={tasks} before srun, or run in a single task: {torchrun}"
+    )
 
 
 def is_communication_error(error: BaseException) -> bool:
@@ -155,14 +178,25 @@ def explain_communication_error(error: BaseException, resuming: str = "") -> Vso
 
 @contextmanager
 def join_process_group(device: str) -> Iterator[Distributed]:
-    """Connect the processes started by torchrun (nccl on GPUs, gloo on CPUs)."""
-    if int(os.environ.get("WORLD_SIZE", "1")) == 1:
+    """Connect the ranks of torchrun or srun (nccl on GPUs, gloo on CPUs)."""
+    launch = read_launch()
+    if launch.world_size == 1:
         yield Distributed()
         return
     cuda = device.startswith("cuda")
     if cuda:
         torch.cuda.set_device(device)
-    distributed.init_process_group("cpu:gloo,cuda:nccl" if cuda else "gloo")
+    backend = "cpu:gloo,cuda:nccl" if cuda else "gloo"
+    try:
+        distributed.init_process_group(backend, rank=launch.rank, world_size=launch.world_size)
+    except (ValueError, distributed.DistError) as error:
+        if distributed.is_initialized():  # by the caller, so the address is not at fault
+            raise
+        raise VsodpipeError(
+            f"rank {launch.rank} of {launch.world_size} cannot join the others "
+            f"({summarise_error(error)}). Set MASTER_ADDR to the node of rank 0, and MASTER_PORT "
+            "to a free port there."
+        ) from error
     try:
         group = distributed.new_group(backend="gloo", timeout=MAX_BARRIER_WAIT)
         yield Distributed(distributed.get_rank(), distributed.get_world_size(), group)

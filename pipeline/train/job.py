@@ -10,6 +10,7 @@ Under DDP, every rank runs this file, and most steps wait for the others; see `d
 
 import math
 from collections.abc import Sequence
+from contextlib import ExitStack
 from pathlib import Path
 
 from torch import nn
@@ -129,11 +130,13 @@ def run(options: TrainOptions, reporter: Reporter) -> Outcome:
         raise UsageError("--resume uses the saved recipe. Remove the options that change it.")
     cluster.check_cluster(options.cluster)
     device = distributed.assign_device(devices.resolve_device(options.device))
-    with distributed.join_process_group(device) as ranks:
+    if note := distributed.explain_independence():
+        reporter.say(f"note: {note}")
+    with distributed.join_process_group(device) as ranks, ExitStack() as reservation:
         cuda.prevent_spilling(device)
         reporter = reporter if ranks.is_main else Reporter(quiet=True)
         try:
-            job, is_started = prepare_job(options, device, ranks, reporter)
+            job, is_started = prepare_job(options, device, ranks, reporter, reservation)
         except RuntimeError as error:
             if not distributed.is_communication_error(error):
                 raise

@@ -7,13 +7,15 @@ instead of the full recipe. `explain_errors` and `summarise_run` propose the nex
 
 import time
 from collections.abc import Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass, replace
+from itertools import count
 from pathlib import Path
 
 from vsodpipe import models, record_files
 from vsodpipe.datasets.hints import next_step
-from vsodpipe.errors import Interrupted, UsageError, VsodpipeError, WeightsError, shell
+from vsodpipe.errors import Interrupted, UsageError, VsodpipeError, WeightsError, shell, unwritable
+from vsodpipe.io import sync
 from vsodpipe.manifest import progress
 from vsodpipe.manifest.schema import Source
 from vsodpipe.models import checkpoint, choose, own_file
@@ -111,17 +113,25 @@ class TrainOptions:
         recipe_options = (self.stage, self.file, self.assignments, self.backbone_weights, self.task)
         return any((*recipe_options, self.init, self.run, self.strict_data))
 
-    def choose_folder(self, name: str) -> Path:
-        """Return the run folder; the default is runs/NAME-TIME, numbered if that exists."""
+    @contextmanager
+    def reserve_folder(self, name: str) -> Iterator[Path]:
+        """Yield the run folder; the default is runs/NAME-TIME, numbered if that exists.
+
+        The default is created at once, so that no other job takes it. It is removed at the end if
+        it is still empty.
+        """
         if named_folder := self.resume or self.run:
-            return named_folder
-        stem = f"{name}-{time.strftime('%Y%m%d-%H%M%S')}"
-        folder = continuing.RUNS / stem
-        number = 1
-        while folder.exists():
-            number += 1
-            folder = continuing.RUNS / f"{stem}-{number}"
-        return folder
+            yield named_folder
+            return
+        is_first_run = not continuing.RUNS.exists()
+        folder = _create_numbered_folder(f"{name}-{time.strftime('%Y%m%d-%H%M%S')}")
+        try:
+            yield folder
+        finally:
+            with suppress(OSError):
+                folder.rmdir()
+                if is_first_run:
+                    continuing.RUNS.rmdir()
 
     def format_command(self, *words: str) -> str:
         """Return the shell command `vsodpipe WORDS` with the same manifest."""
@@ -156,19 +166,38 @@ class TrainOptions:
         )
 
 
+def _create_numbered_folder(stem: str) -> Path:
+    """Create the first of runs/STEM, runs/STEM-2 and so on that is free. This needs no lock."""
+    try:
+        sync.make_folders(continuing.RUNS)
+        for number in count(1):
+            folder = continuing.RUNS / (stem if number == 1 else f"{stem}-{number}")
+            with suppress(FileExistsError):
+                folder.mkdir(parents=True)
+                break
+        sync.sync_path(continuing.RUNS)
+    except OSError as error:
+        raise unwritable(continuing.RUNS, error) from error
+    return folder
+
+
 def prepare_job(
-    options: TrainOptions, device: str, ranks: distributed.Distributed, reporter: Reporter
+    options: TrainOptions,
+    device: str,
+    ranks: distributed.Distributed,
+    reporter: Reporter,
+    reservation: ExitStack,
 ) -> tuple[Job, bool]:
     """Return the job, and whether its run was started before.
 
-    The run folder and `--init` are those of rank 0.
+    The run folder and `--init` are those of rank 0. Closing `reservation` releases the folder.
     """
     with ranks.fail_together():
         name = own_file.register_network(options.model)
     with ranks.fail_together():
         manifest = options.manifest
         source = open_source(manifest, reporter) if isinstance(manifest, str) else manifest
-    folder, is_started = ranks.run_on_main(lambda: _find_run(options, name))
+    folder, is_started = ranks.run_on_main(lambda: _find_run(options, name, reservation))
     saved_stages: tuple[Stage, ...] = ()
     if is_started:
         saved_stages, source = run_folder.share_saved_run(ranks, folder, name, source, reporter)
@@ -211,9 +240,9 @@ def _find_implied_stages(
     return names if is_implied else options.implied_stages
 
 
-def _find_run(options: TrainOptions, model: str) -> tuple[Path, bool]:
+def _find_run(options: TrainOptions, model: str, reservation: ExitStack) -> tuple[Path, bool]:
     """Return the run folder, and whether a run was started in it."""
-    folder = options.choose_folder(model)
+    folder = reservation.enter_context(options.reserve_folder(model))
     return folder, bool(options.resume) or (folder / record_files.RUN).is_file()
 
 

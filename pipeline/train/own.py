@@ -34,7 +34,8 @@ from vsodpipe.models.recipe_toml import list_assignments
 from vsodpipe.resolve import compact, names
 from vsodpipe.resolve.dataset import Dataset, list_datasets
 from vsodpipe.runtime.global_state import keep_global_state
-from vsodpipe.runtime.progress import Reporter, is_main_process
+from vsodpipe.runtime.launcher import read_launch
+from vsodpipe.runtime.progress import Reporter
 from vsodpipe.store.reader import Store
 from vsodpipe.stream.dataset import VideoDataset
 from vsodpipe.stream.reading.store_reader import StoreReader
@@ -139,7 +140,7 @@ def fit(
         workers=threads,
         device=device,
     )
-    reporter = Reporter(quiet or not is_main_process())
+    reporter = Reporter(quiet or read_launch().rank > 0)
     try:
         return Path(job.run(options, reporter).value["run"])
     except Interrupted as error:

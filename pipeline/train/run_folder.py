@@ -35,6 +35,7 @@ from vsodpipe.runtime.progress import Reporter
 from vsodpipe.train import checks, data_hashes, logs, own_videos
 from vsodpipe.train.distributed import (
     Distributed,
+    explain_independence,
     is_communication_error,
     parse_stage,
     share_checkpoints,
@@ -90,7 +91,8 @@ def lock_run_folder(job: Job) -> Iterator[None]:
     sync.make_folders(job.run)
 
     def explain_busy(holder: object) -> UsageError:
-        return UsageError(f"{job.run}: {holder} is training in it. Wait for it, or stop it.")
+        remedy = f"Wait for it, or stop it. {explain_independence()}".rstrip()
+        return UsageError(f"{job.run}: {holder} is training in it. {remedy}")
 
     with locks.hold_lock_or_raise(job.run, explain_busy):
         yield
@@ -236,7 +238,7 @@ def check_new(run: Path) -> None:
         remedy = "Choose another folder with --run."
         if (run / record_files.RUN).is_file():
             remedy += f" Continue it with --resume {shell(run)}."
-        raise UsageError(f"{run}: already exists. {remedy}")
+        raise UsageError(f"{run}: already exists. {remedy} {explain_independence()}".rstrip())
 
 
 def _has_contents(run: Path) -> bool:

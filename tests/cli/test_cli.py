@@ -259,9 +259,9 @@ def test_trainings_of_the_same_second_have_folders_of_their_own(
     monkeypatch.chdir(tmp_path)
     monkeypatch.setattr("time.strftime", lambda *_: "now")
     options = train_job.TrainOptions(model="dbsnet", manifest="tiny.json")
-    for name in ("dbsnet-now", "dbsnet-now-2", "dbsnet-now-3"):
-        assert options.choose_folder("dbsnet") == Path("runs", name)
-        Path("runs", name).mkdir(parents=True)
+    with options.reserve_folder("dbsnet") as first, options.reserve_folder("dbsnet") as second:
+        assert (first, second) == (Path("runs/dbsnet-now"), Path("runs/dbsnet-now-2"))
+    assert not Path("runs").exists()
 
 
 @pytest.mark.slow

@@ -141,7 +141,7 @@ def test_pages_named_in_the_source_exist() -> None:
 
 @pytest.mark.slow
 def test_every_environment_variable_is_declared() -> None:
-    """Or the reference would lack it. torchrun and `serve` set the others for their processes."""
+    """Or the reference would lack it. Launchers and `serve` set the others for their processes."""
     read = re.compile(r'(?:environ\.get\(|environ\[|getenv\(|envvar=)"(\w+)"|\b(VSODPIPE_[A-Z_]+)')
     found = {
         "".join(names)
@@ -150,11 +150,9 @@ def test_every_environment_variable_is_declared() -> None:
         for names in read.findall(file.read_text(encoding="utf-8"))
     }
     found -= {
-        "RANK",
-        "LOCAL_RANK",
-        "WORLD_SIZE",
-        "LOCAL_WORLD_SIZE",
-        "GROUP_RANK",
+        "MASTER_ADDR",
+        "MASTER_PORT",
+        "SLURM_STEP_TASKS_PER_NODE",
         "VSODPIPE_JOB_OF",
     }
     assert "VSODPIPE_DEBUG" in found

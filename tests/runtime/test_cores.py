@@ -21,6 +21,8 @@ def test_memory_limits_the_threads():
 
 
 def test_ranks_share_the_cores_unless_one_works_alone(monkeypatch):
+    monkeypatch.setenv("RANK", "5")
+    monkeypatch.setenv("WORLD_SIZE", "8")
     monkeypatch.setenv("LOCAL_WORLD_SIZE", "4")
     assert cores.choose_threads() == cores.choose_loader_threads("cuda") == 4
     with cores.use_cores(cores.count_cores()):
@@ -30,7 +32,7 @@ def test_ranks_share_the_cores_unless_one_works_alone(monkeypatch):
 
 @pytest.mark.parametrize(
     ("machine", "own_tasks", "machine_tasks", "expected"),
-    [(16, 1, 4, 4), (16, 2, 2, 8), (64, 1, 4, 16), (16, 1, 40, 1)],
+    [(16, 1, 4, 4), (16, 2, 4, 8), (64, 1, 4, 16), (16, 1, 40, 1)],
 )
 def test_workers_share_their_machine(monkeypatch, machine, own_tasks, machine_tasks, expected):
     monkeypatch.setattr(cores.os, "cpu_count", lambda: machine)

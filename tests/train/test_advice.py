@@ -1,5 +1,6 @@
 """What `train` advises must lead somewhere."""
 
+from contextlib import ExitStack
 from pathlib import Path
 from unittest.mock import Mock
 
@@ -19,7 +20,8 @@ def project(tmp_path, monkeypatch):
 
 def prepare(source, model, *stages, **values):
     options = TrainOptions(model=model, manifest=source, stage=stages, run=Path("run"), **values)
-    return options, prepare_job(options, "cpu", Distributed(), Mock())[0]
+    with ExitStack() as reservation:
+        return options, prepare_job(options, "cpu", Distributed(), Mock(), reservation)[0]
 
 
 @pytest.mark.parametrize(

@@ -8,7 +8,6 @@ during another loop or right after `load_state_dict`, does not use up a batch.
 
 import logging
 import math
-import os
 from collections.abc import Callable, Generator, Iterable, Mapping
 from contextlib import closing
 from dataclasses import dataclass
@@ -17,6 +16,7 @@ from typing import Any, TypedDict
 import torch
 
 from vsodpipe.errors import DataError, UsageError, check_whole
+from vsodpipe.runtime.launcher import read_launch
 from vsodpipe.stream.dataset import VideoDataset
 from vsodpipe.stream.sampling import order
 from vsodpipe.stream.sampling.anchor_table import Visit
@@ -86,6 +86,7 @@ class Ranks:
         if self.has_warned:
             return
         self.has_warned = True
+        launch = read_launch()
         if is_distributed():
             if self.named_world_size is None and self.world_size > 1 and self.rank == 0:
                 log.warning(
@@ -95,7 +96,7 @@ class Ranks:
                 )
         elif self.named_rank is None and self.world_size > 1:
             log.warning("VideoLoader: world_size is given without a rank, so this is rank 0.")
-        elif self.named_world_size is None and os.environ.get("WORLD_SIZE", "1") not in ("", "1"):
+        elif self.named_world_size is None and max(launch.world_size, launch.unused_world_size) > 1:
             log.warning(
                 "VideoLoader: WORLD_SIZE is set, but torch.distributed is not initialised, so "
                 "every process gets all samples. Initialise it, or pass rank and world_size."

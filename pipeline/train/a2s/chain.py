@@ -12,7 +12,6 @@ separate command (train, pseudo-labels, pack, test, eval). Repeating a call resu
 """
 
 import json
-import os
 from collections.abc import Mapping
 from dataclasses import replace
 from pathlib import Path
@@ -37,6 +36,7 @@ from vsodpipe.resolve.dataset import Dataset, list_datasets
 from vsodpipe.resolve.differences import StoreRequirements
 from vsodpipe.resolve.names import open_source
 from vsodpipe.runtime import devices
+from vsodpipe.runtime.launcher import read_launch
 from vsodpipe.runtime.outcome import Outcome
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.score import evaluate, match_maps, protocols
@@ -89,14 +89,24 @@ def run(options: TrainOptions, reporter: Reporter, train_network: TrainNetwork) 
             "a2s-v2 does not support --recipe, --init, --strict-data, --compile or --cache-dir. To "
             "use them, train a2s and then cornet or midnet."
         )
-    if int(os.environ.get("WORLD_SIZE", "1")) > 1:
+    if read_launch().world_size > 1:
         raise UsageError(
             "a2s-v2 runs in one process. With torchrun, train a2s and then cornet or midnet."
         )
     if options.resume and options.conflicts_with_resume:
         raise UsageError("--resume uses the saved options of the run. Remove the other options.")
     settings = read_options(options.resume) if options.resume else parse_options(options)
-    folder = options.choose_folder(f"{NAME}-{settings.task}")
+    with options.reserve_folder(f"{NAME}-{settings.task}") as folder:
+        return _run_in_folder(options, settings, folder, reporter, train_network)
+
+
+def _run_in_folder(
+    options: TrainOptions,
+    settings: ChainOptions,
+    folder: Path,
+    reporter: Reporter,
+    train_network: TrainNetwork,
+) -> Outcome:
     device = devices.resolve_device(options.device)
     source = options.manifest
     if isinstance(source, str):

@@ -482,6 +482,7 @@ def test_a_chain_needs_its_own_folder_and_one_process(
     train_job.train.side_effect = DataError("bad frame")
     assert start("--resume", "run")[0] == 2 and Path("run/chain.json").exists()
     monkeypatch.setenv("WORLD_SIZE", "2")
+    monkeypatch.setenv("RANK", "0")
     assert "runs in one process" in start("--task", "d")[2]
 
 
