@@ -2,7 +2,8 @@
 
 `run` lists the steps. `compute/video_plan.py` finds what is left to do, and
 `compute/compute_video.py` does it for one video. Folders appear only when complete, and an
-interrupted run resumes within a video. `review.py` only summarises, warns and advises.
+interrupted run resumes within a video. Simultaneous jobs divide the videos among themselves
+(`compute/sharing.py`). `review.py` only summarises, warns and advises.
 """
 
 import time
@@ -12,20 +13,26 @@ from dataclasses import asdict, dataclass, replace
 from functools import partial
 from pathlib import Path
 
+from vsodpipe import flows
 from vsodpipe.datasets import catalogue
 from vsodpipe.datasets.catalogue import DatasetFolder, VideoFiles
 from vsodpipe.datasets.discovery import local_videos
 from vsodpipe.datasets.discovery.search import discover_videos
+from vsodpipe.datasets.engine_options import DEFAULT_ENGINE
 from vsodpipe.flows import Engine, review
 from vsodpipe.flows.compute.compute_video import WrittenFlow, compute_video_flow
 from vsodpipe.flows.compute.engine_creation import create_engine
+from vsodpipe.flows.compute.sharing import compute_shared_videos
 from vsodpipe.flows.compute.video_plan import FlowTask, plan_tasks, redirect_flow
 from vsodpipe.flows.compute.workers import EngineSpec, require_engine
 from vsodpipe.flows.flow_options import FlowOptions
 from vsodpipe.flows.records import continuation
 from vsodpipe.flows.timing import estimate
 from vsodpipe.io import archive
+from vsodpipe.io.files import lock_path
 from vsodpipe.runtime import cluster as clusters
+from vsodpipe.runtime import own_code
+from vsodpipe.runtime.launcher import read_launch
 from vsodpipe.runtime.outcome import Outcome
 from vsodpipe.runtime.progress import Reporter
 
@@ -67,14 +74,23 @@ def run(options: JobOptions, reporter: Reporter) -> Outcome:
             return Outcome(value, tuple(estimate.format_estimate(plan)))
 
     # 3. Compute and write the flow that is missing.
-    summary = compute_dataset_flow(
-        dataset, engine, options, reporter, force=options.force, where=options.cluster, spec=spec
-    )
+    with review.explain_read_only(options.names, dataset, root):
+        summary = compute_dataset_flow(
+            dataset,
+            engine,
+            options,
+            reporter,
+            force=options.force,
+            where=options.cluster,
+            spec=spec,
+        )
 
     # 4. Show the result.
     text = review.format_summary(summary)
     if options.preview is not None:
-        preview.write_preview(options.preview, preview.find_flow_images(dataset, engine, options))
+        flow_images = preview.find_flow_images(dataset, engine, options)
+        with lock_path(options.preview, reporter.say):  # jobs that share the work end together
+            preview.write_preview(options.preview, flow_images)
         text.append(f"Preview: {options.preview}")
     review.note_unlisted_direction(dataset, options, reporter)
     next_command = "" if options.out else review.propose_next(options.names, options, root)
@@ -105,11 +121,24 @@ def create_job_engine(options: JobOptions, reporter: Reporter) -> tuple[Engine, 
     return create_engine(
         options.engine,
         options.engine_settings,
-        device=options.device,
+        device=_choose_task_device(options),
         cluster=options.cluster,
         dry_run=options.dry_run,
         say=reporter.say,
     )
+
+
+def _choose_task_device(options: JobOptions) -> str:
+    """Return --device, or one GPU for each process that srun or torchrun has started on a node."""
+    local_rank = read_launch().local_rank
+    if not local_rank or options.cluster is not None or options.device not in ("auto", "cuda"):
+        return options.device
+    if "device" not in flows.options(own_code.make_spec_absolute(options.engine or DEFAULT_ENGINE)):
+        return options.device
+    from vsodpipe.runtime import devices  # imports torch, which DIS does not need
+
+    gpu_count = devices.count_devices("cuda")
+    return f"cuda:{local_rank % gpu_count}" if gpu_count > 1 else options.device
 
 
 def compute_dataset_flow(
@@ -134,31 +163,30 @@ def compute_dataset_flow(
     started = time.monotonic()
     tasks = plan_tasks(dataset, engine, options, force=force, say=reporter.say)
     unfinished_tasks = [task for task in tasks if task.pending_outputs]
+    review.check_writable(unfinished_tasks)
     review.warn_of_gaps([task.video for task in unfinished_tasks], reporter)
     review.warn_of_given_flow([task.video for task in unfinished_tasks], reporter)
     total_entries = sum(task.entry_count for task in tasks)
     missing_entries = sum(task.entry_count for task in unfinished_tasks)
-    process_video: Callable[..., WrittenFlow] = partial(
-        compute_video_flow, engine, options, reporter.say
-    )
     engine.say = reporter.say
     review.announce_duration(tasks, engine, options, where, reporter)
-    if where is not None:
-        assert spec is not None
-        process_video = partial(_compute_on_worker, spec, dict(engine.fingerprint), options)
-        # The longest videos go first, to balance the load.
-        unfinished_tasks.sort(key=lambda task: -task.entry_count)
     with reporter.task(
         f"flow {dataset.name}", total_entries, "frame", total_entries - missing_entries
     ) as counter:
-        # without work, no cluster is needed
-        results = clusters.map_unordered(
-            process_video,
-            unfinished_tasks,
-            where if unfinished_tasks else None,
-            advance=counter.advance,
-            say=reporter.say,
-        )
+        if where is None:
+            results = compute_shared_videos(
+                engine, options, unfinished_tasks, counter, reporter.say
+            )
+        else:
+            assert spec is not None
+            results = clusters.map_unordered(
+                partial(_compute_on_worker, spec, dict(engine.fingerprint), options),
+                # The longest videos go first, to balance the load.
+                sorted(unfinished_tasks, key=lambda task: -task.entry_count),
+                where,
+                advance=counter.advance,
+                say=reporter.say,
+            )
         written_flows = list(results)
     summary = review.summarise_job(tasks, written_flows, seconds=time.monotonic() - started)
     review.warn_of_results(written_flows, summary, options, reporter)
@@ -180,4 +208,5 @@ def _compute_on_worker(
 def complete_flow(dataset: DatasetFolder, options: JobOptions, reporter: Reporter) -> None:
     """Compute the flow that the videos of `dataset` lack, as a step of another job."""
     engine, spec = create_job_engine(options, reporter)
-    compute_dataset_flow(dataset, engine, options, reporter, where=options.cluster, spec=spec)
+    with review.explain_read_only([str(dataset.root)], dataset, catalogue.data_root(options.data)):
+        compute_dataset_flow(dataset, engine, options, reporter, where=options.cluster, spec=spec)

@@ -1,6 +1,7 @@
 """What `vsodpipe flow` tells the user: its summary, warnings and the next command."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import contextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
 
@@ -9,7 +10,7 @@ from vsodpipe.datasets.catalogue import DatasetFolder, VideoFiles
 from vsodpipe.datasets.hints import flow_hints, manifest_commands, next_step
 from vsodpipe.datasets.lists.videos import is_list
 from vsodpipe.datasets.naming import folders, frame_names
-from vsodpipe.errors import counted, few, shell
+from vsodpipe.errors import DataError, counted, few, shell
 from vsodpipe.flows import Engine
 from vsodpipe.flows.compute.compute_video import WrittenFlow
 from vsodpipe.flows.compute.video_plan import FlowTask
@@ -17,6 +18,7 @@ from vsodpipe.flows.flow_options import FLOW_FORMATS, FlowOptions
 from vsodpipe.flows.foreign import adoption
 from vsodpipe.flows.records.record import FlowMetadata
 from vsodpipe.flows.timing import advice, estimate
+from vsodpipe.io.files import is_read_only
 from vsodpipe.runtime import cluster as clusters
 from vsodpipe.runtime.progress import Reporter, format_duration
 
@@ -95,6 +97,42 @@ def format_summary(summary: FlowSummary) -> list[str]:
         + (f" and {counted(other_folders, 'more folder')}" if other_folders else "")
     )
     return text
+
+
+class ReadOnlyError(DataError):
+    """Flow cannot be written beside its frames."""
+
+
+def check_writable(tasks: Sequence[FlowTask]) -> None:
+    """Raise ReadOnlyError if a video that needs flow lies in a read-only folder."""
+    for task in tasks:
+        for output in () if task.video.flow_is_elsewhere else task.pending_outputs:
+            if is_read_only(output.target.parent):
+                raise ReadOnlyError(
+                    f"{output.folder}: cannot be written: the dataset is read-only."
+                )
+
+
+@contextmanager
+def explain_read_only(inputs: Sequence[str], dataset: DatasetFolder, root: Path) -> Iterator[None]:
+    """Add the commands that import `inputs`, which name `dataset`, to a ReadOnlyError."""
+    try:
+        yield
+    except ReadOnlyError as error:
+        sources = {name: [str(root / name)] for name in _list_named_datasets(inputs, root)}
+        if not sources:
+            is_named = len(inputs) == 1 and Path(inputs[0]).exists()
+            name = dataset.name if is_named else dataset.root.absolute().name
+            sources = {name: [str(dataset.root) if is_list(word) else word for word in inputs]}
+        raise DataError(
+            f"{error} For the flow alone, use vsodpipe flow with --out. To train, first import the "
+            f"dataset into a folder of your own: {next_step.propose_import(sources)}"
+        ) from error
+
+
+def _list_named_datasets(inputs: Sequence[str], root: Path) -> list[str]:
+    splits = {name for word in inputs for name in catalogue.list_group(word, root)}
+    return [name for name in catalogue.list_datasets(root) if name in inputs or name in splits]
 
 
 def warn_of_given_flow(videos: Sequence[VideoFiles], reporter: Reporter) -> None:
@@ -191,8 +229,7 @@ def propose_next(inputs: Sequence[str], options: FlowOptions, root: Path) -> str
             packs = (shell("vsodpipe", "pack", name, "--flow", "vectors") for name in inputs)
             return " && ".join(packs)
         return manifest_commands.format_conversion(list(map(Path, inputs)))
-    splits = {name for word in inputs for name in catalogue.list_group(word, root)}
-    names = [name for name in catalogue.list_datasets(root) if name in inputs or name in splits]
+    names = _list_named_datasets(inputs, root)
     if not names:
         return ""
     return next_step.propose_command([next_step.inspect_folder(name, root) for name in names])

@@ -264,8 +264,8 @@ If deleted: `run` refuses the folder.
 PLAN = ".plan"
 """The record that the result will have.
 
-Writer: `io.derived`.
-Reader: the same module, to resume.
+Writer: `io.derived` and `flows.output.draft`.
+Reader: the same modules, to resume.
 If deleted: the result starts over.
 """
 

@@ -7,8 +7,9 @@ frames without a target frame, such as the last frame.
 """
 
 import math
-from collections.abc import Callable, Iterator, Mapping, Sequence
-from contextlib import AbstractContextManager, ExitStack, contextmanager, suppress
+import os
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import AbstractContextManager, ExitStack
 from dataclasses import dataclass, field, replace
 from functools import partial
 from itertools import chain, groupby
@@ -16,13 +17,15 @@ from pathlib import Path
 
 from vsodpipe import record_files
 from vsodpipe.datasets.catalogue import VideoFiles
-from vsodpipe.errors import DataError, VsodpipeError
+from vsodpipe.errors import VsodpipeError
 from vsodpipe.flows import Engine, IterationTally, shots
 from vsodpipe.flows.colour import measure_largest_motion
 from vsodpipe.flows.compute import pairs as flow_pairs
 from vsodpipe.flows.compute.video_plan import (
     FlowTask,
     Output,
+    RecordStamp,
+    Trust,
     check_length,
     count_entries,
     hash_sources,
@@ -38,6 +41,7 @@ from vsodpipe.flows.flow_options import (
     Way,
 )
 from vsodpipe.flows.output import shared_folder
+from vsodpipe.flows.output.draft import Draft, DraftLostError, discard_drafts, open_draft
 from vsodpipe.flows.output.writers import (
     Entry,
     FlowWriter,
@@ -48,7 +52,7 @@ from vsodpipe.flows.output.writers import (
 from vsodpipe.flows.records.journal import Checkpoint, Journal
 from vsodpipe.flows.records.record import get_details, make_derived_record
 from vsodpipe.io import derived
-from vsodpipe.io.files import remove
+from vsodpipe.io.files import get_partial_path, lock_path, shorten_path
 from vsodpipe.io.fingerprints import read_fingerprint
 from vsodpipe.io.images import MAX_PIXELS
 from vsodpipe.io.video.thumbnails import Change
@@ -64,6 +68,8 @@ CHECKPOINT_PAIRS = 24
 checkpoint forms the same batches, and rounds alike."""
 MIN_MOTION = 1.0
 """A frame whose largest motion is below this (px) counts as still."""
+MAX_ATTEMPTS = 100
+"""Drafts of one video that a job may lose. Without locks, each other job can take one or two."""
 
 
 @dataclass(frozen=True)
@@ -93,8 +99,10 @@ class OpenOutput:
     """An output folder that this process writes."""
 
     output: Output
-    draft: Path
+    draft: Draft
     """Where its files are until it is complete."""
+    replaced_stamp: RecordStamp
+    """The stamp of the record that was found outdated."""
     record: derived.Record
     journal: Journal
     writer: FlowWriter
@@ -113,6 +121,8 @@ def compute_video_flow(
     say: Callable[[str], None],
     task: FlowTask,
     advance: Callable[[], None],
+    *,
+    wait: bool = True,
 ) -> WrittenFlow:
     """Compute the flow of a video once, and write it to all its unfinished folders.
 
@@ -120,16 +130,51 @@ def compute_video_flow(
     and kept. Decoding, colouring and writing run in separate threads. `advance` counts a frame.
 
     Raises:
+        BusyError: Without `wait`, if another process is writing a folder.
         DataError: For corrupt frames, a video too short for the tail rule, or NaN in 16-bit flow.
             The drafts are then deleted; after other errors, the next call resumes them.
         VsodpipeError: If entries are missing at the end.
     """
+    with ExitStack() as locks:
+        # in the same order in all processes, or they could deadlock
+        for target in sorted({output.target for output in task.pending_outputs}):
+            if os.path.abspath(target) == os.getcwd():
+                raise derived.refuse_working_folder(shorten_path(target))
+            locks.enter_context(lock_path(target, say, wait=wait))
+        for attempt in range(MAX_ATTEMPTS):
+            try:  # If jobs took their drafts back from each other, none would finish.
+                return _write_video(engine, options, say, task, advance, takes_over=attempt == 0)
+            except DraftLostError as error:
+                if attempt == 0:
+                    say(
+                        f"note: another job has taken over {error}, so work may be repeated. The "
+                        "file system seems to have no locks across nodes."
+                    )
+    raise VsodpipeError(
+        f"video {task.video.name}: its unfinished flow keeps disappearing. Stop the other programs "
+        "that change its folder, and run again."
+    )
+
+
+def keep_video_flow(task: FlowTask) -> WrittenFlow:
+    """Return the result for a video that another process has finished."""
+    return WrittenFlow(task.entry_count, largest_motion=0.0, still_count=0, was_up_to_date=True)
+
+
+def _write_video(
+    engine: Engine,
+    options: FlowOptions,
+    say: Callable[[str], None],
+    task: FlowTask,
+    advance: Callable[[], None],
+    *,
+    takes_over: bool,
+) -> WrittenFlow:
+    """Open, fill and publish the drafts. With `takes_over`, existing drafts are continued."""
     with ExitStack() as stack:
-        open_outputs = _open_drafts(task, options, stack, say)
+        open_outputs = _open_drafts(task, options, stack, say, takes_over)
         if not open_outputs:
-            return WrittenFlow(
-                task.entry_count, largest_motion=0.0, still_count=0, was_up_to_date=True
-            )
+            return keep_video_flow(task)
         unfinished_outputs = [folder for folder in open_outputs if folder.start.entries is None]
         if unfinished_outputs:
             written_flow = _fill_outputs(
@@ -141,6 +186,8 @@ def compute_video_flow(
                 advance()
         for folder in open_outputs:
             _complete_record(folder, task.video, written_flow)
+        for folder in reversed(open_outputs):  # flow images last, as they stand for the video
+            _publish_draft(folder, task)
     return written_flow
 
 
@@ -149,45 +196,37 @@ def _open_drafts(
     options: FlowOptions,
     stack: ExitStack,
     say: Callable[[str], None],
+    takes_over: bool,
 ) -> list[OpenOutput]:
-    """Open a draft of each folder still to be written. Closing `stack` publishes the drafts."""
+    """Open a draft of each folder still to be written. The drafts end with `stack`."""
     video = task.video
     source_digests = hash_sources(video)
     open_outputs = []
-    # in the same order in all processes, or they could deadlock
     for output in sorted(task.pending_outputs, key=lambda output: output.folder):
+        # Another job may have written the folder since `plan_tasks` has checked it.
+        stamp = output.read_stamp()
+        trust: Trust = "record" if task.has_new_record(output) else "content"
+        if is_done(video, output, force=task.force, made_from=source_digests, trust=trust, say=say):
+            discard_drafts(output.target)
+            continue
         record = make_derived_record({**output.metadata, "source": source_digests})
         if options.engine_files:
             get_details(record)["files"] = options.engine_files
-        hash_inputs = partial(hash_sources, video)
-
-        def is_reusable(say: Callable[[str], None], output: Output = output) -> bool:
-            # Another job may have written the folder since `plan_tasks` has checked it.
-            return is_done(video, output, force=task.force, made_from=source_digests, say=say)
-
-        record_file = output.record_file
-        if output.shared_video_name:  # all videos have their flow images in one folder
-            draft_context = shared_folder.build_result(
-                record_file, output.shared_video_name, record, hash_inputs, is_reusable, say
-            )
-        else:
-            draft_context = derived.build_result_with(
-                output.folder, record, hash_inputs, is_reusable, resume=True, say=say
-            )
-        draft = stack.enter_context(draft_context)
-        if draft is None:  # the folder is already complete
-            continue
-        stack.enter_context(_remove_unless_resumable(draft))
-        journal = Journal(draft)
+        is_continued = takes_over and get_partial_path(output.target).exists()
+        draft = stack.enter_context(open_draft(output.target, record, takes_over=takes_over))
+        if is_continued and output.shared_video_name and not output.record_file.exists():
+            # the interrupted run may have moved some images in
+            shared_folder.retire_images(draft, output.shared_video_name)
+        journal = Journal(draft.folder)
         if damaged_file := journal.restore():
             say(
                 f"{output.folder}: starting again, as {damaged_file} of the interrupted run is "
                 "damaged."
             )
-        writer = _create_writer(output, draft, options, journal)
+        writer = _create_writer(output, draft.folder, options, journal)
         if journal.last.pairs:
             writer.load_state(journal.last.state)
-        open_outputs.append(OpenOutput(output, draft, record, journal, writer, journal.last))
+        open_outputs.append(OpenOutput(output, draft, stamp, record, journal, writer, journal.last))
     return open_outputs
 
 
@@ -205,18 +244,20 @@ def _create_writer(
     return FrameFileWriter(form, draft, options.parse_radius(), journal)
 
 
-@contextmanager
-def _remove_unless_resumable(folder: Path) -> Iterator[None]:
-    """Delete an unfinished folder after an error before its first checkpoint."""
-    try:
-        yield
-    except DataError:  # `derived.build_result` deletes it
-        raise
-    except BaseException:
-        with suppress(OSError):  # after two Ctrl-C, threads may still write
-            if not (folder / record_files.JOURNAL).exists():
-                remove(folder)
-        raise
+def _publish_draft(folder: OpenOutput, task: FlowTask) -> None:
+    """Replace the output with its draft, unless a job that the lock did not stop was faster."""
+    output = folder.output
+    derived.check_unchanged(output.target, folder.record, partial(hash_sources, task.video))
+    folder.draft.exclude_others()
+    stamp = output.read_stamp()
+    if stamp is None or stamp != folder.replaced_stamp:
+        digests = folder.record.inputs
+        if is_done(task.video, output, force=task.force, made_from=digests, trust="record"):
+            return
+    if output.shared_video_name:
+        shared_folder.publish_images(folder.draft, output.shared_video_name)
+    else:
+        folder.draft.replace_target()
 
 
 def _summarise_finished_draft(video: VideoFiles, checkpoint: Checkpoint) -> WrittenFlow:
@@ -240,9 +281,9 @@ def _complete_record(folder: OpenOutput, video: VideoFiles, written_flow: Writte
     if written_flow.entry_count:
         facts["entries"] = written_flow.entry_count
     facts["cuts"] = written_flow.cuts.get(video.name, [])
-    files = index_video_flow_files(video, folder.output.format_name, folder.draft)
+    files = index_video_flow_files(video, folder.output.format_name, folder.draft.folder)
     facts["content"] = read_fingerprint(files)
-    (folder.draft / record_files.FLOW).write_bytes(folder.record.dump())
+    (folder.draft.folder / record_files.FLOW).write_bytes(folder.record.dump())
 
 
 def find_video_cuts(video: VideoFiles) -> list[str]:

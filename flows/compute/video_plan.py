@@ -8,10 +8,10 @@ The *tail rule* decides the flow of frames without a target frame, such as the l
 
 import os
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from functools import partial
 from pathlib import Path
-from typing import Any
+from typing import Any, Literal
 
 from vsodpipe import record_files
 from vsodpipe.datasets.catalogue import DatasetFolder, VideoFiles
@@ -28,6 +28,12 @@ from vsodpipe.io import derived, images
 from vsodpipe.io import video as video_files
 from vsodpipe.io.files import is_being_made, shorten_path
 from vsodpipe.io.fingerprints import compute_digests, compute_fingerprints, read_fingerprint
+
+RecordStamp = tuple[int, int] | None
+"""The inode and the modification time in nanoseconds of a record; None if there is no record."""
+Trust = Literal["content", "times", "record"]
+"""What shows that flow files are intact: their hash, that they have not changed since their record
+was written, or the record alone."""
 
 
 @dataclass(frozen=True)
@@ -47,6 +53,21 @@ class Output:
         prefix = f"{self.shared_video_name}." if self.shared_video_name else ""
         return self.folder / f"{prefix}{record_files.FLOW}"
 
+    @property
+    def target(self) -> Path:
+        """What a job locks and replaces: the folder, or in a shared folder the record."""
+        if self.shared_video_name:
+            return self.record_file
+        return self.folder if self.folder.name else self.folder.absolute()
+
+    def read_stamp(self) -> RecordStamp:
+        """Return a value that changes whenever a job publishes this output."""
+        try:
+            status = self.record_file.stat()
+        except OSError:
+            return None
+        return status.st_ino, status.st_mtime_ns
+
 
 @dataclass(frozen=True)
 class FlowTask:
@@ -60,6 +81,24 @@ class FlowTask:
     """The number of flow fields per folder; only an estimate for a video file."""
     force: bool = False
     """Whether flow with other settings, or of another video, may be replaced."""
+    source_digests: Mapping[str, str] | None = None
+    """The result of `hash_sources` at the planning, if there is work to do."""
+    stamps: Mapping[Path, RecordStamp] = field(default_factory=dict)
+    """The stamp of each output's record at the planning."""
+
+    def is_begun(self) -> bool:
+        """Return whether a job works on the video, or was interrupted there."""
+        return any(is_being_made(output.target) for output in self.pending_outputs)
+
+    def has_new_record(self, output: Output) -> bool:
+        """Return whether a job has published `output` since the planning."""
+        return output.read_stamp() not in (None, self.stamps.get(output.record_file))
+
+    def is_newly_done(self, output: Output) -> bool:
+        """Return whether another job has finished `output`. Raises as `is_done`."""
+        return self.has_new_record(output) and is_done(
+            self.video, output, force=self.force, made_from=self.source_digests, trust="record"
+        )
 
 
 def plan_tasks(
@@ -74,17 +113,25 @@ def plan_tasks(
 
     `say` is called with the reason when existing flow is computed again.
     """
+    outputs_per_video = [list_outputs(v, engine.fingerprint, options) for v in dataset.videos]
+    digests_per_video = hash_all_sources(dataset.videos)
+    # A job that joins others does not read all that these have written so far.
+    is_joining = any(is_being_made(o.target) for outputs in outputs_per_video for o in outputs)
+    trust: Trust = "times" if is_joining and not force else "content"
     tasks = []
-    for video, digests_by_name in zip(
-        dataset.videos, hash_all_sources(dataset.videos), strict=True
+    for video, outputs, digests in zip(
+        dataset.videos, outputs_per_video, digests_per_video, strict=True
     ):
-        all_outputs = list_outputs(video, engine.fingerprint, options)
-        is_complete = partial(is_done, video, force=force, made_from=digests_by_name, say=say)
+        stamps = {output.record_file: output.read_stamp() for output in outputs}
+        is_complete = partial(is_done, video, force=force, made_from=digests, trust=trust, say=say)
         todo = tuple(
-            output for output in all_outputs if not is_complete(output) or _has_leftovers(output)
+            output for output in outputs if not is_complete(output) or _has_leftovers(output)
         )
         frame_count = video_files.length(video.file) if video.file else len(video.frames)
-        tasks.append(FlowTask(video, all_outputs, todo, count_entries(frame_count, options), force))
+        entry_count = count_entries(frame_count, options)
+        tasks.append(
+            FlowTask(video, outputs, todo, entry_count, force, digests if todo else None, stamps)
+        )
     for task in tasks:
         # The length of a video file is only known once it has been read.
         if task.pending_outputs and task.video.file is None:
@@ -182,8 +229,7 @@ def hash_sources(video: VideoFiles) -> dict[str, str]:
 
 def _has_leftovers(output: Output) -> bool:
     """Return whether a killed run has completed an output, but left its temporary files."""
-    path = output.record_file if output.shared_video_name else output.folder
-    return is_being_made(path) and os.access(path.parent, os.W_OK)
+    return is_being_made(output.target) and os.access(output.target.parent, os.W_OK)
 
 
 def is_done(
@@ -192,6 +238,7 @@ def is_done(
     *,
     force: bool = False,
     made_from: Mapping[str, str] | None = None,
+    trust: Trust = "content",
     say: Callable[[str], None] = lambda _: None,
 ) -> bool:
     """Return whether the folder of `output` has complete flow of the current frames.
@@ -200,31 +247,56 @@ def is_done(
     result of `hash_sources`, if already known. `say` prints why existing flow is not reused.
     """
     made_from = hash_sources(video) if made_from is None else made_from
-    if output.shared_video_name and not output.record_file.is_file():
-        shared_folder.check_is_free(output.record_file, output.shared_video_name)
-        return False
-    try:
-        return derived.can_reuse_result(
-            output.record_file,
-            flow_record.make_derived_record({**output.metadata, "source": made_from}),
-            force=force,
-            chosen=video.flow_is_elsewhere,
-            is_whole=partial(is_intact, video, output, force=force, say=say),
-            say=say,
-        )
-    except derived.OtherInputsError as error:
-        if video.flow_inner:  # the video has its own folder already
-            raise
-        out = video.flow_base if video.flow_is_here else video.flow_base.parent
-        name = video.name
-        if video.frames and folders.guess_kind(Path(name)) == "img":  # such as bear/RGB
-            name = video.frames[0].img.absolute().parent.parent.name
-        # not inside `out`, which is replaced as a whole when its own video changes
-        own_folder = shorten_path(Path(f"{os.path.abspath(out)}-{name}"))
-        raise DataError(
-            f"{output.folder}: holds results for other inputs. Choose another folder for each "
-            f"video, such as {shell('--out', own_folder)}, or use --force to replace them."
-        ) from error
+    wanted = flow_record.make_derived_record({**output.metadata, "source": made_from})
+
+    def is_whole(record: derived.Record) -> bool:
+        if trust == "record" or (trust == "times" and _is_untouched(video, output, record)):
+            return True
+        return is_intact(video, output, record, force=force, say=say)
+
+    while True:
+        stamp = output.read_stamp()
+        try:
+            if output.shared_video_name and stamp is None:
+                shared_folder.check_is_free(output.record_file, output.shared_video_name)
+                return False
+            return derived.can_reuse_result(
+                output.record_file,
+                wanted,
+                force=force,
+                chosen=video.flow_is_elsewhere,
+                is_whole=is_whole,
+                say=say,
+            )
+        except derived.OtherInputsError as error:
+            if video.flow_inner:  # the video has its own folder already
+                raise
+            raise _propose_own_folder(video, output) from error
+        except (DataError, OSError):
+            if output.read_stamp() == stamp:  # else another job has published during the check
+                raise
+
+
+def _propose_own_folder(video: VideoFiles, output: Output) -> DataError:
+    """Return the error for a single video whose --out holds the flow of another."""
+    out = video.flow_base if video.flow_is_here else video.flow_base.parent
+    name = video.name
+    if video.frames and folders.guess_kind(Path(name)) == "img":  # such as bear/RGB
+        name = video.frames[0].img.absolute().parent.parent.name
+    # not inside `out`, which is replaced as a whole when its own video changes
+    own_folder = shorten_path(Path(f"{os.path.abspath(out)}-{name}"))
+    return DataError(
+        f"{output.folder}: holds results for other inputs. Choose another folder for each "
+        f"video, such as {shell('--out', own_folder)}, or use --force to replace them."
+    )
+
+
+def _is_untouched(video: VideoFiles, output: Output, record: derived.Record) -> bool:
+    """Return whether all flow files exist, and were last changed before their record."""
+    written_at = output.record_file.stat().st_mtime_ns
+    files = index_video_flow_files(video, output.format_name, output.folder).values()
+    is_older = all(max(s.st_mtime_ns, s.st_ctime_ns) < written_at for s in map(os.stat, files))
+    return is_older and _has_all_entries(video, output, record)
 
 
 def is_intact(

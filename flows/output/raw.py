@@ -111,8 +111,8 @@ class RawFlowWriter(FlowWriter):
         self._open_shards.clear()
         self._array.resize((len(self._names), *self._array.shape[1:]))
         name_bytes = encode_names([self._names[n] for n in sorted(self._names)])
-        zarr.open_group(self._path, mode="r+").create_array(
-            "frame_name",
+        zarr.create_array(
+            self._path / "frame_name",
             data=name_bytes,
             chunks=name_bytes.shape,
             dimension_names=("frame", "character"),
@@ -175,9 +175,10 @@ class RawFlowWriter(FlowWriter):
     def _create_array(self, height: int, width: int, overwrite: bool = True) -> None:
         # a power of two of frames, near 64 MB, as in packed stores
         self._frames_per_shard = 2 ** max(0, round(math.log2(SHARD_BYTES / (4 * height * width))))
-        group = zarr.create_group(self._path, zarr_format=3, overwrite=overwrite)
-        self._array = group.create_array(
-            "flow",
+        zarr.create_group(self._path, zarr_format=3, overwrite=overwrite)
+        # not through the group, for which zarr needs a file system with hard links
+        self._array = zarr.create_array(
+            self._path / "flow",
             shape=(self._frames_per_shard, 2, height, width),
             chunks=(1, 2, height, width),
             shards=(self._frames_per_shard, 2, height, width),

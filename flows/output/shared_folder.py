@@ -1,20 +1,19 @@
 """Write one video's flow images into a folder that all videos share (the flat dataset layout).
 
 A video with a separate folder is published by one atomic rename. That is impossible here, so the
-video's metadata file, its *record* `VIDEO.flow.json`, marks completeness instead: `build_result`
+video's metadata file, its *record* `VIDEO.flow.json`, marks completeness instead: `publish_images`
 removes the record before it replaces the images, and writes the record after the last image.
 """
 
 import os
-from collections.abc import Callable, Iterator, Mapping
-from contextlib import contextmanager
 from pathlib import Path
 
 from vsodpipe import record_files
 from vsodpipe.datasets.naming import folders, frame_names
 from vsodpipe.errors import DataError
-from vsodpipe.io import derived, sync
-from vsodpipe.io.files import get_partial_path
+from vsodpipe.flows.output.draft import Draft
+from vsodpipe.io import sync
+from vsodpipe.io.files import get_partial_path, replace_file
 from vsodpipe.io.text import make_name_key
 
 
@@ -35,6 +34,8 @@ def is_unfinished(record_file: Path) -> bool:
 
 def check_is_free(record_file: Path, video: str) -> None:
     """Raise DataError if a video without a record has flow from another program."""
+    if is_unfinished(record_file):
+        return
     files = list_video_files(record_file.parent, video)
     # Another process may be publishing. Its record appears before its temporary folder goes, so
     # look for the folder first.
@@ -45,55 +46,23 @@ def check_is_free(record_file: Path, video: str) -> None:
         )
 
 
-@contextmanager
-def build_result(
-    record_file: Path,
-    video: str,
-    record: derived.Record,
-    inputs: Callable[[], Mapping[str, str]],
-    is_reusable: Callable[[Callable[[str], None]], bool],
-    say: Callable[[str], None],
-) -> Iterator[Path | None]:
-    """Yield a temporary folder for the images, or None if the existing flow is up to date.
+def publish_images(draft: Draft, video: str) -> None:
+    """Replace the images and the record of `video` with those of `draft`.
 
-    At the end of the block, the new images replace the old images of `video`.
-
-    Args:
-        record_file: The path of `VIDEO.flow.json` in the shared folder.
-        video: The name of the video.
-        record: The settings and input hashes to save.
-        inputs: Hashes the frames again, to detect that they have changed meanwhile.
-        is_reusable: Returns whether the existing flow can stay; its argument reports why not.
-        say: Prints notes.
+    The syncs keep the order after a power failure: old record, images, new record.
     """
-    # The lambda disables the usual final check for changed frames, which would come too late.
-    # `check_unchanged` below does it before any image is replaced.
-    with derived.build_result_with(
-        record_file,
-        record,
-        lambda: record.inputs,
-        is_reusable,
-        resume=True,
-        part=record_files.FLOW,
-        say=say,
-    ) as draft:
-        if draft is None:
-            yield None
-            return
-        if not record_file.exists():  # an interrupted run may have moved some images in
-            _remove_images(record_file.parent, video)
-        yield draft
-
-        # Publish. The syncs keep the order after a power failure: old record, images, new record.
-        derived.check_unchanged(record_file, record, inputs)
-        record_file.unlink(missing_ok=True)
-        sync.sync_path(record_file.parent)
-        _remove_images(record_file.parent, video)
-        for file in folders.list_images(draft):  # their writer has already synced them
-            os.replace(file, record_file.with_name(file.name))
-        sync.sync_path(record_file.parent)
+    record_file = draft.target
+    draft.retire(record_file)
+    sync.sync_path(record_file.parent)
+    retire_images(draft, video)
+    for file in folders.list_images(draft.folder):  # their writer has already synced them
+        os.replace(file, record_file.with_name(file.name))
+    os.utime(draft.folder / record_files.FLOW)  # an image that is newer counts as changed
+    sync.sync_paths([record_file.parent, draft.folder / record_files.FLOW])
+    replace_file(draft.folder / record_files.FLOW, record_file)
 
 
-def _remove_images(folder: Path, video: str) -> None:
-    for file in list_video_files(folder, video):
-        file.unlink()
+def retire_images(draft: Draft, video: str) -> None:
+    """Take the images of `video` out of the shared folder."""
+    for file in list_video_files(draft.target.parent, video):
+        draft.retire(file)

@@ -5,7 +5,6 @@ and the checksums of the files that were written or discarded since the line bef
 appended only when its files are on the disk. Files that no line lists are never reused.
 
 Call `Journal.restore` first, then `add` for each written file, and `commit` at each checkpoint.
-The folder's plan (`record_files.PLAN`), which has the settings of the run, is always kept.
 """
 
 import json
@@ -60,7 +59,7 @@ class Journal:
         """
         names = [Path(name) for name, checksum in self._changes.items() if checksum is not None]
         paths: list[Path] = []
-        for file in (Path(record_files.PLAN), *names):
+        for file in names:
             paths += [file, *file.parents]  # a new file is durable only once its folders are
         sync.sync_paths(self._folder / path for path in paths)
         with open(self._file, "a", encoding="ascii") as journal:
@@ -114,11 +113,20 @@ class Journal:
             if path.is_dir():
                 if not any(path.iterdir()):
                     remove(path)
-            elif name in names or name == record_files.PLAN:
+            elif name in names:
                 existing_names.add(name)
             else:
                 remove(path)
         return existing_names
+
+
+def count_finished_pairs(folder: Path) -> int:
+    """Return the pairs of the last checkpoint, which another process may be writing; else 0."""
+    try:
+        *_, last_line, _ = (folder / record_files.JOURNAL).read_bytes().split(b"\n")
+        return int(json.loads(last_line)["pairs"])
+    except (OSError, ValueError, TypeError, KeyError):
+        return 0
 
 
 def _compute_checksum(file: Path) -> int:

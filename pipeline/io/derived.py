@@ -107,44 +107,21 @@ def build_result(
             note, record, force=force, chosen=chosen, is_whole=is_whole, say=say
         )
 
-    with build_result_with(
-        note.parent, record, inputs, is_reusable, resume=resume, say=say
-    ) as folder:
-        yield folder
-        if folder is not None:
-            (folder / note.name).write_bytes(record.dump())
-
-
-@contextmanager
-def build_result_with(
-    path: Path,
-    record: Record,
-    inputs: Callable[[], Mapping[str, str]],
-    fits: Callable[[Callable[[str], None]], bool],
-    *,
-    resume: bool = False,
-    part: str = "",
-    say: Callable[[str], None] = lambda _: None,
-) -> Iterator[Path | None]:
-    """Do the same as `build_result` for a result that stores its record in another way.
-
-    `fits` decides whether the result in `path` can stay; its argument reports why not. With `part`,
-    only that file of the folder is kept, as `path`.
-    """
-    if os.path.abspath(path) == os.getcwd():  # the shell of the user would stay in a deleted folder
-        if not fits(say):
-            raise DataError(f"{path}: is the folder you are in. Choose another, such as ./results.")
+    path = note.parent
+    if os.path.abspath(path) == os.getcwd():
+        if not is_reusable(say):
+            raise refuse_working_folder(path)
         yield None
         return
     if not is_being_made(path):
         is_done = False
         with suppress(DataError):  # raised below, when no other process works on it
-            is_done = fits(lambda _: None)  # first without a lock, which needs permission to write
+            is_done = is_reusable(lambda _: None)  # without a lock, which needs permission to write
         if is_done:
             yield None
             return
     with lock_partial_folder(path, say) as partial:
-        if fits(say):
+        if is_reusable(say):
             remove(partial)
             yield None
             return
@@ -156,12 +133,15 @@ def build_result_with(
                     remove(leftover)
                 plan_file.write_bytes(plan)
             yield partial
+            (partial / note.name).write_bytes(record.dump())
             check_unchanged(path, record, inputs)
             plan_file.unlink()
-            (partial / record_files.JOURNAL).unlink(missing_ok=True)
-            move_into_place(partial / part, path)
-            if part:  # else the name may belong to the next process already
-                remove(partial)
+            move_into_place(partial, path)
+
+
+def refuse_working_folder(path: Path) -> DataError:
+    """Return the error for a result that would leave the user's shell in a deleted folder."""
+    return DataError(f"{path}: is the folder you are in. Choose another, such as ./results.")
 
 
 def check_unchanged(

@@ -3,6 +3,7 @@
 What is written here survives a power failure: its data is synced, then renamed, then its folder.
 """
 
+import errno
 import json
 import os
 import shutil
@@ -23,6 +24,12 @@ BUSY_SECONDS = 5.0
 """Longest wait for another program to close a file that Windows cannot replace while it is open."""
 _PRIVILEGE_NOT_HELD = 1314
 """The error of Windows for a symbolic link without Developer Mode."""
+_NO_LINK_ERRNOS = (errno.EPERM, errno.ENOSYS, errno.ENOTSUP, errno.EOPNOTSUPP)
+"""The errors of a file system without symbolic links."""
+
+
+class BusyError(Exception):
+    """Another process holds the lock of a path. The message names both."""
 
 
 def read_bytes(path: str | Path, limit: int | None = None) -> bytes:
@@ -140,31 +147,56 @@ def _get_lock_path(path: Path) -> Path:
 
 
 def is_being_made(path: Path) -> bool:
-    """Return whether a process is in `lock_partial_folder` of `path`, or was killed there."""
+    """Return whether a process is making `path` under `lock_path`, or was killed there."""
     return get_partial_path(path).exists() or _get_lock_path(path).exists()
 
 
 @contextmanager
-def lock_partial_folder(path: Path, say: Callable[[str], None]) -> Iterator[Path]:
-    """Lock the temporary name of `path`, create it as a folder, and yield it.
+def lock_path(
+    path: Path, say: Callable[[str], None] = lambda _: None, *, wait: bool = True
+) -> Iterator[None]:
+    """Lock the name `path`, which need not exist, and may be replaced during the block.
 
-    Other processes that write the same path wait, and report for whom with `say`. The folder may be
-    renamed or deleted during the block.
+    Other processes that lock it wait, and report for whom with `say`. Without `wait`, they raise
+    BusyError.
     """
-    partial = get_partial_path(path)
     lock_file = _get_lock_path(path)
 
     def report_wait(_: str) -> None:
-        say(f"waiting for {locks.describe_holder(lock_file)}, which is making {path}")
+        holder = f"{locks.describe_holder(lock_file)}, which is making {path}"
+        if not wait:
+            raise BusyError(holder)
+        say(f"waiting for {holder}")
 
     with ExitStack() as stack:
         try:
             sync.make_folders(path.parent)
             stack.enter_context(locks.hold_lock(lock_file, report_wait))
+        except OSError as error:
+            raise unwritable(path, error) from error
+        yield
+
+
+@contextmanager
+def lock_partial_folder(path: Path, say: Callable[[str], None]) -> Iterator[Path]:
+    """Lock `path` as `lock_path` does, create its temporary name as a folder, and yield that.
+
+    The folder may be renamed or deleted during the block.
+    """
+    partial = get_partial_path(path)
+    with lock_path(path, say):
+        try:
             sync.make_folders(partial)
         except OSError as error:
             raise unwritable(path, error) from error
         yield partial
+
+
+def is_read_only(path: Path) -> bool:
+    """Return whether the nearest existing folder at or above `path` forbids writing."""
+    path = path.absolute()
+    folder = next(filter(os.path.isdir, (path, *path.parents)), path)
+    return not os.access(folder, os.W_OK)
 
 
 def shorten_path(path: Path) -> Path:
@@ -250,10 +282,14 @@ def link_or_copy(source: Path, target: Path, *, relative: bool = False) -> None:
 
 
 def link_folder(source: Path, target: Path) -> None:
-    """Make `target` a symbolic link to `source`. Raises DataError if Windows does not allow it."""
+    """Make `target` a symbolic link to `source`. Raises DataError if the system allows none."""
     try:
         target.symlink_to(source, target_is_directory=source.is_dir())
     except OSError as error:
+        if error.errno in _NO_LINK_ERRNOS:
+            raise DataError(
+                f"{target}: its file system has no symbolic links. Choose a folder on another disk."
+            ) from error
         if getattr(error, "winerror", None) != _PRIVILEGE_NOT_HELD:
             raise
         raise DataError(

@@ -13,7 +13,7 @@ from rich.markup import escape
 from rich.table import Table
 
 from vsodpipe.io import contact_sheet
-from vsodpipe.io.files import replace_atomically
+from vsodpipe.io.files import lock_path, replace_atomically
 from vsodpipe.io.text import escape_csv
 from vsodpipe.manifest import preview
 from vsodpipe.runtime.progress import escape_unprintable
@@ -104,7 +104,11 @@ def write_csv(file: Path, table: FrameTable) -> None:
             return (str(int(flag)) for flag in table.columns[name])
         return ("" if math.isnan(value) else f"{value:.5g}" for value in table.columns[name])
 
-    with replace_atomically(file) as partial, open(partial, "w", encoding="utf-8") as opened:
+    with (
+        lock_path(file),
+        replace_atomically(file) as partial,
+        open(partial, "w", encoding="utf-8") as opened,
+    ):
         opened.write(",".join(COLUMNS) + "\n")
         for cells in zip(*map(format_column, COLUMNS), strict=True):
             opened.write(",".join(cells) + "\n")

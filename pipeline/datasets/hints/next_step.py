@@ -3,7 +3,8 @@
 Every command describes its datasets as they are now, and asks `propose_command`.
 """
 
-from collections.abc import Sequence
+import re
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Literal
@@ -11,6 +12,7 @@ from typing import Literal
 from vsodpipe.datasets import catalogue, file_model
 from vsodpipe.datasets.hints import flow_hints, manifest_commands
 from vsodpipe.errors import shell
+from vsodpipe.io.files import is_read_only
 from vsodpipe.runtime import hints
 
 _ANY_DATASETS = ("--set", "data.datasets=[]")
@@ -139,11 +141,30 @@ def _propose_missing_flow(
         if manifest is not None and manifest.is_selection:
             return shell("vsodpipe", "pack", manifest.name, "--flow", "vectors")
         return shell("vsodpipe", "pack", first.name, "--flow", "vectors", *_list_data_option(first))
+    folders = {d.name: d.root / d.name for d in datasets if d.root is not None}
+    if read_only := {name: [str(path)] for name, path in folders.items() if is_read_only(path)}:
+        return propose_import(read_only)
     flow_command = _propose_flow(datasets, first.root)
     # `vsodpipe flow` proposes the manifest command itself. Append it only if it has other options.
     if manifest is None or manifest.command in ("", _propose_manifest(datasets)):
         return flow_command
     return f"{flow_command} && {manifest.command}"
+
+
+def propose_import(sources_by_name: Mapping[str, Sequence[str]]) -> str:
+    """Return the commands that import read-only datasets into a data root that can take flow."""
+    roots = (catalogue.data_root(None), Path("datasets"), Path("my_datasets"))
+    root = next((root for root in roots if not is_read_only(root)), Path.home() / "datasets")
+    cards = catalogue.load_cards(root)
+    benchmarks = {word.lower() for card in cards.values() for word in (card.key, card.name)}
+    commands = []
+    for name, sources in sources_by_name.items():
+        name = re.sub(r"\W+", "_", name)
+        if catalogue.get_group_and_split(cards, name)[0] in benchmarks or (root / name).exists():
+            name = f"my_{name}"
+        words = ("import", "--own", name, *sources, *catalogue.data_option(root))
+        commands.append(shell("vsodpipe", *words))
+    return " && ".join(commands)
 
 
 def _propose_flow(datasets: Sequence[DatasetProgress], root: Path) -> str:

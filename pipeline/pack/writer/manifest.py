@@ -11,7 +11,7 @@ from typing import Any
 
 from vsodpipe.datasets.hints import manifest_commands
 from vsodpipe.datasets.masks.mask_decoding import WHITE_ON_BLACK
-from vsodpipe.io.files import replace_atomically
+from vsodpipe.io.files import lock_path, replace_atomically
 from vsodpipe.manifest import inheritance
 from vsodpipe.manifest.saving import make_root_relative
 from vsodpipe.resolve import stores
@@ -31,12 +31,18 @@ def write_manifest(url: str) -> Path:
     store = Store(url)
     name = store.dataset
     root = url if "://" in url else make_root_relative(Path(url), FOLDER)
-    file = _choose_file(name, root)
     head = {"version": 1, "name": name, "root": root, "store": store.fingerprint}
-    if _read_head(file) == head:
-        return file
+    # Simultaneous jobs may pack stores of the same name.
+    with lock_path(FOLDER / f"{name}.json"):
+        file = _choose_file(name, root)
+        if _read_head(file) != head:
+            _write_file(file, head, store)
+    return file
+
+
+def _write_file(file: Path, head: dict[str, Any], store: Store) -> None:
     split = {
-        "dataset": name,
+        "dataset": store.dataset,
         "split": store.attributes["split"],
         "arrays": store.arrays,
         "flow": store.attributes["flow"],
@@ -54,7 +60,6 @@ def write_manifest(url: str) -> Path:
         for number, video in enumerate(stores.describe_videos(store)):
             stream.write((",\n" if number else "") + video.model_dump_json(exclude_none=True))
         stream.write("\n]}]}\n")
-    return file
 
 
 def _choose_file(name: str, root: str) -> Path:

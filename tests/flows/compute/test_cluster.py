@@ -15,6 +15,7 @@ import pytest
 import torch
 
 from helpers import files_below, write_video
+from helpers.cluster import start_scheduler
 from helpers.systems import IS_WINDOWS
 from helpers.zygote import Zygote
 from vsodpipe import flows
@@ -24,7 +25,7 @@ from vsodpipe.flows import job as flow_job
 from vsodpipe.flows.compute import workers
 from vsodpipe.flows.job import EngineSpec, FlowOptions
 from vsodpipe.io.files import remove, write_bytes
-from vsodpipe.runtime import cluster, devices, locks
+from vsodpipe.runtime import cluster, cores, devices, locks
 from vsodpipe.runtime.progress import Reporter
 
 Run = Callable[..., tuple[int, str, str]]
@@ -179,7 +180,7 @@ def start(forks: Zygote, root: Path, plugin: Path) -> int:
     """Start the slow flow of S on a worker; return once a video is being written."""
     forks = forks.at(root.parent, f"import sys; sys.path.insert(0, {str(plugin)!r})")
     job = forks.start("flow", "S", "--data", root, "--engine", "slow", "--cluster", "local:1")
-    while not [*root.glob("S/*/.FLOW.partial/*.jpg")]:
+    while not [*root.glob("S/*/.FLOW.partial/*/new/*.jpg")]:
         assert forks.ended(job, 0.01) is None, forks.said(job)
     return job
 
@@ -268,9 +269,55 @@ def test_workers_of_one_machine_share_its_memory(monkeypatch: pytest.MonkeyPatch
     monkeypatch.setattr(devices.cuda, "find_fault", lambda _: "")
     shares = [("cuda", 0, 6.0), ("cuda", 1, None), ("cuda:1", 1, 4.0), ("mps", 2, 4.0)]
     for device, number, memory in shares:  # of three workers on two GPUs
-        workers._thread_state.__dict__.clear()
+        workers._worker_states.clear()
         monkeypatch.setattr(cluster, "get_worker_number", lambda number=number: number)
         engine = workers.get_engine(EngineSpec("raft_small", {"device": device}, None, 3))
         assert chosen["raft_small"].get("memory") == memory
     assert engine.say is cluster.warn_client
-    workers._thread_state.__dict__.clear()
+    workers._worker_states.clear()
+
+
+_running: list[int] = []
+
+
+def use_engine(number):
+    engine = workers.get_engine(EngineSpec("raft_small", {"device": "cpu"}))
+    _running.append(number)
+    time.sleep(0.05)
+    users = len(_running)
+    _running.remove(number)
+    return id(engine), users, torch.get_num_threads(), cores.count_own_cores()
+
+
+@pytest.mark.slow
+def test_the_threads_of_a_worker_take_turns_with_one_raft_on_all_cores(monkeypatch):
+    monkeypatch.setattr(flows, "create", lambda name, **options: SimpleNamespace())
+    monkeypatch.setattr(workers, "_worker_states", {})
+    monkeypatch.setattr(cores, "count_cores", lambda: 6)
+    monkeypatch.setattr(os, "cpu_count", lambda: 6)
+    with start_scheduler(workers=1, threads=3) as scheduler:
+        results = set(cluster.map_unordered(use_engine, range(6), scheduler.scheduler_address))
+    assert [result[1:] for result in results] == [(1, 6, 6)]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("advances", [True, False])
+def test_dying_workers_end_only_a_job_that_does_not_advance(tmp_path, advances):
+    started, heard = tmp_path / "started", tmp_path / "heard"
+
+    def die_once(item, advance):
+        if started.exists():
+            return item
+        started.touch()
+        while advances and not heard.exists():
+            advance()
+            time.sleep(0.05)
+        os._exit(1)
+
+    results = cluster.map_unordered(die_once, ["video"], "local:1", advance=heard.touch)
+    with dask.config.set({"distributed.scheduler.allowed-failures": 0}):
+        if advances:
+            assert list(results) == ["video"]
+        else:
+            with pytest.raises(VsodpipeError, match="nothing advanced meanwhile"):
+                list(results)

@@ -136,7 +136,7 @@ def test_a_kill_around_every_checkpoint(tmp_path, monkeypatch):
     for copy in copies:
         for journal in copy.rglob(record_files.JOURNAL):
             journal.write_bytes(journal.read_bytes() + b'{"pairs": 9')
-        for folder in copy.glob("S/a/.*.partial"):
+        for folder in copy.glob("S/a/.*.partial/*/new"):
             write_bytes(folder / "flow.zarr/flow/c/7/half.partial", b"half")
         engine = Counting()
         compute(copy, options, engine)
@@ -181,13 +181,13 @@ def test_other_work_is_not_reused(tmp_path, change):
 @pytest.mark.slow
 @pytest.mark.parametrize("damage", [None, lambda data: data[:9], lambda data: bytes(len(data))])
 @pytest.mark.parametrize(
-    "name", [".FLOW.partial/001.jpg", ".FLOW_RAW.partial/flow.zarr/flow/c/0/0/0/0"]
+    "name", [".FLOW.partial/*/new/001.jpg", ".FLOW_RAW.partial/*/new/flow.zarr/flow/c/0/0/0/0"]
 )
 def test_damaged_files_are_not_reused(tmp_path, capsys, name, damage):
     root = write_frames(tmp_path / "broken")
     options = FlowOptions(formats=("jpg", "raw"))
     interrupt(root, options, 7)
-    file = root / "S/a" / name
+    (file,) = root.glob(f"S/a/{name}")
     file.write_bytes(damage(file.read_bytes())) if damage else file.unlink()
     compute(root, options)
     assert "is damaged" in " ".join(capsys.readouterr().err.split())
