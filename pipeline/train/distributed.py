@@ -8,12 +8,14 @@ call its methods together; in a single process, they need no communication. Node
 disk: `share_checkpoints` broadcasts what rank 0 has read, and `check_agreement` compares the rest.
 """
 
+import itertools
 import re
 import socket
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
 from datetime import timedelta
+from functools import cache
 from typing import Any, TypeVar
 
 import torch
@@ -33,6 +35,7 @@ MAX_BARRIER_WAIT = timedelta(days=30)
 A rank that dies ends the wait at once."""
 _CLOSED_CONNECTION = re.compile("(closed|reset) by (remote )?peer|broken pipe", re.IGNORECASE)
 """What Gloo says when the process at the other end is gone."""
+_training_numbers = itertools.count()
 
 
 @dataclass(frozen=True)
@@ -188,20 +191,30 @@ def join_process_group(device: str) -> Iterator[Distributed]:
         torch.cuda.set_device(device)
     backend = "cpu:gloo,cuda:nccl" if cuda else "gloo"
     try:
-        distributed.init_process_group(backend, rank=launch.rank, world_size=launch.world_size)
+        store = _connect_store(launch.rank, launch.world_size)
     except (ValueError, distributed.DistError) as error:
-        if distributed.is_initialized():  # by the caller, so the address is not at fault
-            raise
         raise VsodpipeError(
             f"rank {launch.rank} of {launch.world_size} cannot join the others "
             f"({summarise_error(error)}). Set MASTER_ADDR to the node of rank 0, and MASTER_PORT "
             "to a free port there."
         ) from error
+    # A second training of these processes must not find the addresses of the first.
+    store = distributed.PrefixStore(f"vsodpipe-{next(_training_numbers)}", store)
+    distributed.init_process_group(
+        backend, store=store, rank=launch.rank, world_size=launch.world_size
+    )
     try:
         group = distributed.new_group(backend="gloo", timeout=MAX_BARRIER_WAIT)
         yield Distributed(distributed.get_rank(), distributed.get_world_size(), group)
     finally:
         distributed.destroy_process_group()
+
+
+@cache
+def _connect_store(rank: int, world_size: int) -> Any:
+    """Return the key-value store at MASTER_ADDR, through which the ranks find each other."""
+    store, _, _ = next(distributed.rendezvous("env://", rank, world_size))
+    return store
 
 
 def share_checkpoints(

@@ -89,3 +89,20 @@ def test_a_rank_without_an_address_says_so(export, monkeypatch):
     monkeypatch.delenv("MASTER_ADDR", raising=False)
     with pytest.raises(VsodpipeError, match="rank 6 of 8 cannot join.*Set MASTER_ADDR"):
         distributed.join_process_group("cpu").__enter__()
+
+
+TWO_TRAININGS = """
+import time
+from vsodpipe.train.distributed import join_process_group
+
+for _ in range(2):
+    with join_process_group("cpu") as ranks:
+        print("ranks", ranks.gather(ranks.rank), flush=True)
+    time.sleep(0.3 * ranks.rank)  # the other rank looks for the address of this one meanwhile
+"""
+
+
+@pytest.mark.slow
+def test_ranks_can_train_twice(forks):
+    for rank in forks.ranks(2, code=TWO_TRAININGS):
+        assert (rank.code, rank.out.count("ranks [0, 1]")) == (0, 2), rank.err

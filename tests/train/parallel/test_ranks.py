@@ -26,6 +26,7 @@ def backend(monkeypatch):
     backend.get_rank.return_value = 1
     backend.get_world_size.return_value = 2
     monkeypatch.setattr(distributed, "distributed", backend)
+    monkeypatch.setattr(distributed, "_connect_store", Mock())
     monkeypatch.setenv("WORLD_SIZE", "2")
     monkeypatch.setenv("RANK", "1")
     monkeypatch.setenv("LOCAL_RANK", "1")
@@ -48,7 +49,9 @@ def test_a_rank_joins_the_process_group_on_its_gpu(backend, monkeypatch):
         ranks.barrier()
         Distributed().barrier()
     backend.set_device.assert_called_once_with("cuda:1")
-    backend.init_process_group.assert_called_once_with("cpu:gloo,cuda:nccl", rank=1, world_size=2)
+    backend.init_process_group.assert_called_once_with(
+        "cpu:gloo,cuda:nccl", store=backend.PrefixStore.return_value, rank=1, world_size=2
+    )
     backend.new_group.assert_called_once_with(backend="gloo", timeout=distributed.MAX_BARRIER_WAIT)
     backend.barrier.assert_called_once_with(backend.new_group.return_value)
     backend.destroy_process_group.assert_called_once()
