@@ -137,13 +137,14 @@ def _list_named_datasets(inputs: Sequence[str], root: Path) -> list[str]:
 
 def warn_of_given_flow(videos: Sequence[VideoFiles], reporter: Reporter) -> None:
     """Warn if flow is computed beside that of another program."""
-    unrecorded = [
-        video
-        for video in videos
-        if not video.flow_is_elsewhere
-        and not folders.locate_flow_record(video.flow_folder, video.name).is_file()
-    ]
-    if names := list(adoption.collect_files_by_video(unrecorded)):
+
+    def lacks_record(video: VideoFiles) -> bool:
+        return not folders.locate_flow_record(video.flow_folder, video.name).is_file()
+
+    unrecorded = [video for video in videos if not video.flow_is_elsewhere and lacks_record(video)]
+    files = adoption.collect_files_by_video(unrecorded)
+    # again, as another job may have published a video meanwhile
+    if names := [video.name for video in unrecorded if video.name in files and lacks_record(video)]:
         reporter.warn(
             f"the flow images of {few(names)} are of another program, so they do not show the flow "
             "that is computed now. If that program's vectors are there, stores get those."

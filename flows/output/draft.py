@@ -28,6 +28,8 @@ from vsodpipe.io.files import get_partial_path, remove, replace_file
 _DRAFT = "new"
 _DISCARDED = ".old"
 """The suffix of a workspace that is being deleted."""
+_CREATION_RACES = (FileNotFoundError, FileExistsError)
+"""What creating a workspace raises if another process removes its folders meanwhile."""
 
 
 class DraftLostError(Exception):
@@ -78,7 +80,8 @@ class Draft:
         """Move old flow, if it exists, into the workspace, with which it is deleted."""
         if os.path.lexists(path):
             self._old_folder.mkdir(exist_ok=True)
-            replace_file(path, self._old_folder / path.name)
+            move = replace_file if path.is_dir() else os.replace  # no sync for each image
+            move(path, self._old_folder / path.name)
 
     def replace_target(self) -> None:
         """Publish the draft as the target folder, after `exclude_others`."""
@@ -106,7 +109,7 @@ def open_draft(target: Path, record: derived.Record, *, takes_over: bool) -> Ite
         yield draft
         _discard_workspace(draft.workspace)
     except BaseException as error:
-        is_lost = draft.is_lost if is_open else isinstance(error, FileNotFoundError)
+        is_lost = draft.is_lost if is_open else isinstance(error, _CREATION_RACES)
         with suppress(OSError):
             has_checkpoint = (draft.folder / record_files.JOURNAL).exists()
             if is_lost or isinstance(error, DataError) or not has_checkpoint:

@@ -202,7 +202,8 @@ def _run_tasks(
         "has_progress": advance is not None,
         "share": share,
     }
-    futures: dict[Future[Any], tuple[int, int]] = {}  # -> its task, and the progress at its start
+    # future -> the number of its task, and the progress of the job at its submission
+    futures: dict[Future[Any], tuple[int, int]] = {}
     completed = as_completed()
 
     def measure_progress() -> int:

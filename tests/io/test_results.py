@@ -23,6 +23,7 @@ from vsodpipe.flows import job as flow_job
 from vsodpipe.flows.files import write_flo
 from vsodpipe.flows.flow_options import FlowOptions
 from vsodpipe.flows.foreign import adoption
+from vsodpipe.flows.output.draft import open_draft
 from vsodpipe.io import derived
 from vsodpipe.io.derived import Record
 from vsodpipe.io.files import write_bytes
@@ -288,6 +289,11 @@ def test_two_at_once_make_it_once(
         writes.append(tmp_path / "s.zarr")
         commit_store(final)
 
+    def draft_counted(target: Path, *arguments: Any, **options: Any) -> Any:
+        writes.append(target)
+        return open_draft(target, *arguments, **options)
+
+    monkeypatch.setattr("vsodpipe.flows.compute.compute_video.open_draft", draft_counted)
     monkeypatch.setattr(derived, "_use_partial_path", counted)
     monkeypatch.setattr(commit, "commit_store", commit_counted)
     second, running = Observer(), list[Future[object]]()
