@@ -76,12 +76,16 @@ class Draft:
             if workspace != self.workspace:
                 _discard_workspace(workspace)
 
-    def retire(self, path: Path) -> None:
+    def retire(self, *paths: Path) -> None:
         """Move old flow, if it exists, into the workspace, with which it is deleted."""
-        if os.path.lexists(path):
-            self._old_folder.mkdir(exist_ok=True)
+        existing_paths = [path for path in paths if os.path.lexists(path)]
+        if not existing_paths:
+            return
+        self._old_folder.mkdir(exist_ok=True)
+        for path in existing_paths:
             move = replace_file if path.is_dir() else os.replace  # no sync for each image
             move(path, self._old_folder / path.name)
+        sync.sync_paths([self._old_folder, self.target.parent])
 
     def replace_target(self) -> None:
         """Publish the draft as the target folder, after `exclude_others`."""

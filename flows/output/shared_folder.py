@@ -53,7 +53,6 @@ def publish_images(draft: Draft, video: str) -> None:
     """
     record_file = draft.target
     draft.retire(record_file)
-    sync.sync_path(record_file.parent)
     retire_images(draft, video)
     for file in folders.list_images(draft.folder):  # their writer has already synced them
         os.replace(file, record_file.with_name(file.name))
@@ -64,5 +63,4 @@ def publish_images(draft: Draft, video: str) -> None:
 
 def retire_images(draft: Draft, video: str) -> None:
     """Take the images of `video` out of the shared folder."""
-    for file in list_video_files(draft.target.parent, video):
-        draft.retire(file)
+    draft.retire(*list_video_files(draft.target.parent, video))
