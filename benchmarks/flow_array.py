@@ -50,11 +50,18 @@ def run_jobs(folder: Path, count: int, out: str) -> tuple[float, list[int]]:
     cache = folder / f"{out}-cache"
     environment = {**os.environ, "OMP_NUM_THREADS": "1", "XDG_CACHE_HOME": str(cache)}
     started = time.perf_counter()
+    # Each job has its own session, as under Slurm: Linux divides busy cores among sessions.
     jobs = [
-        subprocess.Popen(command, cwd=folder, env=environment, stdout=subprocess.PIPE)
+        subprocess.Popen(
+            command, cwd=folder, env=environment, stdout=subprocess.PIPE, start_new_session=True
+        )
         for _ in range(count)
     ]
-    summaries = [job.communicate()[0] for job in jobs]
+    try:
+        summaries = [job.communicate()[0] for job in jobs]
+    finally:
+        for job in jobs:
+            job.kill()
     seconds = time.perf_counter() - started
     assert not any(job.returncode for job in jobs), "a job has failed"
     return seconds, [json.loads(summary)["computed"] for summary in summaries]

@@ -30,6 +30,7 @@ jobs:
           - { part: default, python: "3.14" }
           - { part: checkout, python: "3.11" }
           - { part: slow, python: "3.11" }
+          - { part: slurm, python: "3.11" }
           - { part: newest, python: "3.14" }
           - { part: oldest, python: "3.11" }
     env:
@@ -46,6 +47,9 @@ jobs:
           cache: pip
           cache-dependency-path: constraints.txt
       - run: .ci/run ${{ matrix.part }}
+        if: matrix.part != 'slurm'
+      - run: sudo --preserve-env env "PATH=$PATH" .ci/run slurm
+        if: matrix.part == 'slurm'
 
   main-job:
     name: main job, ${{ matrix.os }}
