@@ -172,7 +172,7 @@ def _write_video(
 ) -> WrittenFlow:
     """Open, fill and publish the drafts. With `takes_over`, existing drafts are continued."""
     with ExitStack() as stack:
-        open_outputs = _open_drafts(task, options, stack, say, takes_over)
+        open_outputs = _open_drafts(engine, task, options, stack, say, takes_over)
         if not open_outputs:
             return keep_video_flow(task)
         unfinished_outputs = [folder for folder in open_outputs if folder.start.entries is None]
@@ -192,6 +192,7 @@ def _write_video(
 
 
 def _open_drafts(
+    engine: Engine,
     task: FlowTask,
     options: FlowOptions,
     stack: ExitStack,
@@ -209,7 +210,9 @@ def _open_drafts(
         if is_done(video, output, force=task.force, made_from=source_digests, trust=trust, say=say):
             discard_drafts(output.target)
             continue
-        record = make_derived_record({**output.metadata, "source": source_digests})
+        # A worker's engine may have another precision than the one that was planned with.
+        metadata = {**output.metadata, "engine": dict(engine.fingerprint)}
+        record = make_derived_record({**metadata, "source": source_digests})
         if options.engine_files:
             get_details(record)["files"] = options.engine_files
         is_continued = takes_over and get_partial_path(output.target).exists()

@@ -14,6 +14,7 @@ from typing import Any
 
 from vsodpipe import flows
 from vsodpipe.errors import UsageError, VsodpipeError
+from vsodpipe.io.precision import are_equivalent
 from vsodpipe.runtime import cluster
 
 
@@ -103,7 +104,7 @@ def _count_sharers(requested_device: str, device: str, worker_count: int) -> int
 def require_engine(spec: EngineSpec, fingerprint: Mapping[str, object]) -> flows.Engine:
     """Return the engine of this worker. Raises VsodpipeError if it differs from the client's."""
     engine = get_engine(spec)
-    if engine.fingerprint != fingerprint:
+    if not are_equivalent(engine.fingerprint, fingerprint):
         raise VsodpipeError(
             f"cluster: the engine of a worker is {engine.fingerprint}, expected {fingerprint}. "
             "Install the same packages there, and set --weights and --precision."

@@ -24,6 +24,7 @@ from vsodpipe.errors import DataError, unwritable
 from vsodpipe.flows.records.journal import count_finished_pairs
 from vsodpipe.io import derived, sync
 from vsodpipe.io.files import get_partial_path, remove, replace_file
+from vsodpipe.io.precision import unify_precision
 
 _DRAFT = "new"
 _DISCARDED = ".old"
@@ -102,7 +103,7 @@ def open_draft(target: Path, record: derived.Record, *, takes_over: bool) -> Ite
     The workspace stays after an error, if it has a checkpoint and the error is no DataError.
     """
     draft = Draft(target)
-    plan = replace(record, made={}).dump()
+    plan = replace(record, settings=unify_precision(record.settings), made={}).dump()
     is_open = False
     try:
         if not (takes_over and draft.take_over(plan)):

@@ -33,6 +33,7 @@ from vsodpipe.io.files import (
     read_json,
     remove,
 )
+from vsodpipe.io.precision import are_equivalent
 
 
 class OtherInputsError(DataError):
@@ -74,7 +75,7 @@ def parse_record(content: Any, location: str, remedy: str) -> Record:
 
 def list_changed_keys(old: Mapping[str, Any], new: Mapping[str, Any]) -> list[str]:
     """Return the keys whose values differ, including those that only one side has."""
-    return [key for key in {**old, **new} if old.get(key) != new.get(key)]
+    return [key for key in {**old, **new} if not are_equivalent(old.get(key), new.get(key))]
 
 
 @contextmanager

@@ -8,12 +8,17 @@ import pytest
 import torch
 from sequences import files
 from sequences.model import Video
-from sequences.shell import succeed
+from sequences.shell import refuse, succeed
 
 from helpers.raft_clips import network
 from vsodpipe import flows
+from vsodpipe.datasets import catalogue
 from vsodpipe.datasets.engine_options import read_engine
+from vsodpipe.errors import UsageError
+from vsodpipe.flows.compute import compute_video, workers
+from vsodpipe.flows.compute.video_plan import plan_tasks
 from vsodpipe.flows.engines.raft import engine as raft_engine
+from vsodpipe.flows.flow_options import FlowOptions
 from vsodpipe.flows.records import record
 from vsodpipe.io.precision import are_equivalent
 from vsodpipe.manifest import freshness
@@ -103,3 +108,48 @@ def test_the_fingerprint_that_tf32_had_in_earlier_releases_stays_valid(machine, 
         need = choice.derive_requirements(dataset.split, Data(size=(32, 32)))
         assert choice.choose_store(dataset, need).store is not None
         succeed("manifest toy")
+
+
+@pytest.mark.slow
+def test_flow_files_continue_on_another_machine(machine):
+    succeed(f"flow toy {RAFT}")
+    machine.has_tf32 = False
+    files.add_video("datasets/toy", "w", Video(1))
+    for line in ("flow toy", "flow toy --precision fp32", "manifest toy", f"pack toy {RAFT}"):
+        succeed(line)
+    assert read_precisions() == machine.used == ["tf32", "fp32"]
+
+
+@pytest.mark.slow
+def test_a_store_continues_on_another_machine(machine):
+    for number, has_tf32 in enumerate((True, False)):
+        machine.has_tf32 = has_tf32
+        machine.used.clear()
+        files.add_clip(f"v{number}", Video(number))
+        succeed(f"pack {files.CLIPS} --out clips.zarr --size 32 {RAFT}")
+        assert machine.used == ["tf32" if has_tf32 else "fp32"]
+
+
+@pytest.mark.slow
+def test_a_video_resumes_on_another_machine(machine, monkeypatch):
+    def run_out_of_time(*_):
+        raise UsageError("preempted")
+
+    with monkeypatch.context() as interrupted:
+        interrupted.setattr(compute_video, "_complete_record", run_out_of_time)
+        refuse(f"flow toy {RAFT}")
+    machine.has_tf32 = False
+    succeed(f"flow toy {RAFT}")
+    assert machine.used == ["tf32"]
+
+
+@pytest.mark.slow
+def test_a_worker_records_the_precision_of_its_own_device(machine, monkeypatch):
+    planned = flows.create("raft_small", weights="small.pth")
+    options = FlowOptions()
+    (task,) = plan_tasks(catalogue.find("toy", Path("datasets")), planned, options, force=False)
+    machine.has_tf32 = False
+    monkeypatch.setattr(workers, "get_engine", lambda _: planned.copy_to("cpu"))
+    engine = workers.require_engine(workers.EngineSpec("raft_small"), planned.fingerprint)
+    compute_video.compute_video_flow(engine, options, print, task, lambda: None)
+    assert planned.fingerprint["precision"] == "tf32" and read_precisions() == ["fp32"]
