@@ -23,6 +23,7 @@ from vsodpipe.flows import tensor_frames
 from vsodpipe.flows.engines.resized import Resized, fit_size, unwrap_engine
 from vsodpipe.flows.function import Function
 from vsodpipe.runtime import devices
+from vsodpipe.runtime.python_call import name_keywords
 
 Frames = TypeVar("Frames", Tensor, NDArray[Any])
 
@@ -57,6 +58,7 @@ class FlowEstimator:
 
     _has_warned_of_gradient = False
 
+    @name_keywords("flow", advises_command=True)
     def __init__(
         self,
         engine: str | Function | flows.Engine = "raft_large",
@@ -95,11 +97,19 @@ class FlowEstimator:
             state["_weights_sha256"] = None  # there is no file that could change
         return state
 
-    def to(self, device: str | int | torch.device) -> Self:
+    @name_keywords("flow", advises_command=True)
+    def to(
+        self,
+        device: str | int | torch.device,
+        dtype: torch.dtype | None = None,
+        non_blocking: bool = False,
+    ) -> Self:
         """Let RAFT compute on `device`, as that option does. The flow still follows the frames.
 
         Args:
             device: A torch device. Engines without the option `device`, such as DIS, ignore it.
+            dtype: Only float32 is accepted; see the option `precision`.
+            non_blocking: Accepted as in `Module.to`. The weights are always copied at once.
 
         Returns:
             This estimator, as do `cuda()`, `cpu()` and `eval()`.
@@ -111,8 +121,8 @@ class FlowEstimator:
             >>> import vsodpipe as vp
             >>> estimate = vp.FlowEstimator("dis").to("cpu").eval()
         """
-        if isinstance(device, torch.dtype):
-            raise UsageError(f"to: expected a device, got {device}. {_PRECISION_ADVICE}")
+        if isinstance(device, torch.dtype) or dtype not in (None, torch.float32):
+            raise UsageError(f"to: expected a device, got {dtype or device}. {_PRECISION_ADVICE}")
         name = devices.resolve_device(f"cuda:{device}" if isinstance(device, int) else device)
         if name == self._options.get("device"):
             return self

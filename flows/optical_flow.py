@@ -11,6 +11,7 @@ from vsodpipe import flows
 from vsodpipe.datasets.video_frames import Video, read_frames
 from vsodpipe.errors import UsageError
 from vsodpipe.flows.function import Function
+from vsodpipe.runtime.python_call import name_keywords
 
 P = ParamSpec("P")
 T = TypeVar("T")
@@ -33,6 +34,7 @@ def _refuse_second_frames(function: Callable[P, T]) -> Callable[P, T]:
     return call_checked
 
 
+@name_keywords("flow", advises_command=True)
 @_refuse_second_frames
 def optical_flow(
     video: Video,

@@ -10,7 +10,7 @@ For clips, frames of any size and other engines, use `vsodpipe.FlowEstimator`.
 """
 
 import os
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from typing import Any, Self
 
 from torch import Tensor
@@ -72,8 +72,7 @@ class RAFT(optical_flow.RAFT):
 
 
 def raft_large(
-    *,
-    weights: Raft_Large_Weights | str | os.PathLike[str] | None = None,
+    weights: Raft_Large_Weights | str | os.PathLike[str] | Mapping[str, Tensor] | None = None,
     progress: bool = True,
     **kwargs: Any,
 ) -> RAFT:
@@ -82,6 +81,7 @@ def raft_large(
     Args:
         weights: Weights of torchvision, their name, or a checkpoint of torchvision or of RAFT's
             authors, such as `raft-things.pth`. As in torchvision, None gives random weights.
+            A state dict needs the keys of torchvision.
         progress: Whether a download shows a progress bar.
         **kwargs: Further arguments of torchvision's function.
 
@@ -99,8 +99,7 @@ def raft_large(
 
 
 def raft_small(
-    *,
-    weights: Raft_Small_Weights | str | os.PathLike[str] | None = None,
+    weights: Raft_Small_Weights | str | os.PathLike[str] | Mapping[str, Tensor] | None = None,
     progress: bool = True,
     **kwargs: Any,
 ) -> RAFT:
@@ -109,6 +108,7 @@ def raft_small(
     Args:
         weights: Weights of torchvision, their name, or a checkpoint of torchvision or of RAFT's
             authors, such as `raft-small.pth`. As in torchvision, None gives random weights.
+            A state dict needs the keys of torchvision.
         progress: Whether a download shows a progress bar.
         **kwargs: Further arguments of torchvision's function.
 
@@ -126,11 +126,13 @@ def raft_small(
 
 
 def _build_model(name: str, weights: Any, **options: Any) -> RAFT:
-    is_file = _names_file(weights)
-    if weights is not None and not is_file:  # torchvision refuses None beside `pretrained`
+    is_own = isinstance(weights, Mapping) or _names_file(weights)
+    if weights is not None and not is_own:  # torchvision refuses None beside `pretrained`
         options["weights"] = weights
     network = NETWORKS[name](**options)
-    if is_file:
+    if isinstance(weights, Mapping):  # which torchvision would take for `pretrained=True`
+        network.load_state_dict(weights)
+    elif is_own:
         state, source, _, _ = load_weights(name, os.fspath(weights))
         network.load_state_dict(build_network(name, state, source).state_dict())
     return RAFT(**equivalence.get_parts(network))

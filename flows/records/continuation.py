@@ -53,6 +53,12 @@ def inherit_settings(
     record = updated
     if lacks_engine or not (options.force or options.engine_arguments):
         record = updated or next(_read_records(videos, _EVERY_FOLDER), None)
+    if record and record.settings["engine"].get("precision") == "fp32":
+        # One video from a CPU must not turn a dataset in TF32 to strict fp32.
+        strict = record
+        in_tf32 = {**strict.settings["engine"], "precision": "tf32"}
+        others = _read_records(videos, options if updated else _EVERY_FOLDER)
+        record = next((other for other in others if other.settings["engine"] == in_tf32), strict)
     return kept | (_inherit_engine(record, options, reporter) if record else {})
 
 

@@ -347,3 +347,10 @@ def test_optical_flow_names_the_estimator_for_batches():
         vp.optical_flow(FRAMES[:, 0], "dis")
     with pytest.raises(UsageError, match="the engine's name and options"):
         vp.optical_flow(FRAMES, vp.FlowEstimator(subtract_frames))
+
+
+def test_uint8_and_floats_of_any_range_make_a_pair():
+    first, second = make_clips(1, 2, 16, 24).unbind(1)
+    estimate = vp.FlowEstimator(subtract_frames, value_range=(-1, 1))
+    estimate.to("cpu", dtype=torch.float32, non_blocking=True)
+    assert estimate(first, second / 127.5 - 1).equal(estimate(first, second))

@@ -29,7 +29,8 @@ def make_pairs(count=1):
 
 @torch.no_grad()
 def infer(model):
-    return model.to("cpu").eval()(*make_pairs(), num_flow_updates=2)
+    first, second = (3 * frames for frames in make_pairs())  # programs exceed -1..1
+    return model.to("cpu").eval()(first, second, num_flow_updates=2)
 
 
 def infer_batch(model):
@@ -184,6 +185,9 @@ def test_other_modes_of_torch_are_left_to_torchvision(model):
         ask(first)
     with mock.patch.object(optical_flow.raft.CorrBlock, "index_pyramid"):
         ask(first)
+    with mock.patch.object(nn.InstanceNorm2d, "forward"):
+        ask(first)
+    assert not equivalence.can_use_engine(model, first, second.clone().requires_grad_(), 1)
     torch.vmap(ask)(first[None])
     with warnings.catch_warnings(action="ignore"):  # TorchScript, which both use, is deprecated
         if HAS_TORCHSCRIPT:
@@ -191,7 +195,7 @@ def test_other_modes_of_torch_are_left_to_torchvision(model):
         with forward_ad.dual_level():
             ask(forward_ad.make_dual(first, second))
     ask(first)
-    assert answers == [False] * (5 + HAS_TORCHSCRIPT) + [True]
+    assert answers == [False] * (6 + HAS_TORCHSCRIPT) + [True]
 
 
 def test_errors_are_those_of_torchvision(model):
@@ -218,6 +222,8 @@ def test_weights_are_named_as_in_torchvision_or_by_a_file(model, tmp_path, monke
     torch.save(state, file)
     for weights in (raft.Raft_Small_Weights.DEFAULT, "Raft_Small_Weights.C_T_V1", file, str(file)):
         torch.testing.assert_close(raft.raft_small(weights=weights).state_dict(), state)
+    other = raft.raft_small().state_dict()
+    torch.testing.assert_close(raft.raft_small(other).state_dict(), other)
     with pytest.warns(UserWarning, match="deprecated"):
         torch.testing.assert_close(raft.raft_small(pretrained=True).state_dict(), state)
     with pytest.raises(WeightsError, match="weights of raft_small"):
@@ -251,3 +257,32 @@ def test_the_copy_of_the_weights_lasts_until_the_model_leaves_its_device(model):
     assert adapter._snapshots[model] is snapshot()
     model.to("meta")
     assert snapshot() is None
+
+
+def test_a_changed_bias_outdates_the_copy_of_the_weights(model):
+    weights = equivalence.list_weights(model)
+    with torch.no_grad():
+        snapshot = adapter._Snapshot("raft_small", weights)
+    assert snapshot.has_weights(weights)
+    model.update_block.flow_head.conv2.bias.data[0] += 1
+    assert not snapshot.has_weights(weights)
+
+
+@pytest.mark.parametrize("count", [1, 2])
+def test_the_norm_is_exact_on_flat_areas_and_mixes_no_frames(count):
+    images = torch.full((count, 8, 128, 128), 3.3).contiguous(memory_format=torch.channels_last)
+    images[..., :9, :9] = 1
+    images[1:] *= 2
+    expected = nn.functional.instance_norm(images.double()).float()
+    torch.testing.assert_close(stream._InstanceNorm(8)(images), expected, rtol=0, atol=5e-4)
+
+
+def test_a_gpu_upsamples_as_torchvision():
+    class OnGpu(torch.Tensor):
+        device = torch.device("cuda")
+
+    torch.manual_seed(0)
+    flow, mask = torch.randn(2, 2, 3, 4), torch.randn(2, 576, 3, 4)
+    found = stream._combine_neighbours((8 * flow).as_subclass(OnGpu), mask)
+    expected = optical_flow.raft.upsample_flow(flow, mask)
+    torch.testing.assert_close(found.as_subclass(torch.Tensor), expected)

@@ -12,6 +12,7 @@ from operator import attrgetter
 from typing import Any
 
 import torch
+import torch.nn.functional as F
 from torch import Tensor, nn
 from torch.autograd import forward_ad
 from torchvision.models.optical_flow import RAFT, raft
@@ -102,8 +103,11 @@ def _has_lower_precision(device: torch.device) -> bool:
 
 
 def _list_functions() -> Iterator[tuple[Any, str, Any]]:
-    """Yield owner, name and value of the functions and methods in torchvision's module of RAFT."""
-    classes = [value for value in vars(raft).values() if isinstance(value, type)]
+    """Yield owner, name and value of the functions and methods that RAFT calls."""
+    yield F, "grid_sample", F.grid_sample
+    for layer in (nn.Conv2d, nn.BatchNorm2d, nn.InstanceNorm2d, nn.ReLU):
+        yield layer, "forward", layer.forward
+    classes = [value for value in vars(raft).values() if type(value) is type]  # no enums
     for owner in (raft, *(value for value in classes if value.__module__ == raft.__name__)):
         for name, value in vars(owner).items():
             if isfunction(value) and not name.startswith("__"):  # torch.compile adds such names
@@ -111,14 +115,22 @@ def _list_functions() -> Iterator[tuple[Any, str, Any]]:
 
 
 _ORIGINAL_FUNCTIONS = list(_list_functions())
+_WAS_PATCHED = any(
+    getattr(value, "__globals__", {}).get("__name__", "").split(".")[0]
+    not in ("torch", "torchvision")
+    for _, _, value in _ORIGINAL_FUNCTIONS
+)
+"""Whether the program has replaced one of them before it imported this module."""
 
 
 def _is_patched() -> bool:
     """Return whether the program has changed what every model computes."""
     registry = nn.modules.module
-    if registry._global_forward_hooks or registry._global_forward_pre_hooks:
+    if _WAS_PATCHED or registry._global_forward_hooks or registry._global_forward_pre_hooks:
         return True
-    return any(vars(owner).get(name) is not value for owner, name, value in _ORIGINAL_FUNCTIONS)
+    return any(
+        getattr(owner, name, None) is not value for owner, name, value in _ORIGINAL_FUNCTIONS
+    )
 
 
 def _is_like(value: Any, original: Any) -> bool:

@@ -313,11 +313,15 @@ def _run_encoder(encoder: FeatureEncoder, x: Tensor) -> Tensor:
 
 
 class _InstanceNorm(nn.InstanceNorm2d):
-    """Uses batch norm for a single image, where it is equal, and keeps the memory layout."""
+    """Keeps the memory layout of a single image, and may overwrite that image."""
 
     def forward(self, input: Tensor) -> Tensor:
         if len(input) > 1:
             return super().forward(input)
+        if input.device.type == "cpu" and input.dtype == torch.float32:
+            # In this layout, a CPU's batch norm adds up rounding errors over large flat areas.
+            centred = input.sub_(input.mean((2, 3), keepdim=True))
+            return centred.mul_(centred.square().mean((2, 3), keepdim=True).add_(self.eps).rsqrt_())
         return F.batch_norm(input, None, None, training=True, eps=self.eps)
 
 

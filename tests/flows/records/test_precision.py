@@ -64,17 +64,18 @@ def read_precisions():
     return [content["settings"]["engine"]["precision"] for content in records]
 
 
-def test_only_tf32_is_the_same_as_fp32():
+@pytest.mark.parametrize("half", ["bf16", "fp16"])
+def test_only_tf32_is_the_same_as_fp32(half):
     exact, tf32, bf16 = (
         record.add_fingerprint({"engine": {"engine": "raft_small", "precision": name}, "gap": 1})
-        for name in ("fp32", "tf32", "bf16")
+        for name in ("fp32", "tf32", half)
     )
     assert are_equivalent(exact, tf32) and not are_equivalent(bf16, tf32)
     assert is_same_flow(exact, tf32) and not is_same_flow(bf16, tf32)
     assert not record.has_fingerprint(tf32, bf16["fingerprint"])
     assert not are_equivalent({"precision": "tf32"}, {"precision": "fp32"}), "of a recipe"
     kept = [read_engine(flow["engine"]).precision for flow in (exact, tf32, bf16)]
-    assert kept == ["fp32", None, "bf16"]
+    assert kept == ["fp32", None, half]
 
 
 @pytest.mark.slow
@@ -143,7 +144,6 @@ def test_a_video_resumes_on_another_machine(machine, monkeypatch):
     assert machine.used == ["tf32"]
 
 
-@pytest.mark.slow
 def test_a_worker_records_the_precision_of_its_own_device(machine, monkeypatch):
     planned = flows.create("raft_small", weights="small.pth")
     options = FlowOptions()
@@ -153,3 +153,12 @@ def test_a_worker_records_the_precision_of_its_own_device(machine, monkeypatch):
     engine = workers.require_engine(workers.EngineSpec("raft_small"), planned.fingerprint)
     compute_video.compute_video_flow(engine, options, print, task, lambda: None)
     assert planned.fingerprint["precision"] == "tf32" and read_precisions() == ["fp32"]
+
+
+@pytest.mark.slow
+def test_a_first_video_from_a_cpu_does_not_end_tf32(machine):
+    succeed(f"flow toy {RAFT}")
+    for name, machine.has_tf32 in (("a", False), ("w", True)):
+        files.add_video("datasets/toy", name, Video(1))
+        succeed("flow toy")
+    assert machine.used == ["tf32", "fp32", "tf32"]
