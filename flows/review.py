@@ -124,9 +124,14 @@ def explain_read_only(inputs: Sequence[str], dataset: DatasetFolder, root: Path)
             is_named = len(inputs) == 1 and Path(inputs[0]).exists()
             name = dataset.name if is_named else dataset.root.absolute().name
             sources = {name: [str(dataset.root) if is_list(word) else word for word in inputs]}
+        caution = ""
+        if any(map(is_list, inputs)):
+            caution = "An import also takes the videos that your list leaves out, so select yours "
+            caution += "with --video when you write the manifest. "
         raise DataError(
-            f"{error} For the flow alone, use vsodpipe flow with --out. To train, first import the "
-            f"dataset into a folder of your own: {next_step.propose_import(sources)}"
+            f"{error} For the flow alone, use vsodpipe flow with --out. "
+            f"{caution}To train, first import the dataset into a folder of your own: "
+            f"{next_step.propose_import(sources)}"
         ) from error
 
 

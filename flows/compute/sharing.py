@@ -11,7 +11,7 @@ from functools import partial
 
 from vsodpipe.flows import Engine
 from vsodpipe.flows.compute.compute_video import WrittenFlow, compute_video_flow, keep_video_flow
-from vsodpipe.flows.compute.video_plan import FlowTask
+from vsodpipe.flows.compute.video_plan import FlowTask, is_done
 from vsodpipe.flows.flow_options import FlowOptions
 from vsodpipe.flows.output.draft import count_drafted_pairs
 from vsodpipe.io.files import BusyError
@@ -68,6 +68,10 @@ def compute_shared_videos(
             time.sleep(RETRY_SECONDS)
             progress.count_other_jobs()
         skipped = list(busy)
+
+    for task in tasks:  # This raises if a job with other settings has replaced a video meanwhile.
+        for output in task.pending_outputs:
+            is_done(task.video, output, made_from=task.source_digests, trust="record")
 
 
 class _JointProgress:

@@ -102,7 +102,7 @@ def test_three_jobs_survive_a_cancelled_task_and_a_requeue():
             write_video(Path(root, DATASET, f"video{seed}"), seed, length)
     Path("engine.py").write_text(ENGINE)
     Path("tiny.py").write_text(NETWORK)
-    script = read_script("Train on several nodes", {"train dbsnet": f"train {TRAINING}"})
+    script = read_script("Train on several nodes", {"dbsnet --stage pretrain": TRAINING})
     Path("train.sh").write_text("\n".join([*script, ""]))
     changes = {"0-7": f"0-{TASKS - 1}", "vsodpipe flow": "vsodpipe flow --engine engine.py"}
     jobs = run_shell(*read_script("Clusters", changes), "echo $manifest $flow").split()[-3:]

@@ -19,7 +19,7 @@ TRAIN = "train dbsnet --stage debug --set epochs=1 --set steps_per_epoch=1 --set
 def run(vsodpipe, tmp_path, monkeypatch):
     """Run a command beside the read-only folder `central`, and return the last line of stderr."""
     central = tmp_path / "central"
-    for seed, video in enumerate(("a", "b")):
+    for seed, video in enumerate(("bear", "bus")):
         write_video(central / "DAVIS_train" / video, seed, 3)
     access = os.access
 
@@ -57,6 +57,7 @@ def no_links(monkeypatch):
 def test_advice_leads_from_a_read_only_dataset_to_a_training(run, monkeypatch, line, code, root):
     monkeypatch.setenv("VSODPIPE_DATA", root)
     advice = run(line, code)
+    assert "vsodpipe import davis " in advice
     for command, options in (("import", ""), ("flow", " --engine dis"), ("manifest", "")):
         advice = run(command + advice.split(f": vsodpipe {command}")[1] + options)
     run(TRAIN + advice.split("vsodpipe train dbsnet")[1])

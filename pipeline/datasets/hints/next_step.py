@@ -10,7 +10,10 @@ from pathlib import Path
 from typing import Literal
 
 from vsodpipe.datasets import catalogue, file_model
+from vsodpipe.datasets.card import Card
 from vsodpipe.datasets.hints import flow_hints, manifest_commands
+from vsodpipe.datasets.importing import locate
+from vsodpipe.datasets.naming import file_tree
 from vsodpipe.errors import shell
 from vsodpipe.io.files import is_read_only
 from vsodpipe.runtime import hints
@@ -156,15 +159,26 @@ def propose_import(sources_by_name: Mapping[str, Sequence[str]]) -> str:
     roots = (catalogue.data_root(None), Path("datasets"), Path("my_datasets"))
     root = next((root for root in roots if not is_read_only(root)), Path.home() / "datasets")
     cards = catalogue.load_cards(root)
-    benchmarks = {word.lower() for card in cards.values() for word in (card.key, card.name)}
+    keys = {word.lower(): card.key for card in cards.values() for word in (card.name, card.key)}
     commands = []
     for name, sources in sources_by_name.items():
         name = re.sub(r"\W+", "_", name)
-        if catalogue.get_group_and_split(cards, name)[0] in benchmarks or (root / name).exists():
-            name = f"my_{name}"
-        words = ("import", "--own", name, *sources, *catalogue.data_option(root))
-        commands.append(shell("vsodpipe", *words))
+        key = keys.get(catalogue.get_group_and_split(cards, name)[0])
+        if len(sources) == 1 and (folder := Path(sources[0])).is_dir():
+            # Only its card keeps the splits of a benchmark, and the names that recipes know.
+            matches = [key] if key else _match_cards(folder, cards)
+        else:
+            matches = []
+        own_name = f"my_{name}" if key or (root / name).exists() else name
+        words = matches[:1] or ["--own", own_name]
+        commands.append(shell("vsodpipe", "import", *words, *sources, *catalogue.data_option(root)))
     return " && ".join(commands)
+
+
+def _match_cards(folder: Path, cards: Mapping[str, Card]) -> list[str]:
+    """Return the benchmarks whose layout and video names a folder has."""
+    with_names = [card for card in cards.values() if card.pattern or card.list_videos()]
+    return locate.find_matching_cards(file_tree.scan_folder(folder), folder.name, with_names)
 
 
 def _propose_flow(datasets: Sequence[DatasetProgress], root: Path) -> str:

@@ -13,7 +13,7 @@ import pytest
 
 from faults.world import differences, tree
 from vsodpipe.datasets import catalogue
-from vsodpipe.errors import DataError
+from vsodpipe.errors import DataError, VsodpipeError
 from vsodpipe.flows import job as flow_job
 from vsodpipe.flows import pairwise
 from vsodpipe.flows.compute import compute_video, sharing, video_plan
@@ -203,3 +203,46 @@ def test_simultaneous_jobs_compute_each_frame_once(tmp_path, layout):
         list(pool.map(lambda job: job.run(dataset, formats=formats), jobs))
     assert sorted(job.pairs for job in jobs) == sorted(LENGTHS.values())
     assert differences(tree(dataset.root), compute_alone(tmp_path, layout, formats=formats)) == []
+
+
+def test_every_held_video_is_awaited(tmp_path):
+    dataset = write_dataset(tmp_path)
+    with ExitStack() as holder:
+        for video in "ab":
+            holder.enter_context(lock_path(dataset.root / video / "FLOW"))
+        assert Job(on_wait=holder.close).run(dataset).computed == FRAMES
+
+
+def run_until_it_waits(dataset, **options):
+    with pytest.raises(KeyboardInterrupt):
+        Job(on_wait=interrupt).run(dataset, **options)
+
+
+def test_another_job_may_finish_only_some_formats(tmp_path):
+    dataset, formats = write_dataset(tmp_path), ("jpg", "flo")
+    Job({1: lambda: run_until_it_waits(dataset)}).run(dataset, formats=formats)
+    assert len(list(dataset.root.rglob("*.flo"))) == FRAMES
+
+
+def test_a_job_fails_if_another_has_replaced_its_flow(tmp_path):
+    dataset = write_dataset(tmp_path)
+    job = Job({FRAMES - 2: lambda: run_until_it_waits(dataset, force=True, colour="video")})
+    with pytest.raises(DataError, match="colour"):
+        job.run(dataset, force=True)
+
+
+def test_a_joining_job_misses_no_deleted_file(tmp_path):
+    dataset = write_dataset(tmp_path)
+    with pytest.raises(KeyboardInterrupt):
+        Job({FRAMES - 2: interrupt}).run(dataset)
+    (file := min(dataset.root.glob("a/FLOW/*.jpg"))).unlink()
+    Job().run(dataset)
+    assert file.exists()
+
+
+def test_flow_is_not_published_if_a_frame_has_changed_meanwhile(tmp_path):
+    dataset = write_dataset(tmp_path)
+    first, second, *_ = sorted(dataset.root.glob("a/RGB/*"))
+    with pytest.raises(VsodpipeError, match="changed"):
+        Job({3: lambda: write_bytes(first, second.read_bytes())}).run(dataset)
+    assert not (dataset.root / "a/FLOW").exists()
