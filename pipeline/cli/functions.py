@@ -180,7 +180,8 @@ def _translate_job_errors() -> Iterator[None]:
         raise KeyboardInterrupt from error
     except OSError as error:
         error_class = type(unwritable("", error))
-        raise error_class(f"{error.filename or 'a file'}: {error.strerror or error}.") from error
+        cause = f"{error.filename or 'a file'}: {error.strerror or error}."
+        raise error_class(" ".join([cause, *getattr(error, "__notes__", ())])) from error
     except RuntimeError as error:
         if message := main.explain_device_error(error):
             raise VsodpipeError(message) from error

@@ -82,6 +82,19 @@ def catch_stop_signals(say: Callable[[str], None]) -> Iterator[Stop]:
         restore_handlers()
 
 
+@contextmanager
+def ignore_ctrl_c() -> Iterator[None]:
+    """Keep Ctrl-C from interrupting a block that saves what cannot be made again."""
+    if threading.current_thread() is not threading.main_thread():
+        yield
+        return
+    handler = signal.signal(signal.SIGINT, signal.SIG_IGN)
+    try:
+        yield
+    finally:
+        signal.signal(signal.SIGINT, handler)
+
+
 def end_with_parent() -> None:
     """End this worker process when its parent ends, even if that was killed."""
     parent = multiprocessing.parent_process()

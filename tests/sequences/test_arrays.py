@@ -170,7 +170,7 @@ def test_an_unused_folder_gets_a_note_whose_command_reads_it():
     ]
     succeed(note.partition(": vsodpipe ")[2])
     assert vp.VideoDataset("toy", keys=["edge"])[0]["edge"].any()
-    with pytest.raises(UsageError, match="--map normal=FOLDER"):
+    with pytest.raises(UsageError, match="map='normal=FOLDER'"):
         vp.VideoDataset("toy", keys=["normal"])
 
 

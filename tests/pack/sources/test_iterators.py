@@ -1,7 +1,9 @@
 """`write_store` with iterators: the samples of arrays, little disk space, and no lost episode."""
 
 import json
+import os
 import re
+import signal
 from pathlib import Path
 
 import numpy as np
@@ -10,7 +12,7 @@ import pytest
 import vsodpipe as vp
 from helpers.stores import SIZE, use_small_shards
 from helpers.videos import render_shot
-from vsodpipe.pack.sources.memory import chunks, encoding
+from vsodpipe.pack.sources.memory import chunks, encoding, recorder
 from vsodpipe.runtime import progress
 
 DIS = {"engine": "dis", "preset": "ultrafast"}
@@ -65,6 +67,29 @@ def assert_same_samples(url, other_url):
             np.testing.assert_array_equal(found, expected, f"{key} of {video}")
 
 
+@pytest.mark.parametrize("stride", [1, 2])
+def test_an_engine_sees_the_same_cuts_at_the_end_of_a_block(stride, monkeypatch):
+    monkeypatch.setattr(encoding.h264, "choose_group_frames", lambda _: 1)
+    video = make_video((5, 9))
+    video["img"][9] = 0  # a flash, which only later frames tell from a cut
+    write(iterate({"a": video}), stride=stride, **DIS)
+    write({"a": video}, "arrays/robot.zarr", stride=stride, **DIS)
+    assert_same_samples("robot.zarr", "arrays/robot.zarr")
+
+
+@pytest.mark.parametrize("keys, options", [(("gt", "flow", "flow_backward"), {}), (("gt",), DIS)])
+def test_an_update_takes_what_has_changed(keys, options):
+    video = make_video(keys=keys)
+    write({"a": video}, **options)
+    video["img"] = video["img"][::-1]
+    if "flow" in keys:  # each flow now equals the stored one of the frame before its own
+        video["flow_backward"] = video["flow_backward"][[0, 0, 1]]
+    videos = {"a": video, "b": make_video(keys=(*keys[1:], "object_ids"))}
+    write(iter(videos.items()))
+    write(videos, "arrays/robot.zarr", **options)
+    assert_same_samples("robot.zarr", "arrays/robot.zarr")
+
+
 @pytest.mark.slow
 @pytest.mark.parametrize(
     "keys, options",
@@ -102,7 +127,7 @@ def test_only_compressed_frames_that_the_store_lacks_wait_on_the_disk(monkeypatc
 @pytest.mark.parametrize("error", [KeyboardInterrupt, ZeroDivisionError])
 def test_finished_episodes_are_set_aside_and_can_be_added(error, capsys):
     videos = {name: make_video(seed=seed, keys=("gt", "flow")) for seed, name in enumerate("abc")}
-    write({"a": videos["a"]})
+    write({"a": videos["a"], "b": videos["c"]})
     before = vp.Store("robot.zarr").fingerprint
 
     def fail():
@@ -161,3 +186,68 @@ def test_without_a_manifest_only_the_store_is_written():
     assert [path.name for path in Path().iterdir()] == ["robot.zarr"]
     write({"a": make_video()})
     assert Path("manifests/robot.json").is_file()
+
+
+def open_aside():
+    (url,) = Path(".set-aside").glob("new-*.zarr")
+    return vp.Store(url)
+
+
+def test_a_recording_under_a_removed_name_is_set_aside():
+    write({"a": make_video(), "b": make_video()})
+    write({}, remove="a")
+    write(iterate({"a": make_video(seed=1), "c": make_video(seed=2)}))
+    assert open_aside().videos == ["a"]
+    vp.write_store("robot.zarr", open_aside())
+    assert vp.Store("robot.zarr").videos == ["b", "c", "a"]
+
+
+def test_a_rebuild_keeps_all_its_videos_in_spite_of_a_second_ctrl_c(monkeypatch):
+    def record():
+        yield from iterate({"a": make_video(), "b": make_video(seed=1)})
+        raise KeyboardInterrupt
+
+    def press_again(*arguments, pack=recorder.pack_store):
+        signal.raise_signal(signal.SIGINT)
+        return pack(*arguments)
+
+    write({"a": make_video(keys=("gt",))}, size=16)
+    monkeypatch.setattr(recorder, "pack_store", press_again)
+    with pytest.raises(KeyboardInterrupt):
+        write(record(), force=True)
+    assert open_aside().videos == ["a", "b"]
+
+
+@pytest.mark.slow
+def test_another_writer_costs_no_new_episode():
+    def record():
+        yield from iterate({"a": make_video(), "new": make_video(seed=1)})
+        write({"a": make_video((5,), seed=2)})
+        raise ZeroDivisionError
+
+    write({"a": make_video()})
+    with pytest.raises(ZeroDivisionError):
+        write(record())
+    assert "new" in open_aside().videos
+
+
+def test_an_iterator_may_change_the_working_folder(tmp_path):
+    def record():
+        os.mkdir("scenes"), os.chdir("scenes")
+        yield "b", make_video()
+
+    write({"a": make_video()})
+    write(record())
+    assert vp.Store(tmp_path / "robot.zarr").videos == ["a", "b"]
+    assert Path.cwd().name == "scenes" and not os.listdir()
+
+
+def test_stored_keys_are_not_lost_and_are_asked_for_in_time():
+    write({"a": make_video(keys=("gt", "flow", "flow_backward"))})
+    ((name, video),) = iterate({"b": make_video(keys=("flow",))})
+    with pytest.raises(vp.VsodpipeError, match="b: has no flow_backward"):
+        write(iter([(name, video)]))
+    assert len(list(video["img"])) == 4
+    write({"a": make_video(keys=("flow", "flow_backward"))}, "other.zarr")
+    with pytest.raises(vp.VsodpipeError, match="would lose its stored gt"):
+        vp.write_store("robot.zarr", vp.Store("other.zarr"))

@@ -83,3 +83,12 @@ def test_another_recording_at_the_same_path_gets_no_old_masks():
     Path("drawn").rename("shelved")
     pack("park.mp4", WITHOUT_VIDEO, "0,2,a")
     assert not load_videos("s.zarr")[0].labels.arrays and Path(".set-aside").exists()
+
+
+def test_a_file_of_the_same_size_is_another_recording():
+    for file in (Path("day1/hall.mp4"), Path("park.mp4")):
+        file.write_bytes(file.read_bytes().ljust(100_000, b"\0"))
+    first = pack("day1/hall.mp4", WITHOUT_VIDEO, "0,2,h")
+    Path("day1/hall.mp4").unlink()
+    both = pack("park.mp4", WITHOUT_VIDEO, "0,2,p", table="u.csv")
+    assert both == first | {"p": ("park", "park.mp4", 0)}

@@ -157,7 +157,7 @@ def test_composed_flow_leads_to_the_neighbours_in_the_clip(monkeypatch):
     "frames, store, words",
     [
         ([7, 8], {}, "a cut lies between them"),
-        ([3, 1], {"has_backward_flow": False}, "--direction both"),
+        ([3, 1], {"has_backward_flow": False}, "direction='both'"),
         ([1, 4], {"gap": 2}, "spans 2 frames"),
     ],
 )

@@ -66,8 +66,8 @@ class VideoEncoder:
     cluster: Cluster
     locate_in_shard: Callable[[Size], tuple[int, int]]
     """Returns for a stored size how many frames precede the video, and how many a shard has."""
-    advance: Callable[[str], None]
-    """Is called with the key of each frame that has been read."""
+    advance: Callable[[str, int], None]
+    """Is called after each frame, with its key and the frames of that key so far."""
     has_stored_images: bool = False
     """Whether the store has these images and their flow, which then need no encoding."""
     _has_warned: bool = field(default=False, init=False)
@@ -127,8 +127,8 @@ class VideoEncoder:
         self.chunks.repeat_first(array)
 
     def _count_frames(self, key: str, frames: Iterator[Any]) -> Iterator[Any]:
-        for frame in frames:
-            self.advance(key)
+        for count, frame in enumerate(frames, 1):
+            self.advance(key, count)
             yield frame
 
     def _plan_blocks(self, size: Size, pixels: int) -> Iterator[tuple[int, int]]:

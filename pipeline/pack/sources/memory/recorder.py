@@ -1,14 +1,14 @@
 """Read the videos of `write_store` that can be read only once, and never throw them away.
 
 `Recorder.record_videos` runs before the store is locked, so several programs can record at once.
-If the call fails later, `set_aside_on_error` writes the finished videos to a store of their own.
+If the call fails later, `keep_finished` writes the finished videos to a store of their own.
 """
 
 import os
 import tempfile
 from collections import Counter
 from collections.abc import Iterator, Mapping
-from contextlib import contextmanager, suppress
+from contextlib import ExitStack, chdir, contextmanager, suppress
 from dataclasses import replace
 from functools import partial
 from pathlib import Path, PurePath
@@ -17,7 +17,8 @@ from typing import Any
 from rich import filesize
 
 from vsodpipe.arrays import sort_names
-from vsodpipe.datasets import keeping
+from vsodpipe.datasets import given_flow, keeping
+from vsodpipe.datasets.removal import Removal
 from vsodpipe.errors import DataError, VsodpipeError, counted, few
 from vsodpipe.io.files import get_partial_path, remove, shorten_location
 from vsodpipe.pack.options import PackOptions
@@ -41,6 +42,7 @@ from vsodpipe.pack.writer.request import PackRequest
 from vsodpipe.pack.writer.write import pack_store
 from vsodpipe.runtime.cluster import Cluster
 from vsodpipe.runtime.progress import UNKNOWN_TOTAL, Reporter
+from vsodpipe.runtime.signals import ignore_ctrl_c
 from vsodpipe.store.reader import Store
 from vsodpipe.store.settings import Size
 
@@ -56,9 +58,18 @@ class Recorder:
         self._file = ChunkFile(_choose_folder(self._url))
         self._source: MemorySource | None = None
         self._results: dict[str, MemoryVideo | BadVideo] = {}
+        self._is_removed = Removal(options.remove).is_removed
+        self._start_folder = os.getcwd()
+        self._folder_changes = ExitStack()
 
     def close(self) -> None:
         self._file.close()
+        self._folder_changes.close()
+
+    def _return_to_start(self) -> None:
+        """Until `close`, undo an iterator's `chdir`, which would lead to another store."""
+        if os.getcwd() != self._start_folder:
+            self._folder_changes.enter_context(chdir(self._start_folder))
 
     def check_folder(self) -> None:
         """Raise VsodpipeError if the frames could not be kept."""
@@ -70,11 +81,23 @@ class Recorder:
         self.check_folder()
         stored = {video.name: video for video in load_memory_videos(store)} if store else {}
         places = _ShardPlaces(source, store, stored)
+        given_names = set(map(clean_name, self.given.names))
+        staying_by_arrays = {
+            frozenset(video.hashes): video
+            for video in stored.values()
+            if video.name not in given_names and not self._is_removed(video.name)
+        }
 
         def list_columns(name: str, video: Any) -> dict[str, Column]:
             columns = replace(source, videos={name: video}).list_columns(name)
             if old := stored.get(clean_name(name)):
                 check_kept_arrays(old, columns)
+            arrays = scan.assign_columns(columns, source.settings)
+            for staying in staying_by_arrays.values():
+                # An iterator may still replace the stored video, but cannot take a key from it.
+                lacking_keys = (staying.hashes.keys() - arrays) & {*given_flow.KEYS}
+                if lacking_keys or not self.given.is_iterator:
+                    check_same_keys([staying, replace(staying, name=name, hashes=arrays)])
             return columns
 
         for name in self.given.names:
@@ -87,8 +110,8 @@ class Recorder:
             self._reporter.task(f"read {source.dataset}", UNKNOWN_TOTAL, "frame") as counter,
         ):
 
-            def advance(name: str, key: str) -> None:
-                counter.advance(key == "img", f"{key} of {name}")
+            def advance(name: str, key: str, count: int) -> None:
+                counter.advance(key == "img", f"{key} {count} of {name}")
 
             for name, video in self.given:
                 columns = list_columns(name, video)
@@ -109,6 +132,7 @@ class Recorder:
                     check_same_keys(list(example_by_arrays.values()))
                     places.add_video(result.name, result.size, result.count)
                 self._results[name] = result
+        self._return_to_start()
         return replace(source, scanned=self._results)
 
     def _encode_video(
@@ -132,28 +156,45 @@ class Recorder:
         return replace(scanned, columns={}, chunks=encoder.chunks)
 
     @contextmanager
-    def set_aside_on_error(self) -> Iterator[None]:
-        """If the block fails or is interrupted, keep the finished videos that the store lacks."""
+    def keep_finished(self, with_manifest: bool) -> Iterator[None]:
+        """After the block, set aside the finished videos that have not reached the store.
+
+        The cause is an error, Ctrl-C, or a name that an earlier call has removed.
+        """
+        keywords = "" if with_manifest else ", manifest=False"
         try:
             yield
         except BaseException as error:
-            if message := self._set_aside():
-                self._reporter.warn(message)
+            if message := self._keep_missing(keywords, is_rebuilt=self._options.force):
                 if isinstance(error, VsodpipeError):
                     error.args = VsodpipeError(f"{error} {message}").args
                 else:
                     error.add_note(message)
             raise
+        self._keep_missing(keywords, is_rebuilt=False)
 
-    def _set_aside(self) -> str:
-        """Write the finished videos to a store, and return what the user has to know."""
-        videos = {v.name: v for v in self._results.values() if isinstance(v, MemoryVideo)}
-        with suppress(VsodpipeError, OSError):  # then no video counts as stored
-            for old in load_memory_videos(Store(self._url)) if videos else ():
-                if old.name in videos and videos[old.name].hashes.items() <= old.hashes.items():
-                    del videos[old.name]
-        if self._source is None or not videos:
+    def _keep_missing(self, keywords: str, is_rebuilt: bool) -> str:
+        """Set aside the videos that the store lacks, or all for a rebuild; return the warning."""
+        finished = (video for video in self._results.values() if isinstance(video, MemoryVideo))
+        videos = {video.name: video for video in finished if not self._is_removed(video.name)}
+        if not videos:
             return ""
+        with ignore_ctrl_c():
+            self._return_to_start()
+            with suppress(VsodpipeError, OSError):  # then no video counts as stored
+                for old in () if is_rebuilt else load_memory_videos(Store(self._url)):
+                    if old.name in videos and videos[old.name].hashes.items() <= old.hashes.items():
+                        del videos[old.name]
+            if not videos:
+                return ""
+            self._reporter.say(f"keeping {counted(len(videos), 'finished video')}; please wait")
+            message = self._set_aside(videos, keywords, is_rebuilt)
+            self._reporter.warn(message)
+        return message
+
+    def _set_aside(self, videos: dict[str, MemoryVideo], keywords: str, is_rebuilt: bool) -> str:
+        """Write `videos` to a store, and return what the user has to know."""
+        assert self._source is not None
         subject = f"{counted(len(videos), 'finished video')} ({few(list(videos))})"
         is_remote = "://" in self._url
         folder, file_name = os.path.split(self._url if is_remote else os.path.abspath(self._url))
@@ -174,11 +215,17 @@ class Recorder:
                     remove(get_partial_path(Path(url)))
                 continue
             place = shorten_location(url)
-            force = ", force=True" * self._options.force
+            purpose = "replace the store with them" if is_rebuilt else "add them"
+            keywords += ", force=True" * is_rebuilt
             return (
-                f"{place} ({filesize.decimal(result.bytes)}) keeps {subject}. To add them: "
-                f"vp.write_store({self._url!r}, vp.Store({place!r}){force})"
+                f"{place} ({filesize.decimal(result.bytes)}) keeps {subject}. To {purpose}: "
+                f"vp.write_store({self._url!r}, vp.Store({place!r}){keywords})"
             )
+        # Frames that the store had are read from there, and another writer may have replaced them.
+        new = {name: v for name, v in videos.items() if v.chunks and v.chunks.store is None}
+        if 0 < len(new) < len(videos):
+            lost = f"{few(sorted(videos.keys() - new))} could not be set aside: {failures[0]}"
+            return f"{lost} {self._set_aside(new, keywords, is_rebuilt)}"
         return f"{subject} could not be set aside either: {failures[0]}"
 
 

@@ -87,10 +87,13 @@ class MemorySource:
         with reporter.task(f"scan {self.dataset}", unread_count, "video") as counter:
             for name in names:
                 old = by_name.get(clean_name(name))
-                video = self.scanned.get(name) or self._scan_video(name, old, context.cluster)
+                video = self.scanned.get(name) or self._scan_video(name, context.cluster)
                 if isinstance(video, BadVideo):
                     skipped.append(video)
                 else:
+                    if old is not None:
+                        derived_ids = () if video.has_given_ids else ("object_ids",)
+                        check_kept_arrays(old, video.hashes.keys() - derived_ids)
                     by_name[video.name] = video
                 counter.advance(name not in self.scanned)
         videos = scan.complete_object_ids(list(by_name.values()))
@@ -99,22 +102,17 @@ class MemorySource:
         is_stored = videos == stored and has_same_skipped
         return Listing(videos, skipped, is_stored, unlisted_count if names else 0, removed)
 
-    def _scan_video(
-        self, name: str, old: MemoryVideo | None, cluster: Cluster
-    ) -> MemoryVideo | BadVideo:
+    def _scan_video(self, name: str, cluster: Cluster) -> MemoryVideo | BadVideo:
         columns = self.list_columns(name)
         if cluster.has_workers:
             for column in columns.values():
                 column.check_picklable()
         try:
-            video = scan.scan_video(columns, self.settings)
+            return scan.scan_video(columns, self.settings)
         except DataError as error:
             if not self.skip_bad:
                 raise
             return BadVideo(name, str(error))
-        if old is not None:
-            check_kept_arrays(old, columns)
-        return video
 
     def _check_frame_count(self, names: Sequence[str], frame_count: int) -> None:
         """Refuse videos that would make the store too long, by their lengths alone."""
@@ -289,9 +287,9 @@ def _load_video(store: Store, record: derived.Record, number: int) -> MemoryVide
     )
 
 
-def check_kept_arrays(stored: MemoryVideo, columns: Mapping[str, Column]) -> None:
+def check_kept_arrays(stored: MemoryVideo, columns: Collection[str]) -> None:
     """Raise DataError if the `columns` of a video leave out masks or a map that the store has."""
-    given_keys = {column.array.key for column in columns.values()}
+    given_keys = {get_array(name).key for name in columns}
     if "object_ids" in given_keys:
         given_keys.add("gt")
     if not stored.has_given_ids:  # any stored IDs are derived again from the masks
