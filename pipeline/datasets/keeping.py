@@ -51,8 +51,8 @@ def release_videos(
     videos: Iterable[OutgoingVideo],
     set_aside: Callable[[Sequence[str]], SetAside],
     reporter: Reporter,
-) -> list[str]:
-    """Make it safe to drop `videos` from a store or dataset; return those that were set aside.
+) -> None:
+    """Make it safe to drop `videos` from a store or dataset.
 
     If `set_aside` fails, this raises VsodpipeError, and the caller must leave `result` as it is.
     """
@@ -87,7 +87,6 @@ def release_videos(
             f"note: {result}: drops or replaces {counted(len(recoverable), 'video')} that can be "
             f"made again: {few(recoverable)}"
         )
-    return endangered
 
 
 def hash_content(fingerprints: object) -> str:

@@ -169,7 +169,7 @@ class Dataset:
                 self.source, self.split, lambda _: view.open_once(*reference)
             )
         except DataError:
-            view.open_once.cache_clear()  # the next attempt may find the video restored
+            view.forget_stores()  # the next attempt may find the video restored
             raise
 
     def open_store(self) -> Store | None:

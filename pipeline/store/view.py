@@ -1,5 +1,6 @@
 """Finding in a store what a manifest lists: a part, read like a store of its own, or one frame."""
 
+import os
 from collections.abc import Collection, Mapping, Sequence
 from functools import lru_cache
 from itertools import pairwise
@@ -153,19 +154,33 @@ class StoreView(Store):
         self.whole.prefetch(self._indices[list(indices)].tolist(), keys)
 
 
-@lru_cache(maxsize=8)
 def open_once(url: str, fingerprint: str) -> Store:
     """Open a store once in each process, for all who know it by the same `fingerprint`."""
+    return _open_cached(url, _locate_store(url), fingerprint)
+
+
+def forget_stores() -> None:
+    """Let `open_once` open each store again."""
+    _open_cached.cache_clear()
+
+
+@lru_cache(maxsize=8)
+def _open_cached(url: str, place: str, fingerprint: str) -> Store:
     store = Store(url)
-    _opened[url, store.fingerprint] = store
+    _opened[place, store.fingerprint] = store
     return store
+
+
+def _locate_store(url: str) -> str:
+    """Return a key that tells equal stores of the same name in two working folders apart."""
+    return url if "://" in url else os.path.abspath(url)
 
 
 def open_shared(url: str, fingerprint: str) -> Store:
     """Open a store once in each process. Raises DataError unless it has the `fingerprint`."""
-    store = _opened.get((url, fingerprint)) or open_once(url, fingerprint)
+    store = _opened.get((_locate_store(url), fingerprint)) or open_once(url, fingerprint)
     if store.fingerprint != fingerprint:
-        open_once.cache_clear()
+        forget_stores()
         raise DataError(f"{url}: has changed since its manifest was written. {REWRITE}")
     return store
 

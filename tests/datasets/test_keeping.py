@@ -61,9 +61,10 @@ def test_a_second_card_sets_the_first_aside_with_all_arrays(options):
     (aside,) = list_aside()
     assert read_store(aside) == {"b": first["b"]} and re.search(rf"{aside} \([0-9.]+ [kM]B\)", text)
     assert read_store("lab_train.zarr")["b"]["img"] != first["b"]["img"]
-    record("a", 3)
+    assert "have no masks. Name any with --masks" in text
+    record("b", 3)
     datasets = follow_advice(succeed(PACK).text)
-    assert datasets == [("train", ["a"]), ("train", ["a", "b"]), ("train", ["b"])]
+    assert datasets == [("train", ["a", "b"]), ("train", ["b"]), ("train", ["b"])]
 
 
 def test_an_import_sets_aside_frames_masks_and_flow():
@@ -177,6 +178,8 @@ def test_a_new_archive_of_the_same_name_destroys_no_linked_frame():
         shutil.rmtree("card", ignore_errors=True)
         for name, seed in seeds.items():
             write_video(Path("card", name), seed, 2)
+        if seeds["b"] == 2:  # one frame of the old video will still be in another source
+            shutil.copy(min(Path("card/c/RGB").iterdir()), "card/b/RGB")
         succeed(f"import --own lab_train {shutil.make_archive('card', 'zip', 'card')}")
         return {name: read_folder(f"datasets/lab_train/{name}") for name in "abc"}
 
@@ -184,3 +187,35 @@ def test_a_new_archive_of_the_same_name_destroys_no_linked_frame():
     (aside,) = list_aside()
     assert [second["a"], read_folder(aside / "b"), second["c"]] == list(first.values())
     assert second["b"] != first["b"] and not (aside / "c").exists()
+
+
+def test_overwritten_images_are_set_aside_in_each_working_folder(tmp_path, monkeypatch):
+    for folder in (tmp_path / "one", tmp_path / "two"):
+        folder.mkdir()
+        monkeypatch.chdir(folder)
+        write_video(Path("card/a"), 1, 2)
+        succeed("pack card/a/RGB --engine dis --size 16 --out s.zarr")
+        first = read_store("s.zarr")
+        write_video(Path("card/a"), 2, 2)
+        succeed("pack card/a/RGB --out s.zarr")
+        assert [read_store(aside) for aside in list_aside()] == [first]
+
+
+def test_a_damaged_store_is_not_rebuilt_from_other_frames():
+    write_video(Path("datasets/lab_train/a"), 1, 2)
+    store = Path(succeed("pack lab_train --size 16").value["path"])
+    shutil.rmtree(store / "frame_name/c")
+    before = read_folder(store / "img")
+    write_video(Path("datasets/lab_train/a"), 2, 2)
+    assert "cannot be set aside" in refuse("pack lab_train").error
+    assert read_folder(store / "img") == before
+    succeed("pack lab_train --force")
+
+
+def test_an_import_warns_of_old_masks_although_the_old_video_was_only_renamed():
+    record("a", 0)
+    write_masks("drawn/a", [0])
+    succeed(f"{IMPORT} --masks drawn")
+    Path("card/a.mp4").rename("card/z.mp4")
+    record("a", 3)
+    assert "but not the masks" in succeed(IMPORT).text

@@ -179,9 +179,10 @@ def test_a_new_video_does_not_inherit_masks_with_a_name(vsodpipe, store):
 
 def test_a_replaced_video_gets_masks_only_if_they_are_named(vsodpipe, store):
     write_file("clips/b.mp4", render_shot(7, 3))
-    code, _, err = vsodpipe(*PACK)
-    assert code == 2 and "--masks" in err
     assert "the frames of b have changed, but not the masks" in vsodpipe(*MASKED)[2]
+    write_file("clips/b.mp4", render_shot(8, 3))
+    code, _, err = vsodpipe(*PACK)
+    assert code == 0 and "--masks" in err and not any(read_store(store)["b"].get("gt", ()))
 
 
 def test_videos_that_swap_names_do_not_swap_masks(vsodpipe, store):

@@ -58,7 +58,7 @@ class User:
         """Run a command as a new process would, and return its value; None if it stops."""
         self.log.append(f"vsodpipe {line}")
         sys.modules.pop("layers", None)
-        view.open_once.cache_clear()
+        view.forget_stores()
         with mock.patch.object(vp.models, "_registered", {}):
             result = shell.run_command(shlex.split(line))
         self.log += re.findall("^(?:warning|error): .*", result.text, re.MULTILINE)

@@ -13,7 +13,7 @@ import pytest
 import vsodpipe as vp
 from helpers.slow import slow_except
 from sequences import files, reference
-from sequences.shell import TRAIN, refuse, run_command, succeed
+from sequences.shell import TRAIN, run_command, succeed
 from vsodpipe.manifest.extent import Extent
 from vsodpipe.manifest.schema import read_manifest
 from vsodpipe.models import checkpoint
@@ -150,7 +150,8 @@ def test_a_table_speaks_for_its_own_recordings():
     assert Store("parts.zarr").videos == [*"acd"] and len(Store("parts.zarr")) == 4
     write_table("monday.csv", [("hall", 1, 4, "d")])
     for option in ("", "--force"):
-        assert "Choose another name" in refuse(f"{PACK} --segments monday.csv {option}").error
+        succeed(f"{PACK} --segments monday.csv {option}")
+        assert sorted(Store("parts.zarr").videos) == ["c", "d", "hall_d"]
     move_project()
     write_table("tuesday.csv", [("road", 5, 7, "d")])
     assert succeed(f"{PACK} --segments tuesday.csv").value["removed"] == ["c"]

@@ -29,7 +29,7 @@ def release_replaced(
 ) -> list[str]:
     """Make it safe to import `sources`: the video file or the images of each video, by its name.
 
-    Returns the videos that were set aside.
+    Returns the videos whose frames are replaced.
     """
 
     @cache
@@ -45,7 +45,8 @@ def release_replaced(
         if digests and (lost := digests.difference(compute_digests(files))):
             outgoing.append(keeping.OutgoingVideo(name, force, partial(are_in_sources, lost)))
     copy_aside = partial(_copy_aside, dataset, reporter)
-    return keeping.release_videos(str(dataset), outgoing, copy_aside, reporter)
+    keeping.release_videos(str(dataset), outgoing, copy_aside, reporter)
+    return [video.name for video in outgoing]
 
 
 def _digest_own_frames(folder: Path) -> set[str]:

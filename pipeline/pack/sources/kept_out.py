@@ -25,5 +25,8 @@ def keep_out(
     if context.is_forced or is_alone:
         context.reporter.say(f"note: the store gets back {names}, which --remove had taken out")
         return set()
-    context.reporter.say(f"note: the store stays without {names}. To undo a --remove, {remedy}.")
+    context.reporter.say(
+        f"note: the store stays without {names}, even if the frames are new. "
+        f"To undo a --remove, {remedy}."
+    )
     return set(videos)

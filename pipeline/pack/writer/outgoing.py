@@ -65,11 +65,19 @@ def list_outgoing(
     outgoing = []
     for name in list_stored_names(attributes):
         is_removed = removal.is_removed(name)
-        stays = old_hashes[name] in staying_hashes if old_hashes else name in new_hashes
+        old_hash = old_hashes.get(name) or _read_image_hash(attributes, name)
+        stays = old_hash in staying_hashes if old_hash else name in new_hashes
         if is_removed or not stays:
             is_given_up = is_removed or (may_replace and name in new_hashes)
             outgoing.append(OutgoingVideo(name, is_given_up, partial(sources.has_frames, name)))
     return outgoing
+
+
+def _read_image_hash(attributes: Mapping[str, Any], name: str) -> str:
+    """Return what the record of a dataset's store says of a video's images; else ""."""
+    with suppress(LookupError, TypeError):
+        return str(attributes["packed_from"]["inputs"][f"{name}/img"])
+    return ""
 
 
 @dataclass(frozen=True)
@@ -116,7 +124,7 @@ class _OldSources:
 
     def _is_in_store(self, name: str, original: Store) -> bool:
         rows = original.rows(*view.locate_names(original, name, self._store.frames(name)))
-        recorded_hash = self.attributes["packed_from"]["inputs"].get(f"{name}/img")
+        recorded_hash = _read_image_hash(self.attributes, name)
         return bool(hash_stored_frames(original, "img", rows) == recorded_hash)
 
     def _is_in_files(self, name: str) -> bool:

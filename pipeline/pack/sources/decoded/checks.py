@@ -114,6 +114,14 @@ def check_reused_names(
     masks. Otherwise it only warns, since the video may just have been encoded again.
     """
     by_url = {video.url: video for video in stored_videos if "gt" in video.labels.arrays}
+    if unlabelled := [
+        video.name
+        for video in videos
+        if "gt" not in video.labels.arrays
+        and (earlier := by_url.get(video.url))
+        and earlier.frames.content != video.frames.content
+    ]:
+        reporter.warn(f"the new frames of {few(unlabelled)} have no masks. Name any with --masks.")
     known_pairs = {(video.frames.content, video.labels.content) for video in stored_videos}
     by_content = {video.frames.content: video for video in videos}
     changed = []
