@@ -187,7 +187,7 @@ def test_torch_is_not_left_seeded_if_a_command_imports_it(tmp_path):
         "from vsodpipe.cli import app\n"
         "job = lambda *_: app.Outcome({'seed': __import__('torch').manual_seed(5)})\n"
         "app._load_job = lambda *_: (job, None)\n"
-        "vp.commands.train('a')\n"
+        "vp.commands.train('a', manifest='m')\n"
         "print(__import__('torch').initial_seed() != 5)\n"
     )
     ended = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True)
@@ -216,7 +216,7 @@ def test_worker_processes_do_not_run_the_callers_script_again(tmp_path):
         "    with multiprocessing.get_context('spawn').Pool(1) as pool:\n"
         "        return app.Outcome({'other': pool.apply(os.getpid) != os.getpid()})\n"
         "app._load_job = lambda *_: (work, None)\n"
-        "print(vp.commands.train('a') if __name__ == '__main__' else '')\n"
+        "print(vp.commands.train('a', manifest='m') if __name__ == '__main__' else '')\n"
     )
     ended = subprocess.run([sys.executable, tmp_path / "script.py"], capture_output=True, text=True)
     assert ended.stdout == "started\n{'other': True}\n", ended.stderr
