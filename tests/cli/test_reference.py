@@ -57,6 +57,6 @@ def test_an_example_runs_and_leaves_its_caller_alone(
     result = doctest.DocTestRunner(verbose=False).run(example, out=report.append)
     assert result.attempted and not result.failed, "".join(report)
     after = read_process_state()
-    if re.search(r"torch\.rand|Random[A-Z]|\bnn\.|create(_model)?\(|\.build\(", text):
+    if re.search(r"torch\.rand|Random[A-Z]|\bnn\.|create(_model)?\(|\.build\(|raft_small\(", text):
         after["torch"] = before["torch"]  # the example itself draws numbers
     assert after == before

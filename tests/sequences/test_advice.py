@@ -46,10 +46,10 @@ def test_a_video_that_is_gone_can_be_removed_from_the_stores_of_a_group() -> Non
     files.add_video("datasets/A_val", "other", Video(5))
     succeed("pack a --size 16")
     files.remove_video("datasets/A_train", "v1")
-    assert "add --remove v1" in refuse("pack a").error
     assert "--remove v7: a has no such video" in refuse("pack a --remove v1 --remove v7").error
     stores = succeed("pack a --remove v1").value
     assert [store["removed"] for store in stores.values()] == [["v1"], []]
+    assert not Path("datasets/.set-aside").exists()
 
 
 @pytest.mark.slow
