@@ -62,7 +62,7 @@ def test_a_second_card_sets_the_first_aside_with_all_arrays(options):
     assert read_store(aside) == {"b": first["b"]} and re.search(rf"{aside} \([0-9.]+ [kM]B\)", text)
     assert read_store("lab_train.zarr")["b"]["img"] != first["b"]["img"]
     assert "have no masks. Name any with --masks" in text
-    record("b", 3)
+    record("b", 4)
     datasets = follow_advice(succeed(PACK).text)
     assert datasets == [("train", ["a", "b"]), ("train", ["b"]), ("train", ["b"])]
 

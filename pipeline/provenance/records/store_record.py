@@ -205,6 +205,11 @@ def is_copy(store: Store) -> bool:
     return isinstance(record, dict) and COPY_OF in (record.get("made") or ())
 
 
+def is_packed_from_files(store: Store) -> bool:
+    """Return whether an update of a store may read files of the user."""
+    return not is_copy(store)
+
+
 def read_attributes(url: str) -> dict[str, Any] | None:
     """Return the attributes of a store of any version, None if it is not a store."""
     try:

@@ -26,7 +26,7 @@ from vsodpipe.datasets import catalogue
 from vsodpipe.datasets.discovery import patterns
 from vsodpipe.errors import UsageError, VsodpipeError
 from vsodpipe.io.links import hand_over_files, share_file
-from vsodpipe.provenance.records.store_record import is_copy
+from vsodpipe.provenance.records.store_record import is_packed_from_files
 from vsodpipe.resolve.names import locate_datasets
 from vsodpipe.service.data import copies, stores
 from vsodpipe.service.input_files import TEMPORARY, InputFile, is_data_file, is_inner_path
@@ -212,7 +212,7 @@ def _make_busy_error() -> UsageError:
 
 def _is_packed_from_files(store: Path) -> bool:
     with suppress(VsodpipeError, OSError):
-        return not is_copy(stores.open_store(store))
+        return is_packed_from_files(stores.open_store(store))
     return False
 
 
