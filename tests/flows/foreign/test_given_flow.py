@@ -219,7 +219,7 @@ def test_a_store_has_one_source_of_flow():
     shutil.rmtree("of")
     commands.pack("s.zarr", remove="a")
     assert read_u("s.zarr", "b") == [-2, -3, -4, -4]
-    with pytest.raises(UsageError, match="--engine and --force"):
+    with pytest.raises(UsageError, match="`engine` and force=True"):
         pack("clips", engine="dis")
     pack("clips", engine="dis", force=True)
     assert Store("s.zarr").attributes["flow"]["engine"]["engine"] == "dis"
@@ -314,6 +314,6 @@ def test_import_proposes_the_flow_beside_its_frames_and_run_keeps_it(capsys):
         save(f"{DATASET}/a/FLOW/{frame}.flo", move(frame, frame + 1))
     commands.import_("own", DATASET, own=True)
     assert lacks_flow(catalogue.find("own", Path("datasets")))
-    proposed = capsys.readouterr().err.split("add --map ")[1].split()[0]
+    proposed = capsys.readouterr().err.split("add map='")[1].split("'")[0]
     commands.import_("own", DATASET, own=True, map=proposed)
     assert not lacks_flow(catalogue.find("own", Path("datasets")))

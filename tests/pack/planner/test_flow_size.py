@@ -36,7 +36,7 @@ def pack(**options):
 @pytest.mark.slow
 def test_only_a_new_store_gets_a_proposal_and_it_is_not_applied(widths, capsys):
     assert pack()["proposal"] == {"max_side": 960, "saving": 0.75, "seconds": None}
-    assert "--max-side 960 suits it, and saves 75 %" in capsys.readouterr().err
+    assert "max_side=960 suits it, and saves 75 %" in capsys.readouterr().err
     assert widths == {1920}
     assert "proposal" not in pack()
 

@@ -99,7 +99,7 @@ def test_updates_and_copies_keep_backward_flow(pack):
     (folder,) = Path("files").glob("*/b/FLOW_BACKWARD_FLO")
     assert cv2.readOpticalFlow(str(folder / "00002.flo"))[..., 0].mean() == BACKWARD[2]
     assert json.loads((folder / "flow.json").read_text())["settings"]["direction"] == "backward"
-    with pytest.raises(UsageError, match="--direction forward"):
+    with pytest.raises(UsageError, match="direction='forward'"):
         pack(flow="images", force=True)
     assert "flow_backward" not in Store(pack(direction="forward", force=True)).arrays
 
