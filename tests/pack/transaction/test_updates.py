@@ -207,8 +207,10 @@ def test_force_sets_aside_videos_that_it_cannot_rebuild(project):
     assert '"raw" instead of "jpeg". Use --force' in project.pack(*jpeg, code=2)
     project.delete("a")
     assert read_store(project.url) == before
-    said = project.create(*jpeg, "--force")
-    assert Store(said.partition("set aside in ")[2].split()[0]).videos == ["a"]
+    project.create(*jpeg, "--force")
+    files, pattern = fsspec.url_to_fs(project.url.replace("s.zarr", ".set-aside/old-*"))
+    (aside,) = files.glob(pattern)
+    assert Store(files.unstrip_protocol(aside)).videos == ["a"]
     project.assert_fresh(*jpeg)
 
 
