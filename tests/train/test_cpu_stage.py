@@ -68,7 +68,8 @@ def test_the_three_commands_survive_a_kill_and_lead_to_the_report(forks, data_ro
     )
     encoded = set(map(int, (tmp_path / "encoded.txt").read_text().split()))
     assert encoded == {0, 4, 5, 6, 7, 8}, "the missing shards, and one frame to compare"
-    (run,) = (tmp_path / "runs").iterdir()
+    # The killed command has left only the empty folder that reserved its name.
+    (run,) = {path.parent for path in tmp_path.glob("runs/*/*")}
     assert json.loads((run / "run.json").read_text())["initial_weights"]["pretrained"] == "dbsnet"
 
     commands = read_next(ended.err)
