@@ -20,8 +20,21 @@ _FORMER_DEFAULTS = {
     ("dpa", "pretrain"): ["validate.split=DAVIS_test"],
     ("dpa", "finetune"): ["validate.split=DAVIS_test"],
     ("dpa_pretrain", "pretrain"): ["validate.split=DAVIS_test"],
+    ("a2s", "cpu"): ["min_steps=0", "optim.warmup_steps=0"],
+    ("cornet", "cpu"): ["min_steps=0", "optim.warmup_steps=20"],
+    ("dbsnet", "cpu"): ["min_steps=0", "optim.warmup_steps=60"],
+    ("dpa", "cpu"): ["min_steps=0", "optim.warmup_steps=5"],
+    ("dpa", "cpu_pretrain"): ["min_steps=0", "optim.warmup_steps=5"],
+    ("ianet", "cpu"): ["min_steps=0", "optim.warmup_steps=20"],
+    ("midnet", "cpu"): ["min_steps=0", "optim.warmup_steps=20"],
+    ("objects", "videos"): ["min_steps=0", "optim.warmup_steps=30"],
+    ("smcf", "cpu"): ["min_steps=0", "optim.warmup_steps=10"],
+    ("smcf", "cpu_pretrain_flow"): ["min_steps=0", "optim.warmup_steps=10"],
+    ("smcf", "cpu_pretrain_rgb"): ["min_steps=0", "optim.warmup_steps=10"],
 }
 """(network, stage) -> the settings in which its recipe differed in earlier versions."""
+_LENGTH_KEYS = ("epochs", "steps_per_epoch", "data.clips_per_video")
+"""The recipe keys with which a user says how long a stage is."""
 
 
 def choose_stages(
@@ -79,7 +92,7 @@ def _build_stages(
     default = list(available) if file is not None else models.load(model).CHAIN
     keys = {text.partition("=")[0].strip() for text in assignments}
     stages = [
-        _scale_step_epochs(available[name], recipe.override(available[name], assignments), keys)
+        _scale_step_epochs(available[name], apply_changes(available[name], assignments), keys)
         for name in names or default
     ]
     check_losses(model, stages)
@@ -91,6 +104,18 @@ def _build_stages(
                 network = recipe.update(stage.network, {"backbone_weights": weights}, "network.")
                 stages[number] = replace(stage, network=network)
     return tuple(stages)
+
+
+def apply_changes(stage: Stage, assignments: Sequence[str]) -> Stage:
+    """Return `stage` with the values of --set. Raises UsageError for wrong ones."""
+    keys = {text.partition("=")[0].strip() for text in assignments}
+    return _keep_given_length(recipe.override(stage, assignments), keys)
+
+
+def _keep_given_length(stage: Stage, keys: Container[str]) -> Stage:
+    """Return `stage` without its `min_steps` if the user's `keys` give it another length."""
+    is_given = "min_steps" not in keys and any(key in keys for key in _LENGTH_KEYS)
+    return replace(stage, min_steps=0) if is_given else stage
 
 
 def takes_cpu_stages(device: str, *, is_changed: bool, began_with: bool | None = None) -> bool:
@@ -225,7 +250,8 @@ def _read_recipe_file(
 
 def _update_stage(base: Stage, values: Mapping[str, Any]) -> Stage:
     stage = recipe.update(base, values)
-    return _scale_step_epochs(base, stage, {f"optim.{key}" for key in values.get("optim", ())})
+    keys = {f"{group}.{key}" for group in ("data", "optim") for key in values.get(group, ())}
+    return _keep_given_length(_scale_step_epochs(base, stage, keys), {*values, *keys})
 
 
 def _allow_clips(base: Stage, table: Mapping[str, Any]) -> Stage:

@@ -125,8 +125,8 @@ class Optim:
     """Milestones of the schedule step: epochs at which the learning rate drops, counted from 0."""
     step_factor: float = 0.1
     """Learning rate factor of each drop."""
-    warmup_steps: int = 0
-    """Steps of linear learning rate warm-up."""
+    warmup_steps: int | float = 0
+    """Steps of linear learning rate warm-up; below 1, a fraction of the stage's steps."""
     momentum: float = 0.9
     """Momentum of sgd."""
     nesterov: bool = False
@@ -143,6 +143,11 @@ class Optim:
     clip_value: float = 0.0
     """Gradient clipping: maximum absolute value; 0: off."""
 
+    def count_warmup_steps(self, total_steps: int) -> int:
+        """Return the length of the warm-up in a stage of `total_steps`."""
+        is_fraction = self.warmup_steps < 1
+        return round(self.warmup_steps * total_steps if is_fraction else self.warmup_steps)
+
     def __post_init__(self) -> None:
         if self.kind not in OPTIMISERS:
             raise unknown("value of recipe key optim.kind:", self.kind, OPTIMISERS)
@@ -152,6 +157,11 @@ class Optim:
         check_not_negative(
             self, "min_lr", "weight_decay", "clip_norm", "clip_value", "momentum", "warmup_steps"
         )
+        if self.warmup_steps >= 1 and isinstance(self.warmup_steps, float):
+            raise UsageError(
+                "recipe key warmup_steps: expected an integer, or a fraction below 1, got "
+                f"{self.warmup_steps}."
+            )
         if any(epoch < 0 for epoch in self.step_epochs):
             raise UsageError("recipe key step_epochs: expected epochs of at least 0.")
         if self.nesterov and "nesterov" in OPTIMISERS[self.kind].keys and not self.momentum:
@@ -219,7 +229,7 @@ def set_learning_rate(optimiser: "Optimizer", lr: float, epoch: int) -> None:
 
 def compute_learning_rate(options: Optim, step: int, total_steps: int, epoch: int) -> float:
     """Return the scheduled learning rate. `step` and `epoch` count from 0 within the stage."""
-    warmup_factor = min(1.0, (step + 1) / (options.warmup_steps + 1))
+    warmup_factor = min(1.0, (step + 1) / (options.count_warmup_steps(total_steps) + 1))
     schedule = SCHEDULES[options.schedule]
     factor = schedule.compute_factor(SchedulePoint(options, step, total_steps, epoch))
     if schedule.uses_min_lr:

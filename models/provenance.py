@@ -120,6 +120,8 @@ class RunRecord(TrainingProvenance, total=False):
     """The manifest's name and its datasets in stores, from `train.own_videos`."""
     accumulate_after_out_of_memory: dict[str, int]
     """Stage -> the number of micro-batches with which it continued after running out of memory."""
+    initial_metrics: dict[str, float]
+    """The validation metrics before the first step, if the run starts from trained weights."""
 
 
 def read_run_json(run: Path) -> RunRecord:

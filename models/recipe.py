@@ -4,6 +4,7 @@ Legend: H W are height and width, T the frames per clip. Make variants with `dat
 `override(stage, ["optim.lr=1e-4"])`, which checks names and types.
 """
 
+import math
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, fields, replace
 from numbers import Integral
@@ -260,6 +261,9 @@ class Stage:
     none: only after running out of memory."""
     steps_per_epoch: int = 0
     """Maximum steps per epoch, with a random subset of the samples; 0: all."""
+    min_steps: int = 0
+    """Minimum steps of the stage: an epoch repeats a small dataset, up to `steps_per_epoch`. It is
+    0 if you set `epochs`, `steps_per_epoch` or `data.clips_per_video` without it."""
     scales: tuple[float, ...] = (1.0,)
     """Multi-scale training: factors of `data.size`, rounded to multiples of 32."""
     scale_rule: Literal["each", "draw"] = "each"
@@ -296,9 +300,14 @@ class Stage:
     seed: int = 0
     """Random seed."""
 
+    @property
+    def min_epoch_steps(self) -> int:
+        """The steps that an epoch needs for `min_steps`."""
+        return math.ceil(self.min_steps / self.epochs)
+
     def __post_init__(self) -> None:
         positive(self, "epochs", "batch", "accumulate")
-        check_not_negative(self, "steps_per_epoch", "seed", "relabel_from")
+        check_not_negative(self, "steps_per_epoch", "min_steps", "seed", "relabel_from")
         if not self.scales or min(self.scales) <= 0:
             raise UsageError("recipe key scales: expected numbers above 0, such as [0.75, 1.0].")
         if not 0 <= self.ema < 1:

@@ -239,6 +239,8 @@ def _convert_value(kind: Any, value: Any, key: str) -> Any:
         raise unknown(f"value of recipe key {key}:", str(value), map(str, args))
     if origin is types.UnionType and type(None) in args and value in (None, "none"):
         return None
+    if kind == int | float and isinstance(value, float):
+        return value
     if origin is types.UnionType:
         return _convert_value(next(a for a in args if a is not type(None)), value, key)
     if origin is tuple and isinstance(value, list | tuple):

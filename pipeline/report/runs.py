@@ -8,6 +8,7 @@ reads these files for the page. `list_fingerprints` makes the page's table of ha
 import json
 import math
 from collections.abc import Iterable, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import fields
 from pathlib import Path
 from typing import Any, TypedDict
@@ -81,10 +82,14 @@ def read_curves(file: Path) -> list[StageCurves]:
     """Return the averaged curves of each stage in an `events.jsonl`.
 
     The file calls validation metrics "proxy". Invalid rows, such as the last row of a killed run,
-    are ignored.
+    are ignored. The metrics of the initial weights, from `run.json`, are those of step 0.
     """
     stages: dict[str, list[Event]] = {}
     validations: dict[str, list[Event]] = {}
+    with suppress(DataError, ValueError, LookupError, TypeError, OverflowError):
+        record = read_run_json(file.parent)
+        first_validations = validations.setdefault(record["stages"][0], [])
+        _append_if_finite(first_validations, {"step": 0, **record["initial_metrics"]})
     text = file.read_text(encoding="utf-8", errors="replace") if file.is_file() else ""
     for line in text.splitlines():
         try:
@@ -114,6 +119,9 @@ def _build_curves(stage: str, steps: Sequence[Event], validations: Sequence[Even
     validation_means = None
     if validations and metrics:
         validation_means = _average_rows(validations, ("step", *metrics))
+        if validations[0]["step"] == 0:  # the initial weights are not averaged with trained ones
+            for key in ("step", *metrics):
+                validation_means[key][0] = validations[0][key]
     return StageCurves(
         name=escape_unprintable(stage),
         steps=len(steps),

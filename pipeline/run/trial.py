@@ -181,7 +181,7 @@ def _time_network(
 def _shorten_stage(stage: Stage) -> Stage:
     """Return `stage` with `STEPS` epochs of one step, as the sample may fill only one batch."""
     validate = replace(stage.validate, split="none")
-    return replace(stage, epochs=STEPS, steps_per_epoch=1, validate=validate)
+    return replace(stage, epochs=STEPS, steps_per_epoch=1, min_steps=0, validate=validate)
 
 
 def _count_steps(stage: Stage, datasets: Sequence[catalogue.DatasetFolder]) -> int:
@@ -193,5 +193,5 @@ def _count_steps(stage: Stage, datasets: Sequence[catalogue.DatasetFolder]) -> i
             anchors = sum(frame.gt is not None or not stage.data.labels for frame in video.frames)
             draws = stage.data.clips_per_video if anchors and len(video.frames) > 1 else 0
             samples += draws or math.ceil(anchors / stride)
-    batches = max(1, samples // stage.batch)
+    batches = max(1, samples // stage.batch, stage.min_epoch_steps)
     return stage.epochs * min(batches, stage.steps_per_epoch or batches)

@@ -132,7 +132,7 @@ def _describe_run(record: RunRecord, recipes: Mapping[str, Any]) -> Experiment:
 def _describe_stage(name: str, record: RunRecord, recipe: Mapping[str, Any]) -> Experiment:
     stage = Experiment()
     group_defaults = dict(_flatten(to_dict(ParameterGroup())))
-    for key, value in _flatten(recipe):
+    for key, value in _flatten({"min_steps": 0, **recipe}):  # earlier versions lack the key
         is_group_key = key.startswith("optim.groups.")
         if key != "name" and not (is_group_key and group_defaults.get(key.split(".")[-1]) == value):
             stage.facts["recipe", key] = value

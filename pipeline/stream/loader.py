@@ -101,6 +101,7 @@ class Clips(VideoDataset):
             seed=stage.seed,
             drop_last=sample_count >= stage.batch,
             clips_per_video=stage.data.clips_per_video,
+            min_steps=stage.min_epoch_steps,
             max_steps=stage.steps_per_epoch,
             repeat_after=stage.data.repeat_after,
         )

@@ -180,14 +180,17 @@ class StageTrainer:
         run = self.run
         state = self.state
         steps = run.clips.steps()
-        metrics = validate.compute_metrics(run.job, state, run.data.validation, run.reporter.say)
+        # Early epochs may well predict nothing.
+        warn = run.reporter.warn if epoch + 1 == run.stage.epochs else None
+        metrics = validate.compute_metrics(
+            run.job, state, run.data.validation, run.reporter.say, warn
+        )
         is_best = validate.is_better(run.stage, metrics, state.best_metric)
-        # "proxy", because these metrics only approximate those of `vsodpipe eval`
         scalars = {f"proxy_{name}": value for name, value in metrics.items()}
         for logger in self.log.loggers:
             logger.log_scalars(run.compute_global_step(epoch, steps - 1), scalars)
-        text = ", ".join(f"{name} {value:.3f}" for name, value in metrics.items())
-        run.reporter.say(f"epoch {epoch + 1}: proxy {text}{' (best so far)' if is_best else ''}")
+        text = validate.format_metrics(metrics)
+        run.reporter.say(f"epoch {epoch + 1}: {text}{' (best so far)' if is_best else ''}")
         if is_best:
             state.best_metric = metrics[run.stage.validate.metric]
             run_folder.save_best(run, state, epoch, metrics)

@@ -23,6 +23,7 @@ from vsodpipe.runtime.outcome import Outcome
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.stream.loader import Clips, StreamState
 from vsodpipe.train import (
+    baseline,
     checks,
     distributed,
     initial_weights,
@@ -93,6 +94,8 @@ def train(job: Job, reporter: Reporter, *, resume: bool = False) -> Path:
         if saved is not None:
             _restore_progress(saved, state, clips[start.stage])
         stage_runs = _create_stage_runs(job, data, clips, saved, reporter)
+        for stage_run in stage_runs[start.stage :]:
+            review.review_schedule(stage_run)
 
         # 4. Loop over the stages and their epochs. Until here, the run folder is untouched.
         with run_folder.open_run_folder(stage_runs[0], state, start, resume=resume) as loggers:
@@ -104,12 +107,15 @@ def train(job: Job, reporter: Reporter, *, resume: bool = False) -> Path:
                     state = _create_stage_state(job, index, network)
                     start = Position(index)
                 review.announce_stage(stage_run, state)
+                if start == Position():
+                    baseline.validate_initial_weights(stage_run, state)
                 with start_stage(stage_run, state, start, loggers) as trainer:
                     for epoch in range(start.epoch, stage_run.stage.epochs):
                         trainer.train_epoch(epoch)
                         trainer.validate_epoch(epoch)
                         # 5. Save.
                         trainer.save_epoch(epoch)
+                baseline.report_gain(stage_runs, index, state)
     return job.last
 
 

@@ -85,6 +85,8 @@ def _describe_steps(run: StageRun) -> list[str]:
     lines = [
         f"{steps * stage.epochs} in {counted(stage.epochs, 'epoch')}, batch size {stage.batch}"
     ]
-    if steps * stage.batch < sum(run.clips.count_by_dataset()):
+    if steps > run.clips.sampler.count_pass_steps():
+        lines.append(f"an epoch repeats the samples, for min_steps={stage.min_steps}")
+    elif steps * stage.batch < sum(run.clips.count_by_dataset()):
         lines.append(f"an epoch takes {steps * stage.batch} of the samples, at random")
     return lines

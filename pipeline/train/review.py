@@ -42,8 +42,11 @@ from vsodpipe.train.state import TrainState, find_updating_layers
 
 FEW_VIDEOS = 500
 """Videos or still images below which a recipe that lacks some of its datasets gets a warning."""
-BETTER_WHEN_SMALL = ("dbsnet",)
-"""The networks whose CPU variant beats the full one on DAVIS-2016 in docs/benchmarks.md."""
+FEW_LABELS = 5000
+"""Annotated frames below which a pretrained variant is proposed instead of the full network. With
+the 2,079 of DAVIS-2016, that of DBSNet has the higher J in docs/benchmarks.md."""
+MAX_INITIAL_SHARE = 0.9
+"""The share of the initial weights in the final moving average above which a run gets a warning."""
 WATCHED_STEPS = 3
 """Steps after which a parameter must have had a gradient; a branch may be skipped in some."""
 
@@ -59,6 +62,7 @@ def warn_of_changed_sources(job: Job, data: Sequence[StageData], reporter: Repor
 def review_new_run(job: Job, data: Sequence[StageData], reporter: Reporter) -> None:
     """Say what the user may want to change before the run has cost any time."""
     report_missing_datasets(job, data, reporter)
+    propose_fine_tuning(job, data[0], reporter)
     warn_of_dropped_init(job, reporter.warn)
     _note_unused_void(job, data, reporter)
     _propose_tf32(job, reporter)
@@ -195,17 +199,62 @@ def report_missing_datasets(job: Job, data: Sequence[StageData], reporter: Repor
         counts["image" if split.is_still else "video"] += len(split.videos)
     amount = " and ".join(counted(count, noun) for noun, count in counts.items())
     epochs = counted(sum(stage.epochs for stage in job.stages), "epoch")
-    advice = ""
-    if job.model in BETTER_WHEN_SMALL:
-        flags = [word for name in cpu_stages for word in ("--stage", name)]
-        command = shell("vsodpipe", "train", job.model, *flags, "--manifest", job.source.file)
-        advice = (
-            f" For few videos, the measured choice is its small variant, on a GPU too: {command}"
-        )
     reporter.warn(
         f"the recipe of {job.model} is meant for more data: without {lacking}, it runs "
-        f"{epochs} on {amount}, and may overfit.{advice}"
+        f"{epochs} on {amount}, and may overfit."
     )
+
+
+def propose_fine_tuning(job: Job, data: StageData, reporter: Reporter) -> None:
+    """Name the stage with pretrained weights, if the full network starts anew on few labels."""
+    built_in = models.stages(job.model)
+    names = [name for name in choose.name_cpu_stages(job.model) if built_in[name].pretrained]
+    if job.init or not names or data.stage.name not in models.load(job.model).CHAIN:
+        return
+    videos = (video for dataset in data.training for video in dataset.videos)
+    label_count = sum(int(video.list_present("gt").sum()) for video in videos)
+    if label_count < FEW_LABELS:
+        model = models.code(job.model).get("file", job.model)
+        words = ("train", model, "--stage", names[0], "--manifest", job.source.file)
+        reporter.say(
+            f"note: stage {data.stage.name} starts its decoder from random weights, with only "
+            f"{counted(label_count, 'annotated frame')}. To fine-tune our pretrained small variant "
+            f"instead, on a GPU too: {shell('vsodpipe', *words)}"
+        )
+
+
+def review_schedule(run: StageRun) -> None:
+    """Say if a stage is too short for its warm-up, its moving average or its `min_steps`."""
+    stage = run.stage
+    steps = run.clips.steps() * stage.epochs
+    length = f"stage {stage.name}: has only {counted(steps, 'step')}"
+    warmup_steps = stage.optim.count_warmup_steps(steps)
+    if steps <= warmup_steps:
+        warning = (
+            f"{length}, so it ends within its warm-up of {warmup_steps}, below the full learning "
+            f"rate. Start a run with --set optim.warmup_steps={steps // 10}"
+        )
+        run.reporter.warn(run.job.add_stage_options(warning))
+    if stage.ema_from_start and stage.ema**steps > MAX_INITIAL_SHARE:
+        warning = (
+            f"{length}, so the initial weights make up {stage.ema**steps:.0%} of its moving "
+            "average, which is the result. Start a run with --set ema_from_start=false"
+        )
+        run.reporter.warn(run.job.add_stage_options(warning))
+    default_steps = models.stages(run.job.model).get(stage.name, stage).min_steps
+    is_cut_short = run.clips.steps() == stage.steps_per_epoch
+    if steps < stage.min_steps:
+        note = (
+            f"{length}, because steps_per_epoch limits min_steps. For {stage.min_steps}, start a "
+            f"run with --set steps_per_epoch=0 --set min_steps={stage.min_steps}"
+        )
+        run.reporter.say(run.job.add_stage_options(note))
+    elif steps < default_steps and not (stage.min_steps or is_cut_short):
+        note = (
+            f"{length}, which may be too few to learn. To repeat the samples, start a run with "
+            f"--set min_steps={default_steps}"
+        )
+        run.reporter.say(run.job.add_stage_options(note))
 
 
 def report_masks(stage: Stage, clips: Clips, data: StageData, reporter: Reporter) -> None:

@@ -112,7 +112,7 @@ def write_metadata(job: Job, provenance: TrainingProvenance) -> None:
         **provenance,
         "listed": own_videos.record_videos(job.source, job.stages),
     }
-    write_bytes(job.run / record_files.RUN, json.dumps(record, indent=1).encode() + b"\n")
+    _write_record(job, record)
 
 
 def record_accumulate(job: Job, stage: recipe.Stage, accumulate: int) -> None:
@@ -120,7 +120,17 @@ def record_accumulate(job: Job, stage: recipe.Stage, accumulate: int) -> None:
     if job.ranks.is_main:
         record = read_run_json(job.run)
         record.setdefault("accumulate_after_out_of_memory", {})[stage.name] = accumulate
-        write_bytes(job.run / record_files.RUN, json.dumps(record, indent=1).encode() + b"\n")
+        _write_record(job, record)
+
+
+def record_initial_metrics(job: Job, metrics: dict[str, float]) -> None:
+    """Record the validation metrics of the initial weights in `run.json`."""
+    if job.ranks.is_main:
+        _write_record(job, {**read_run_json(job.run), "initial_metrics": metrics})
+
+
+def _write_record(job: Job, record: RunRecord) -> None:
+    write_bytes(job.run / record_files.RUN, json.dumps(record, indent=1).encode() + b"\n")
 
 
 def save_last(run: StageRun, state: TrainState, resume_at: Position) -> None:

@@ -63,24 +63,36 @@ def _open_reader(stage: Stage, dataset: Dataset) -> FileReader:
 
 
 def compute_metrics(
-    job: Job, state: TrainState, datasets: Sequence[Dataset], say: Callable[[str], None]
+    job: Job,
+    state: TrainState,
+    datasets: Sequence[Dataset],
+    say: Callable[[str], None],
+    warn: Callable[[str], None] | None = None,
 ) -> dict[str, float]:
     """Return the mean metrics on `datasets`: over frames, then videos, then datasets.
 
-    Maps are 8-bit at mask size, as from `vsodpipe test`. The ranks share the videos. Raises
-    UsageError if there are no masks.
+    Maps are 8-bit at mask size, as from `vsodpipe test`. The ranks share the videos. `warn` is
+    told if no map has any foreground. Raises UsageError if there are no masks.
     """
     readers = [_open_reader(state.stage, dataset) for dataset in datasets]
     videos = [
         (reader, video_index) for reader in readers for video_index in range(len(reader.videos))
     ]
     local_results = []
-    with eval_mode(state.eval_network) as network:
+    with eval_mode(state.eval_network, is_in_training=True) as network:
         device = str(state.device)
         stop = threading.Event()  # never set: a validation runs to its end
         # batch=0 chooses the batch size by device
         predictor = FramePredictor(
-            job.model, network, state.stage, device, batch=0, crf=None, stop=stop, say=say
+            job.model,
+            network,
+            state.stage,
+            device,
+            batch=0,
+            crf=None,
+            stop=stop,
+            say=say,
+            is_in_training=True,
         )
         for reader, video_index in videos[job.ranks.rank :: job.ranks.world]:
             local_results.append((reader.dataset, _evaluate_video(predictor, reader, video_index)))
@@ -94,7 +106,17 @@ def compute_metrics(
         raise UsageError(
             f"recipe key validate.split: {names} has no masks. Choose another split, or none."
         )
+    if warn and all(row.get("is_empty") for rows in by_dataset.values() for row in rows):
+        warn(
+            f"stage {state.stage.name}: all predictions on the validation data are empty. Check "
+            "that the training masks show the objects, or train for more epochs."
+        )
     return _average_rows([_average_rows(rows) for rows in by_dataset.values()])
+
+
+def format_metrics(metrics: dict[str, float]) -> str:
+    """Return `metrics` as text. They are a "proxy", as they approximate those of `eval`."""
+    return "proxy " + ", ".join(f"{name} {value:.3f}" for name, value in metrics.items())
 
 
 def _average_rows(rows: Sequence[dict[str, float]]) -> dict[str, float]:
@@ -112,15 +134,20 @@ def is_better(stage: Stage, metrics: dict[str, float], best: float | None) -> bo
 def _evaluate_video(
     predictor: FramePredictor, reader: FileReader, video_index: int
 ) -> dict[str, float]:
-    """Return the mean metrics over the annotated frames of a video; empty if there are none."""
+    """Return the mean metrics over the annotated frames of a video; empty if there are none.
+
+    The further key `is_empty` says whether none of their maps has any foreground.
+    """
     has_mask = reader.annotated(video_index)
     scores_by_frame: dict[int, FrameScores] = {}
+    peaks: list[int] = []
 
     def evaluate_frame(frame: int, saliency: Saliency) -> None:
         gt = reader.read(video_index, frame, "gt").view(bool)
         # the final map: 8-bit, at the size of the mask
         prediction = predictor.finished(reader, video_index, frame, saliency)
         scores_by_frame[frame] = frame_scores(prediction, gt, frozenset(METRICS))
+        peaks.append(int(prediction.max()))
 
     threads = choose_threads(THREAD_BYTES_PER_PIXEL * math.prod(reader.size(video_index)))
     with run_behind(threads, max(MIN_QUEUED_MAPS, 2 * threads)) as submit:
@@ -132,7 +159,7 @@ def _evaluate_video(
         {name: getattr(scores_by_frame[frame], name) for name in METRICS}
         for frame in sorted(scores_by_frame)
     ]
-    return _average_rows(rows) if rows else {}
+    return {**_average_rows(rows), "is_empty": max(peaks) < 128} if rows else {}
 
 
 def choose_previews(run: StageRun) -> list[tuple[str, Sample]]:
@@ -159,7 +186,7 @@ def render_preview(model: str, state: TrainState, sample: Sample) -> NDArray[np.
     """
     data = state.stage.data
     batch = step.move_to_device(sample, state.device, model, data)
-    with eval_mode(state.eval_network) as network, state.autocast:
+    with eval_mode(state.eval_network, is_in_training=True) as network, state.autocast:
         logits = network(*(batch[key] for key in data.inputs))
     size = batch["img"].shape[-2:]
 

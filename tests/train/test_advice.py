@@ -34,13 +34,26 @@ def test_a_setting_comes_with_the_stages_that_the_command_lacks(source, stages, 
     assert str(raised.value) == f"Use {added}--set a=1 --set b=2."
 
 
-@pytest.mark.parametrize("model", ["dbsnet", "ianet"])
-def test_the_small_variant_is_advised_only_where_it_was_better(source, model):
-    _, job = prepare(source, model, backbone_weights="none")
+@pytest.mark.parametrize(
+    ("words", "init", "limit", "is_advised"),
+    [
+        ("dbsnet", [], 10, True),
+        ("dbsnet", [], 9, False),
+        ("dbsnet", [Path("runs/a")], 10, False),
+        ("dbsnet cpu", [], 10, False),
+        ("ianet", [], 10, False),
+    ],
+)
+def test_few_labels_lead_to_the_pretrained_variant(
+    source, monkeypatch, words, init, limit, is_advised
+):
+    monkeypatch.setattr(review, "FEW_LABELS", limit)
+    _, job = prepare(source, *words.split(), backbone_weights="none", init=init)
     reporter = Mock()
-    review.report_missing_datasets(job, [select_data(job.stages[0], source)], reporter)
-    (warning,) = reporter.warn.call_args.args
-    assert "on 2 videos" in warning and ("measured choice" in warning) == (model == "dbsnet")
+    review.review_new_run(job, [select_data(job.stages[0], source)], reporter)
+    assert ("on 2 videos" in str(reporter.warn.mock_calls)) == ("cpu" not in words)
+    said = str(reporter.say.mock_calls)
+    assert ("only 9 annotated frames" in said and "train dbsnet --stage cpu" in said) == is_advised
 
 
 def test_the_next_stage_follows_a_pretraining(source):

@@ -25,7 +25,8 @@ from vsodpipe.pack.features import encoder_worker
 backbone.use(MonkeyPatch())
 features.MAX_SHARD_FRAMES = 2
 dbsnet.STAGES = tuple(
-    replace(stage, epochs=1, data=replace(stage.data, size=(64, 96))) for stage in dbsnet.STAGES
+    replace(stage, epochs=1, min_steps=3, data=replace(stage.data, size=(64, 96)))
+    for stage in dbsnet.STAGES
 )
 encode_frames, calls = encoder_worker.encode_frames, []
 

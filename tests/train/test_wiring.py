@@ -156,6 +156,7 @@ CHANGES = {
     "epochs": ("1",),
     "batch": ("4",),
     "steps_per_epoch": ("2",),
+    "min_steps": ("12",),
     "scales": ("[2.0]",),
     "scale_rule": ("draw", "scales=[1.0,2.0]"),
     "scale_filter": ("aligned", "scales=[2.0]"),

@@ -133,6 +133,8 @@ class FramePredictor:
     stretches: bool = True
     """Stretch maps to 0..1 if the paper does so. In videos without an object, this would create one
     from noise."""
+    is_in_training: bool = False
+    """Whether the network is trained afterwards; see `eval_mode`."""
     _returns_probabilities: bool | None = field(default=None, init=False)
     """Whether the network returns probabilities instead of logits; None before the first batch."""
     rates: list[float] = field(default_factory=list, init=False)
@@ -203,7 +205,11 @@ class FramePredictor:
 
             # The user's network may keep a state between calls.
             network = deepcopy(self.network) if models.is_own(self.model) else self.network
-            with torch.random.fork_rng(devices=[]), eval_mode(network), PeakMemory() as memory:
+            with (
+                torch.random.fork_rng(devices=[]),
+                eval_mode(network, self.is_in_training),
+                PeakMemory() as memory,
+            ):
                 inputs = (flops.make_input(key, data, frames, {}) for key in data.inputs)
                 network(*(value.to(self.device) for value in inputs))
         except Exception:  # if real frames fail too, the first batch reports that
@@ -333,7 +339,7 @@ class FramePredictor:
         references = layout.lay_out_inputs(self.model, references)
         if isinstance(network, ReferenceEncoder):
             try:
-                with eval_mode(network), convolution_precision(self.device):
+                with eval_mode(network, self.is_in_training), convolution_precision(self.device):
                     memory = network.remember(*references.values())
             except RuntimeError as error:
                 if not is_out_of_memory(error):
@@ -410,7 +416,7 @@ class FramePredictor:
         batch = layout.lay_out_inputs(self.model, batch)
         if models.load(self.model).SAMPLING != "clip":
             batch = {key: value.flatten(0, 1) for key, value in batch.items()}
-        with eval_mode(self.network), convolution_precision(self.device):
+        with eval_mode(self.network, self.is_in_training), convolution_precision(self.device):
             if self._returns_probabilities is None:
                 self._returns_probabilities = self._gives_probabilities(forward, batch)
             frames = len(batch["img"].flatten(0, -4))
@@ -490,12 +496,15 @@ def _stack(tensors: list[Tensor]) -> Tensor:
 
 
 @contextmanager
-def eval_mode(network: nn.Module) -> Iterator[nn.Module]:
-    """Switch the network to eval mode without gradients during the block."""
+def eval_mode(network: nn.Module, is_in_training: bool = False) -> Iterator[nn.Module]:
+    """Switch the network to eval mode without gradients during the block.
+
+    A training avoids inference mode, as it could not use the tensors that the network caches there.
+    """
     training = [part for part in network.modules() if part.training]
     network.eval()
     try:
-        with torch.inference_mode():
+        with torch.no_grad() if is_in_training else torch.inference_mode():
             yield network
     finally:
         for part in training:

@@ -135,6 +135,8 @@ class EpochSampler:
     See `VideoLoader` for the arguments that are not listed here.
 
     Args:
+        min_steps: An epoch with fewer steps makes further *passes* over the dataset, each with
+            its own order and random numbers. `max_steps` still applies.
         max_steps: The most steps that an epoch may have; 0 for no limit.
         repeat_after: After this many epochs, order and seeds start again at epoch 0; 0 for never.
     """
@@ -149,6 +151,7 @@ class EpochSampler:
         seed: int,
         drop_last: bool,
         clips_per_video: int = 0,
+        min_steps: int = 0,
         max_steps: int = 0,
         repeat_after: int = 0,
     ) -> None:
@@ -164,6 +167,7 @@ class EpochSampler:
 
         False only after resuming a state of an earlier version, whose order had no lanes.
         """
+        self._min_steps = min_steps
         self._max_steps = max_steps
         self._repeat_after = repeat_after
         self._epoch = 0
@@ -182,11 +186,15 @@ class EpochSampler:
 
     def __len__(self) -> int:
         """Return the number of batches per epoch, which is the same on every rank."""
+        steps = max(self.count_pass_steps(), self._min_steps)
+        return min(steps, self._max_steps or steps)
+
+    def count_pass_steps(self) -> int:
+        """Return the number of batches in one pass over the dataset."""
         full_batches, rest = divmod(
             self.dataset.count_samples(self.clips_per_video), self.batch_size
         )
-        steps = full_batches if self.drop_last or not rest else full_batches + 1
-        return min(steps, self._max_steps or steps)
+        return full_batches if self.drop_last or not rest else full_batches + 1
 
     @property
     def _lane_batch_size(self) -> int:
@@ -212,7 +220,19 @@ class EpochSampler:
         """
         if self._repeat_after:
             epoch %= self._repeat_after
-        plan = self.plan_epoch(epoch)
+        step_count = len(self)
+        pass_steps = max(1, self.count_pass_steps())
+        first_steps = range(0, step_count, pass_steps)
+        for number, first_step in enumerate(first_steps):
+            steps = range(max(0, start - first_step), min(pass_steps, step_count - first_step))
+            if steps:
+                plan = self.plan_epoch(epoch * len(first_steps) + number)
+                yield from self._list_pass_visits(plan, steps, epoch, first_step * self.batch_size)
+
+    def _list_pass_visits(
+        self, plan: order.EpochPlan, steps: range, epoch: int, offset: int
+    ) -> Generator[list[Visit], None, None]:
+        """Yield the visits of `steps` of a pass, which begins at position `offset` of `epoch`."""
         sample_count = len(plan.samples)
         batch_size = self.batch_size
         ranks = self.ranks
@@ -220,13 +240,12 @@ class EpochSampler:
         def make_visit(position: int) -> Visit:
             return Visit(
                 anchor=int(plan.samples[position % sample_count]),
-                seed=(self.seed, epoch, position),
+                seed=(self.seed, epoch, offset + position),
                 dataset_index=int(plan.indices[position % sample_count]),
                 is_padding=position >= sample_count,
                 epoch=epoch,
             )
 
-        steps = range(start, len(self))
         visits = (
             [*map(make_visit, ranks.find_positions(step, batch_size, sample_count))]
             for step in steps

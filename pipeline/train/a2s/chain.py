@@ -43,7 +43,7 @@ from vsodpipe.score import evaluate, match_maps, protocols
 from vsodpipe.score.results import MetricRow
 from vsodpipe.store import view
 from vsodpipe.store.settings import PackSettings
-from vsodpipe.train import run_provenance
+from vsodpipe.train import run_folder, run_provenance
 from vsodpipe.train.a2s import pseudo_labels, task_data
 from vsodpipe.train.a2s.chain_options import (
     Chain,
@@ -263,6 +263,10 @@ def _train_stage(
     chain: Chain, model: str, stage: recipe.Stage, source: Source, run: Path, reporter: Reporter
 ) -> Checkpoint:
     """Train a stage in the folder `run`, unless it is finished, and return its checkpoint."""
+    if (run / record_files.RUN).is_file():  # it may have begun with an earlier version's schedule
+        begun = run_folder.read_recipe(run, model)[0]
+        optim = replace(stage.optim, warmup_steps=begun.optim.warmup_steps)
+        stage = replace(stage, min_steps=begun.min_steps, optim=optim)
     options = TrainOptions(
         model=model,
         manifest=source,

@@ -11,6 +11,7 @@ from vsodpipe import models
 from vsodpipe.errors import DataError
 from vsodpipe.models import recipe
 from vsodpipe.models.choose import (
+    apply_changes,
     choose_stages,
 )
 from vsodpipe.models.networks import _a2s_tasks as a2s_tasks
@@ -64,7 +65,7 @@ def choose_stage1(options: ChainOptions, tasks: task_data.TaskDatasets) -> recip
         stage, data=replace(stage.data, datasets=sets, aux_inputs=aux_inputs, labels=False)
     )
     assignments = [a for a in options.assignments if a.partition("=")[0].strip() != RELABEL_KEY]
-    return recipe.override(stage, assignments)
+    return apply_changes(stage, assignments)
 
 
 def choose_stage2(options: ChainOptions, letter: str) -> recipe.Stage:
@@ -73,7 +74,7 @@ def choose_stage2(options: ChainOptions, letter: str) -> recipe.Stage:
     (stage,) = choose_stages(task.network, [options.stage or letter], [], options.backbone_weights)
     inputs = ("img", task.second) if task.second else ("img",)
     stage = replace(stage, data=replace(stage.data, inputs=inputs))
-    return recipe.override(stage, list(options.assignments))
+    return apply_changes(stage, options.assignments)
 
 
 def check_second_input(chain: Chain, letter: str, training: tuple[str, ...]) -> None:

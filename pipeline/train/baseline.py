@@ -1,0 +1,52 @@
+"""Show whether fine-tuning helps: validate the initial weights, and compare the result with them.
+
+The metrics of this *baseline* are in `run.json`, where a resumed run and the report find them. The
+baseline is no candidate for `best.pt`.
+"""
+
+from collections.abc import Sequence
+
+from vsodpipe.models import checkpoint
+from vsodpipe.models.provenance import read_run_json
+from vsodpipe.train import run_folder, validate
+from vsodpipe.train.settings import StageRun
+from vsodpipe.train.state import TrainState
+
+
+def validate_initial_weights(run: StageRun, state: TrainState) -> None:
+    """Validate before the first step of a run, if it has trained weights and validation data."""
+    job = run.job
+    if run.data.validation and (job.init or checkpoint.locate_pretrained(run.stage)):
+        metrics = validate.compute_metrics(job, state, run.data.validation, run.reporter.say)
+        run.reporter.say(f"before training: {validate.format_metrics(metrics)}")
+        run_folder.record_initial_metrics(job, metrics)
+
+
+def report_gain(stage_runs: Sequence[StageRun], index: int, state: TrainState) -> None:
+    """Compare the best epoch of the finished stage `index` with the baseline, if there is one.
+
+    Of the stages that are validated on the videos of the baseline, only the last one reports.
+    """
+    run = stage_runs[index]
+    if not run.job.ranks.is_main or state.best_metric is None:
+        return
+    initial_metrics = read_run_json(run.job.run).get("initial_metrics")
+    videos = [_list_validation_videos(stage_run) for stage_run in stage_runs]
+    if not initial_metrics or videos[index] != videos[0] or videos[0] in videos[index + 1 :]:
+        return
+    metric = run.stage.validate.metric
+    run.reporter.say(
+        f"stage {run.stage.name}: proxy {metric} {initial_metrics[metric]:.3f} before training, "
+        f"{state.best_metric:.3f} after the best epoch"
+    )
+    if not validate.is_better(run.stage, {metric: state.best_metric}, initial_metrics[metric]):
+        warning = (
+            f"stage {run.stage.name}: no epoch beats the initial weights on the validation data. "
+            "Keep those weights for such videos, annotate more videos, or start a run with "
+            f"--set optim.lr={run.stage.optim.lr / 10:g}"
+        )
+        run.reporter.warn(run.job.add_stage_options(warning))
+
+
+def _list_validation_videos(run: StageRun) -> set[tuple[str, str]]:
+    return {(data.name, video.name) for data in run.data.validation for video in data.videos}

@@ -1,0 +1,198 @@
+"""The schedule fits a small dataset, and a fine-tuning says whether it has helped."""
+
+import json
+import shutil
+from dataclasses import replace
+from functools import cache
+from unittest.mock import Mock
+
+import pytest
+import torch
+
+from helpers import small_job
+from vsodpipe import models
+from vsodpipe.errors import UsageError
+from vsodpipe.models import checkpoint, choose, recipe
+from vsodpipe.report.runs import read_curves
+from vsodpipe.runtime.progress import Reporter
+from vsodpipe.train import job as train_job
+from vsodpipe.train import stage_data, validate
+from vsodpipe.train.a2s import chain, chain_recipes
+
+FORMER_WARMUPS = {
+    ("a2s", "cpu"): 0,
+    ("cornet", "cpu"): 20,
+    ("dbsnet", "cpu"): 60,
+    ("dpa", "cpu_pretrain"): 5,
+    ("dpa", "cpu"): 5,
+    ("ianet", "cpu"): 20,
+    ("midnet", "cpu"): 20,
+    ("objects", "videos"): 30,
+    ("smcf", "cpu_pretrain_rgb"): 10,
+    ("smcf", "cpu_pretrain_flow"): 10,
+    ("smcf", "cpu"): 10,
+}
+
+
+def train(job, resume=False):
+    """Return the notes and the warnings of a training."""
+    reporter = Reporter(quiet=True)
+    said, warned = [], []
+    reporter.say, reporter.warn = said.append, warned.append
+    train_job.train(job, reporter, resume=resume)
+    return "\n".join(said), "\n".join(warned)
+
+
+def make_job(source, tmp_path, *changes, bias=None):
+    """Return a job of 4 steps on 9 frames. With `bias`, it starts from a file of weights."""
+    job = small_job.job(source, tmp_path / "run", "data.source=files", *changes)
+    if bias is None:
+        return job
+    network = models.create("plainnet")
+    torch.nn.init.constant_(network.head.bias, bias)
+    checkpoint.save(tmp_path / "first.pt", "plainnet", job.stages[0], network, {}, {})
+    return replace(job, init=(tmp_path / "first.pt",))
+
+
+def test_only_our_small_stages_have_a_minimum():
+    stages = {(m, name): s for m in models.names() for name, s in models.stages(m).items()}
+    assert {key for key, stage in stages.items() if stage.min_steps} == set(FORMER_WARMUPS)
+    videos = stages["objects", "videos"]
+    assert videos.ema**videos.min_steps == pytest.approx(0.5, abs=0.01)
+
+
+@pytest.mark.parametrize(("model", "name"), FORMER_WARMUPS)
+def test_benchmarks_and_begun_runs_keep_their_schedule(model, name):
+    stage = models.stages(model)[name]
+    full_length = stage.epochs * stage.steps_per_epoch or stage.min_steps
+    assert stage.min_steps == min(200, full_length) and stage.optim.warmup_steps < 1
+    assert stage.optim.count_warmup_steps(full_length) == FORMER_WARMUPS[model, name]
+    values = recipe.to_dict(replace(stage, seed=3))
+    del values["min_steps"]
+    values["optim"]["warmup_steps"] = FORMER_WARMUPS[model, name]
+    begun = recipe.stage_from_dict(values, models.load(model).Options)
+    assert choose.choose_stages(model, [name], ["seed=3"], None, begun=[begun]) == (begun,)
+
+
+def test_a_begun_stage_of_a2s_keeps_its_schedule(tmp_path, monkeypatch):
+    stage = models.stages("midnet")["cpu"]
+    begun = recipe.override(stage, ["min_steps=0", "optim.warmup_steps=20"])
+    (tmp_path / "recipe.toml").write_text(recipe.to_toml({"cpu": begun}))
+    (tmp_path / "run.json").write_text(json.dumps({"model": "midnet", "stages": ["cpu"]}))
+    monkeypatch.setattr(checkpoint, "read", Mock())
+    chain._train_stage(run := Mock(), "midnet", stage, Mock(), tmp_path, Mock())
+    assert run.train_network.call_args.args[0].recipe == (begun,)
+
+
+@pytest.mark.parametrize(
+    ("changes", "min_steps"),
+    [
+        (["batch=2"], 200),
+        (["epochs=5"], 0),
+        (["steps_per_epoch=70"], 0),
+        (["data.clips_per_video=3"], 0),
+        (["min_steps=30", "epochs=2"], 30),
+    ],
+)
+def test_a_given_length_is_taken_literally(tmp_path, changes, min_steps):
+    file = tmp_path / "mine.toml"
+    file.write_text("\n".join(["[cpu]", *changes]))
+    options = Mock(stage="cpu", assignments=changes, backbone_weights=None)
+    stages = (
+        *choose.choose_stages("midnet", ["cpu"], changes, None),
+        *choose.choose_stages("midnet", [], [], None, file),
+        chain_recipes.choose_stage2(options, "o"),
+    )
+    assert [stage.min_steps for stage in stages] == [min_steps] * 3
+
+
+def test_a_warm_up_is_whole_steps_or_a_fraction():
+    lengths = [recipe.Optim(warmup_steps=value).count_warmup_steps(40) for value in (0, 0.1, 1, 90)]
+    assert lengths == [0, 4, 1, 90]
+    with pytest.raises(UsageError, match="or a fraction below 1"):
+        small_job.stages("optim.warmup_steps=1.0")
+
+
+def test_each_pass_has_its_own_order_and_resumes_anywhere(source, tmp_path):
+    job = make_job(source, tmp_path, "epochs=2", "min_steps=19")
+    clips = stage_data.open_clips(job, stage_data.select_data(job.stages[0], source), {})
+    epochs = [list(clips.batches(epoch, 0)) for epoch in range(2)]
+    assert clips.steps() == len(epochs[0]) == len(epochs[1]) == 10
+    items = [item for batches in epochs for batch in batches for item in batch]
+    assert [item[:2] for item in items] == [(e, position) for e in (0, 1) for position in range(20)]
+    passes = {tuple(item[2] for item in items[first : first + 8]) for first in (0, 8, 20, 28)}
+    assert [len(set(samples)) for samples in passes] == [8] * 4
+    for start in range(11):
+        assert list(clips.batches(1, start)) == epochs[1][start:]
+
+
+def test_repeats_add_no_validation_and_reach_the_learning_rate(source, tmp_path):
+    changes = ("optim.warmup_steps=0.2", "optim.schedule=constant", "validate.split=TINY_test")
+    job = make_job(source, tmp_path, "min_steps=10", *changes)
+    said, warned = train(job)
+    (curves,) = read_curves(job.events)
+    assert curves["lr"] == pytest.approx([0.01 / 3, 0.02 / 3, *[0.01] * 8])
+    assert curves["proxies"]["step"] == [10], "random weights are not validated"
+    assert "repeats the samples" in said and "has only" not in said + warned
+
+
+@pytest.mark.parametrize(
+    ("changes", "advice"),
+    [
+        (["optim.warmup_steps=4"], "--set optim.warmup_steps=0"),
+        (["ema=0.99", "ema_from_start=true"], "--set ema_from_start=false"),
+        (["min_steps=6", "steps_per_epoch=2"], "--set steps_per_epoch=0 --set min_steps=6"),
+        (["min_steps=0"], "--set min_steps=5"),
+    ],
+)
+def test_a_short_run_names_the_setting_that_helps(source, tmp_path, monkeypatch, changes, advice):
+    module = models.load("plainnet")
+    monkeypatch.setattr(module, "STAGES", (replace(module.STAGES[0], min_steps=5),))
+    changes = ["min_steps=1", *changes]
+    assert advice in "".join(train(make_job(source, tmp_path, *changes)))
+    advised = make_job(source, tmp_path / "again", *changes, *advice.split()[1::2])
+    assert "has only" not in "".join(train(advised))
+
+
+@pytest.mark.parametrize(
+    ("metric", "start", "best", "has_helped"),
+    [("j", 0.5, 0.6, True), ("j", 0.6, 0.6, False), ("mae", 0.3, 0.4, False)],
+)
+def test_a_resumed_run_ends_with_both_scores(
+    source, tmp_path, monkeypatch, metric, start, best, has_helped
+):
+    changes = ("validate.split=TINY_test", f"validate.metric={metric}", "steps_per_epoch=1")
+    job = make_job(source, tmp_path, "epochs=2", *changes, bias=0)
+    scores = [{metric: start}, {metric: 0.6}, KeyboardInterrupt, {metric: 0.4}]
+    monkeypatch.setattr(validate, "compute_metrics", Mock(side_effect=scores))
+    with pytest.raises(KeyboardInterrupt):
+        train(job)
+    said, warned = train(job, resume=True)
+    assert said.endswith(f"{metric} {start:.3f} before training, {best:.3f} after the best epoch")
+    assert ("no epoch beats" not in warned) == has_helped
+    (curves,) = read_curves(job.events)
+    assert (curves["proxies"]["step"], curves["proxies"][metric]) == ([0, 1, 2], [start, 0.6, 0.4])
+
+
+@pytest.mark.parametrize("bias", [-3, 3])
+def test_pretrained_weights_are_scored_and_empty_maps_named(source, tmp_path, monkeypatch, bias):
+    job = make_job(source, tmp_path, "validate.split=TINY_test", "pretrained=first", bias=bias)
+    monkeypatch.setattr(checkpoint, "SHIPPED", tmp_path)
+    said, warned = train(replace(job, init=()))
+    assert "before training: proxy j" in said
+    assert ("before training: proxy j 0.000" in said) == ("are empty" in warned) == (bias < 0)
+
+
+def test_the_first_validation_changes_no_training(source, tmp_path, monkeypatch):
+    """Also if the network caches a tensor in its first call, such as a grid of positions."""
+    plain = models.load("plainnet").Plain
+    forward, get_grid = plain.forward, cache(lambda: torch.ones(1))
+    monkeypatch.setattr(
+        plain, "forward", lambda *a: {"saliency": forward(*a)["saliency"] * get_grid()}
+    )
+    job = make_job(source, tmp_path, "validate.split=TINY_test", "network.drop=0.5", bias=0)
+    train(job)
+    validated = checkpoint.read(job.last, None).state_dict
+    shutil.rmtree(job.run)
+    train(replace(job, stages=(recipe.override(job.stages[0], ["validate.split=none"]),)))
+    torch.testing.assert_close(checkpoint.read(job.last, None).state_dict, validated)
