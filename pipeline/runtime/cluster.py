@@ -426,6 +426,13 @@ def check_cluster(cluster: str | None) -> None:
         parse_local_workers(cluster)
 
 
+def check_scheduler(cluster: str | None) -> None:
+    """Raise VsodpipeError if `cluster` is an address at which no scheduler answers."""
+    if cluster is not None and not parse_local_workers(cluster):
+        with _connect_client(cluster, lambda _: None):
+            pass
+
+
 def parse_local_workers(cluster: str) -> int | None:
     """Return N for `local:N`, None for an address. Raises UsageError for anything else."""
     kind, _, rest = cluster.partition(":")

@@ -152,8 +152,8 @@ def _release_lock(file: Path, handle: int, owner: int) -> None:
 @cache
 def _warn_of_missing_locks() -> None:
     log.warning(
-        "a file system has no file locks, so do not run two commands on the same data at once. "
-        "Lustre has them with the mount option flock."
+        "a file system has no file locks, so do not run two commands on the same data at once, "
+        "except for flow. Lustre has them with the mount option flock."
     )
 
 

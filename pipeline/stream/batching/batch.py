@@ -312,7 +312,8 @@ class BatchBuilder:
             soft=self._soft,
             allocate=allocate,
         )
-        composed_keys = {*FLOW_KEYS, "occlusion"} if "flow" in arrays else FLOW_KEYS
+        is_composable = "occlusion" in arrays and reader.has_vectors and reader.holds("flow")
+        composed_keys = {*FLOW_KEYS, "occlusion"} if is_composable else FLOW_KEYS
         for key in arrays.keys() & composed_keys:
             for plan, flow in zip(plans, arrays[key], strict=True):
                 _compose_flow(reader, plan, key, flow)

@@ -5,6 +5,7 @@ import os
 import re
 import signal
 from pathlib import Path
+from unittest.mock import Mock
 
 import numpy as np
 import pytest
@@ -151,11 +152,13 @@ def test_finished_episodes_are_set_aside_and_can_be_added(error, capsys):
         ("robot.zarr", {"remove": "nobody"}),
         ("new.zarr", {"engine": "raft_small", "weights": "mistyped.pth"}),
         ("new.zarr", {"engine": "dis", "cluster": "local:x"}),
+        ("new.zarr", {"cluster": "tcp://127.0.0.1:8786"}),
         ("notes.zarr", {}),
         ("notes.zarr/notes.txt/new.zarr", {}),
     ],
 )
-def test_what_is_known_in_advance_costs_no_frame(url, options):
+def test_what_is_known_in_advance_costs_no_frame(url, options, monkeypatch):
+    monkeypatch.setattr("dask.distributed.Client", Mock(side_effect=OSError))
     write({"a": make_video()})
     Path("notes.zarr").mkdir()
     Path("notes.zarr/notes.txt").touch()

@@ -22,9 +22,11 @@ def list_columns(clip):
     return [np.flatnonzero(mask[0, 8] == 1).tolist() for mask in clip["occlusion"]]
 
 
-@pytest.mark.parametrize("flow", ["vectors", "both"])
-def test_a_step_marks_what_is_hidden_or_leaves_on_the_way(store, flow):
-    clip = vp.VideoDataset(store, frames_per_clip=2, frame_step=3, flow=flow)[0]
+@pytest.mark.parametrize(
+    ("flow", "keys"), [("vectors", None), ("both", None), ("vectors", ["img", "occlusion"])]
+)
+def test_a_step_marks_what_is_hidden_or_leaves_on_the_way(store, flow, keys):
+    clip = vp.VideoDataset(store, frames_per_clip=2, frame_step=3, flow=flow, keys=keys)[0]
     assert list_columns(clip) == [[10, *range(26, 32)], [*range(26, 32)]]
 
 
