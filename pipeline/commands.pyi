@@ -131,7 +131,8 @@ def flow(
         cluster: Dask cluster: local:N for N processes, or the tcp:// address of a scheduler.
         device: auto, cpu, cuda, cuda:1, xpu or mps.
         data: Data root (default: $VSODPIPE_DATA or ./datasets).
-        force: Replace existing results.
+        force: Replace flow that has other settings or was edited. Intact flow with the same
+            settings is kept; delete its folder to compute it again.
         quiet: Print warnings and errors only.
 
     Returns what `vsodpipe flow --json` prints. Raises VsodpipeError.

@@ -80,7 +80,14 @@ def flow(
     cluster: app.ClusterOption = None,
     device: app.DeviceOption = "auto",
     data: app.DataOption = None,
-    force: app.ForceOption = False,
+    force: Annotated[
+        bool,
+        Option(
+            "--force",
+            help="Replace flow that has other settings or was edited. Intact flow with the same "
+            "settings is kept; delete its folder to compute it again.",
+        ),
+    ] = False,
 ) -> None:
     """Compute the optical flow of datasets or videos."""
 
