@@ -10,6 +10,9 @@ ones, or clips of four, which are consecutive or have random gaps. Stores, Mosai
 DALI's arrays were resized when they were written; image files are resized as they are read. Every
 process has one thread of torch and OpenCV, and DALI has a thread for each worker. Throughput is by
 the clock, so the machine has to be quiet.
+
+The first table separates the gain of the store from that of the colour jitter on OpenCV. With
+--only-causes, the script ends after this table, and needs none of the packages above.
 """
 
 import argparse
@@ -21,6 +24,7 @@ import sys
 import tempfile
 import time
 from collections.abc import Iterator
+from functools import partial
 from importlib.util import find_spec
 from pathlib import Path
 from typing import Any, Literal
@@ -36,6 +40,7 @@ from torchvision.transforms import v2
 
 import vsodpipe as vp
 from vsodpipe.stream.sampling.clip_samplers import Anchor
+from vsodpipe.stream.transforms import fast_types
 
 VIDEOS = ("bear", "bus", "tennis", "train")
 SIZE = (384, 384)
@@ -48,6 +53,11 @@ CLIP_FRAMES = 4
 MAX_GAP = 5
 TO_FLOAT = v2.ToDtype(torch.float32, scale=True)
 BASELINE = "`DataLoader`, image files, torchvision"
+TORCH_FILES = "`DataLoader`, image files"
+OUR_FILES = "`VideoLoader`, image files"
+OUR_STORE = "`VideoLoader`, store, `raw`"
+TORCH_JITTER = "jitter in torchvision"
+OUR_JITTER = "jitter on OpenCV"
 COMPRESSIONS = ("raw", "lossless", "jpeg", "small", "video")
 HAS_MOSAIC = bool(find_spec("streaming"))
 HAS_DALI = bool(find_spec("nvidia") and find_spec("nvidia.dali"))
@@ -289,7 +299,7 @@ def make_dali_loaders(
     }
 
 
-def prepare_data(davis: Path, root: Path) -> Path:
+def prepare_data(davis: Path, root: Path, compressions: tuple[str, ...]) -> Path:
     """Return the folder of a dataset with flow, beside its store."""
     folder = root / "D_train"
     for video in VIDEOS:
@@ -297,16 +307,20 @@ def prepare_data(davis: Path, root: Path) -> Path:
             shutil.copytree(davis / source / "480p" / video, folder / video / kind)
     options: dict[str, Any] = {"data": root, "quiet": True}
     vp.commands.flow(folder.name, engine="dis", format=["jpg", "vectors"], **options)
-    for name in COMPRESSIONS:
+    for name in compressions:
         flow = "vectors" if name == "video" else "images"
         out = str(root / name / f"{folder.name}.zarr")
         vp.commands.pack(folder.name, size=SIZE, compression=name, flow=flow, out=out, **options)
+    return folder
+
+
+def prepare_other_libraries(folder: Path) -> None:
+    """Write the resized frames in the formats of the libraries that are installed."""
     if HAS_MOSAIC:
         MosaicShards.write_shards(folder)
     if HAS_DALI:
-        (root / "arrays").mkdir()
+        (folder.parent / "arrays").mkdir()
         DaliLoader.write_arrays(folder)
-    return folder
 
 
 def open_datasets(folder: Path, length: int, augmentation: Augmentation) -> dict[str, Any]:
@@ -347,9 +361,13 @@ def check_samples(folder: Path, length: int, augmentation: Augmentation) -> None
     for name, loader in make_dali_loaders(folder, length, augmentation, 1, shuffle=False).items():
         pairs[name] = ({key: value[0].clone() for key, value in next(iter(loader)).items()}, raw[0])
     for name, (sample, expected) in pairs.items():
-        for key, limit in (("img", 0.06), ("flow", 0.01), ("gt", 0.01)):
-            error = (sample[key] - expected[key]).abs().mean()
-            assert error < limit, (name, key, error)
+        compare_samples(name, sample, expected)
+
+
+def compare_samples(name: str, sample: dict[str, Any], expected: dict[str, Any]) -> None:
+    for key, limit in (("img", 0.06), ("flow", 0.01), ("gt", 0.01)):
+        error = (sample[key] - expected[key]).abs().mean()
+        assert error < limit, (name, key, error)
 
 
 def make_loaders(datasets: dict[str, Any], length: int, workers: int) -> dict[str, Any]:
@@ -374,9 +392,9 @@ def read_clocks() -> np.ndarray:
     return np.array([time.perf_counter(), time.thread_time(), time.process_time() + workers])
 
 
-def measure_loaders(loaders: dict[str, Any], length: int, rounds: int) -> dict[str, np.ndarray]:
+def measure_loaders(loaders: dict[Any, Any], length: int, rounds: int) -> dict[Any, np.ndarray]:
     """Return `read_clocks` in ms a frame: medians of `rounds` epochs, after one for warming up."""
-    times: dict[str, list[np.ndarray]] = {name: [] for name in loaders}
+    times: dict[Any, list[np.ndarray]] = {name: [] for name in loaders}
     for _ in range(1 + rounds):
         for name in random.sample(list(loaders), len(loaders)):
             start = read_clocks()
@@ -408,6 +426,79 @@ def report_random_gaps(folder: Path, workers: int, rounds: int) -> None:
         print(f"| {name} | {1000 / clock:,.0f} | {times[BASELINE][0] / clock:.1f} | {total:.1f} |")
 
 
+def run_in_torchvision(jitter: v2.Transform, sample: dict[str, Any]) -> dict[str, Any]:
+    """Jitter the frame as a plain tensor, for which vsodpipe registers no kernels.
+
+    The frame gets the memory layout of the baseline, since channels-last would slow torchvision.
+    """
+    return {**sample, "img": jitter(sample["img"].as_subclass(torch.Tensor).contiguous())}
+
+
+def open_causes(folder: Path, augmentation: Augmentation) -> dict[tuple[str, str], Any]:
+    """Return datasets by their loader and their jitter, with the baseline first."""
+    files = TorchvisionFiles(folder, 1, augmentation)
+    store = folder.parent / "raw" / f"{folder.name}.zarr"
+    open_dataset = partial(vp.VideoDataset, size=SIZE, turn_flow=False, normalize_flow=False)
+    if augmentation == "none":
+        return {
+            (TORCH_FILES, "none"): files,
+            (OUR_FILES, "none"): open_dataset(folder),
+            (OUR_STORE, "none"): open_dataset(store),
+        }
+    geometry, colours = make_transforms(augmentation)
+    jitter, *normalisation = colours.transforms
+    on_opencv = v2.Compose([geometry, jitter, *normalisation])
+    in_torchvision = v2.Compose([geometry, partial(run_in_torchvision, jitter), *normalisation])
+    return {
+        (TORCH_FILES, TORCH_JITTER): files,
+        (OUR_FILES, OUR_JITTER): open_dataset(folder, transform=on_opencv),
+        (OUR_STORE, TORCH_JITTER): open_dataset(store, transform=in_torchvision),
+        (OUR_STORE, OUR_JITTER): open_dataset(store, transform=on_opencv),
+    }
+
+
+def report_causes(folder: Path, workers: int, rounds: int) -> None:
+    """Measure what the store and the jitter on OpenCV each gain, and print their table."""
+    print("\n| loader | augmentation | frames/s | ratio | CPU ms a frame |")
+    print("| --- | --- |" + " ---: |" * 3)
+    options = {"shuffle": True, "num_workers": workers, "multiprocessing_context": "fork"}
+    cpu_times = {}
+    for augmentation, repeatable in (("random", "fixed"), ("none", "none")):
+        samples = {row: data[-1] for row, data in open_causes(folder, repeatable).items()}
+        baseline = next(iter(samples))
+        loaders = {}
+        for row, dataset in open_causes(folder, augmentation).items():
+            compare_samples(str(row), samples[row], samples[baseline])
+            loader_class = DataLoader if row == baseline else vp.VideoLoader
+            loaders[row] = loader_class(dataset, BATCH_FRAMES, persistent_workers=True, **options)
+        times = measure_loaders(loaders, 1, rounds)
+        for row, (clock, _, total) in times.items():
+            ratio = times[baseline][0] / clock
+            print(f"| {' | '.join(row)} | {1000 / clock:,.0f} | {ratio:.1f} | {total:.1f} |")
+            cpu_times[row] = total
+    saved = cpu_times[TORCH_FILES, TORCH_JITTER] - cpu_times[OUR_STORE, OUR_JITTER]
+    saved_by_jitter = cpu_times[OUR_STORE, TORCH_JITTER] - cpu_times[OUR_STORE, OUR_JITTER]
+    print(
+        f"\nThe jitter on OpenCV accounts for {saved_by_jitter / saved:.0%} of the saved CPU time."
+    )
+
+
+def report_rounding(folder: Path) -> None:
+    """Print how the two jitters differ on all frames, with the same random factors."""
+    frames = vp.VideoDataset(folder, size=SIZE, keys=("img",), dtype=torch.uint8)
+    jitter = v2.ColorJitter(*JITTER)
+    counts = np.zeros(256, np.int64)
+    for index in range(len(frames)):
+        frame = frames[index]["img"]
+        torch.manual_seed(index)
+        ours = jitter(fast_types.Image(frame)).as_subclass(torch.Tensor)
+        torch.manual_seed(index)
+        theirs = run_in_torchvision(jitter, {"img": frame})["img"]
+        counts += np.bincount((ours.int() - theirs).abs().flatten(), minlength=256)
+    shares = (f"{level}: {counts[level] / counts.sum():.4%}" for level in np.flatnonzero(counts))
+    print(f"Values of {len(frames)} frames by their difference in levels: {', '.join(shares)}\n")
+
+
 def main() -> None:
     parser = argparse.ArgumentParser(
         description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
@@ -415,6 +506,7 @@ def main() -> None:
     parser.add_argument("davis", type=Path, help="the unpacked download of DAVIS-2016")
     parser.add_argument("--workers", type=int, default=2)
     parser.add_argument("--rounds", type=int, default=5)
+    parser.add_argument("--only-causes", action="store_true", help="print only the first table")
     options = parser.parse_args()
     torch.set_num_threads(1)
     cv2.setNumThreads(0)
@@ -424,7 +516,13 @@ def main() -> None:
         if not is_installed:
             print(f"{peer} is not installed, and is left out.")
     with tempfile.TemporaryDirectory() as root:
-        folder = prepare_data(options.davis, Path(root))
+        compressions = ("raw",) if options.only_causes else COMPRESSIONS
+        folder = prepare_data(options.davis, Path(root), compressions)
+        report_causes(folder, options.workers, options.rounds)
+        report_rounding(folder)
+        if options.only_causes:
+            return
+        prepare_other_libraries(folder)
         results = []
         cases: list[tuple[int, Augmentation]] = [(1, "random"), (4, "random"), (1, "none")]
         for length, augmentation in cases:
