@@ -64,10 +64,10 @@ def create(
     """Return a flow engine.
 
     Args:
-        name: One of `names()`, FILE.py, FILE.py:FUNCTION, or a function of two frames.
+        name: raft_large, raft_small, dis, FILE.py, FILE.py:FUNCTION, or a function of two frames.
         max_side: Frames with a longer side (px) are downscaled for the engine, and their flow is
             upscaled to the original size.
-        **chosen: Options of the engine; `options(name)` lists them.
+        **chosen: Options of the engine, such as `weights` or `preset`; see docs/flow.md.
 
     Returns:
         The engine.

@@ -98,7 +98,7 @@ def flow_to_picture(flow: Flow, radius: float | None = None, longest: float | No
     Args:
         flow: (H, W, 2) in pixels.
         radius: Magnitude in pixels at which colours saturate; by default the largest of `flow`.
-        longest: The result of `measure_largest_motion`, if you already have it.
+        longest: The length of the longest vector in pixels, if you already have it.
 
     Returns:
         The flow image in the Middlebury colour wheel, where white means no motion.

@@ -42,11 +42,8 @@ class RAFT(optical_flow.RAFT):
       float32 matrices in bf16.
     - torchvision refuses the arguments, or there is no pair or no iteration.
 
-    The constructor is torchvision's. The engine does not fill `corr_block.corr_pyramid`.
-
-    Raises:
-        ValueError: From a call, if the sides of the frames differ, are below 128, or are not
-            divisible by 8.
+    Build a model with `raft_large` or `raft_small`. The constructor is torchvision's, and takes the
+    parts of the network as modules. The engine does not fill `corr_block.corr_pyramid`.
 
     Examples:
         >>> from vsodpipe.raft import RAFT, raft_small
@@ -55,7 +52,29 @@ class RAFT(optical_flow.RAFT):
     """
 
     def forward(self, image1: Tensor, image2: Tensor, num_flow_updates: int = 12) -> list[Tensor]:
-        """Return the flow after each iteration, (B, 2, H, W), for frames (B, 3, H, W) in -1..1."""
+        """Return the flow after each iteration. Call the model itself, as with any module.
+
+        Args:
+            image1: The first frame of each pair, RGB (B, 3, H, W) in -1..1.
+            image2: The second frame of each pair, with the same shape.
+            num_flow_updates: The number of iterations.
+
+        Returns:
+            A list of flows (B, 2, H, W) in pixels, of which the last is the result.
+
+        Raises:
+            ValueError: If the sides of the frames differ, are below 128, or are not divisible by 8.
+
+        Examples:
+            >>> import torch
+            >>> from vsodpipe.raft import raft_small
+            >>> model = raft_small().eval()  # with random weights
+            >>> first, second = torch.rand(2, 1, 3, 128, 160) * 2 - 1
+            >>> with torch.no_grad():
+            ...     flows = model(first, second, num_flow_updates=3)
+            >>> len(flows), flows[-1].shape
+            (3, torch.Size([1, 2, 128, 160]))
+        """
         if equivalence.can_use_engine(self, image1, image2, num_flow_updates):
             return adapter.compute_flows(self, image1, image2, num_flow_updates)
         return super().forward(image1, image2, num_flow_updates)

@@ -1,24 +1,21 @@
-"""The menu of the site, and pages made from declarations, docstrings and from files elsewhere."""
+"""The menu of the site, its pages from files outside of docs/, and its redirects."""
 
-import json
 import posixpath
 import re
-import runpy
-import tempfile
 from pathlib import Path
 from typing import Any
 
-from mkdocs.plugins import event_priority
 from mkdocs.structure.files import File, Files
 from mkdocs.structure.pages import Page
 
 DOCS = Path(__file__).resolve().parents[1]
 ROOT = DOCS.parent
-PACKAGE = tempfile.TemporaryDirectory()
-"""Holds the import package as it will be installed: docstrings are read from files."""
 MENU = {
     "Begin": ("installation", "tutorial"),
-    "Data": ("datasets", "objects", "changing", "flow", "python_flow", "manifests", "stores"),
+    "Data": (
+        *("datasets", "objects", "changing", "flow", "python_flow"),
+        *("manifests", "stores", "segments"),
+    ),
     "Train and evaluate": (
         "python",
         "training",
@@ -30,7 +27,7 @@ MENU = {
         "examples",
     ),
     "Reference": (
-        *("commands", "environment", "api/names", "formats"),
+        *("api", "commands", "environment", "formats"),
         *("benchmarks", "limits", "upgrading", "changelog"),
     ),
 }
@@ -49,7 +46,8 @@ ELSEWHERE = {
 """Markdown outside this folder -> its page."""
 MOVED = {
     "a2s": "papers",
-    "api/modules": "api/names",
+    "api/modules": "api",
+    "api/names": "api",
     "architecture": "developers/contributing",
     "concepts": "datasets",
     "cpu_stages": "models",
@@ -78,24 +76,9 @@ MOVED = {
     "your_data": "datasets",
 }
 """Former page -> the page that its address leads to."""
-PUBLIC = runpy.run_path(str(Path(__file__).with_name("public.py")))
-NAMES = dict(PUBLIC["list_public_names"]())
-"""The classes and functions of the reference, by the names under which users import them."""
-REFERENCE = """# Python
-
-The examples run in the folder that `vsodpipe demo` writes. Besides these names,
-[`vsodpipe.commands`](../python.md#commands-in-python) has every command as a function.
-"""
 
 
-@event_priority(100)  # before mkdocstrings
 def on_config(config: Any) -> Any:
-    package = Path(PACKAGE.name) / "vsodpipe"
-    package.mkdir(exist_ok=True)
-    for source in (*(ROOT / "pipeline").iterdir(), ROOT / "flows", ROOT / "models"):
-        if not (package / source.name).is_symlink():
-            (package / source.name).symlink_to(source)
-    config.plugins["mkdocstrings"].config.handlers["python"]["paths"] = [PACKAGE.name]
     added = [page.removesuffix(".md") for page in ELSEWHERE.values() if "developers/" in page]
     menu = {**MENU, "Developers": added}
     config.nav = [{"Overview": "index.md"}]
@@ -105,26 +88,10 @@ def on_config(config: Any) -> Any:
 
 def on_files(files: Files, config: Any) -> Files:
     """Add the pages that are not files of this folder."""
-    pages = {
-        "api/names.md": REFERENCE + "".join(map(format_entry, NAMES)),
-        **{page: (ROOT / file).read_text(encoding="utf-8") for file, page in ELSEWHERE.items()},
-    }
-    for page, text in pages.items():
+    for file, page in ELSEWHERE.items():
+        text = (ROOT / file).read_text(encoding="utf-8")
         files.append(File.generated(config, page, content=text))
     return files
-
-
-def format_entry(name: str) -> str:
-    """Return what makes mkdocstrings show a public name, with the public methods of a class."""
-    methods = list(PUBLIC["METHODS"].get(NAMES[name].__name__, ()))
-    options = {"heading": name, "toc_label": name.removeprefix("vsodpipe.")}
-    options |= {"members": methods or False, "inherited_members": methods or False}
-    return f"\n::: {locate_definition(name)}\n    options: {json.dumps(options)}\n"
-
-
-def locate_definition(name: str) -> str:
-    """Return the full name of a public class or function in the module that defines it."""
-    return f"{NAMES[name].__module__}.{NAMES[name].__name__}"
 
 
 def on_page_markdown(markdown: str, page: Page, config: Any, files: Files) -> str:
@@ -136,10 +103,7 @@ def on_page_markdown(markdown: str, page: Page, config: Any, files: Files) -> st
     def rewrite_link(found: re.Match[str]) -> str:
         before, text, target, anchor = found.groups()
         file = posixpath.normpath(posixpath.join(here, target))
-        word = text.strip("`").rpartition(".")[2]
-        if file.endswith(".py") and (named := [n for n in NAMES if n.endswith(f".{word}")]):
-            there, anchor = "api/names.md", f"#{locate_definition(named[0])}"
-        elif file in ELSEWHERE:
+        if file in ELSEWHERE:
             there = ELSEWHERE[file]
         elif file.startswith("docs/"):
             there = file.removeprefix("docs/")
@@ -156,4 +120,6 @@ def on_post_build(config: Any) -> None:
     for former, page in MOVED.items():
         url = posixpath.relpath(f"{page}.html", posixpath.dirname(former) or ".")
         redirect = f'<!doctype html><meta http-equiv="refresh" content="0; url={url}">'
-        Path(config.site_dir, f"{former}.html").write_text(redirect, encoding="utf-8")
+        file = Path(config.site_dir, f"{former}.html")
+        file.parent.mkdir(exist_ok=True)
+        file.write_text(redirect, encoding="utf-8")

@@ -31,19 +31,3 @@ validation:
   links: {not_found: warn, anchors: warn, unrecognized_links: warn}
 plugins:
   - search
-  - mkdocstrings:
-      handlers:
-        python:
-          options:
-            docstring_style: google
-            docstring_section_style: list
-            docstring_options: {returns_multiple_items: false, returns_named_value: false}
-            heading_level: 2
-            show_root_heading: true
-            show_source: false
-            show_bases: false
-            merge_init_into_class: true
-            show_root_full_path: false
-            separate_signature: true
-            line_length: 100
-            show_signature_annotations: true

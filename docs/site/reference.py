@@ -1,10 +1,11 @@
-"""Write the reference of commands, options and environment variables, from their declarations:
+"""Write the reference of Python names, commands and environment variables, from the source:
 
 python docs/site/reference.py
 """
 
 import inspect
 import re
+import runpy
 from collections.abc import Iterable, Sequence
 from pathlib import Path
 from typing import Any
@@ -22,7 +23,11 @@ GENERATED = "<!-- Written by docs/site/reference.py. Do not edit. -->"
 
 def format_pages() -> dict[str, str]:
     """Return the text of each page, by the name of its file."""
-    pages = {"commands.md": format_commands(), "environment.md": format_environment()}
+    pages = {
+        "commands.md": format_commands(),
+        "environment.md": format_environment(),
+        "api.md": runpy.run_path(str(DOCS / "site/api.py"))["format_page"](),
+    }
     return {name: f"{text}\n{GENERATED}\n" for name, text in pages.items()}
 
 

@@ -73,7 +73,7 @@ def write_store(
               takes real numbers (H, W), and `float3` (H, W, 3).
         size: The stored size: a side, (height, width), "short:480", or "native" to keep that of
             the frames. By default, a new store has 384x384.
-        compression: raw, lossless, jpeg, small or video; by default as in `pack`.
+        compression: raw, lossless, jpeg, small or video; a new store is raw. See docs/stores.md.
         engine: A flow engine, such as "dis", for videos without the key `flow`.
         flow: Whether flow is stored as "images", "vectors" or "both"; by default as in `pack`.
         force: Write the store anew, with only these videos.

@@ -114,7 +114,7 @@ class Successor:
 
 
 class Store(StoreTables):
-    """An open store. Frames are numbered over all videos, from 0.
+    """Reads the frames of a store as NumPy arrays, without torch.
 
     In the methods, `video` is one of `videos` or its position there, `frame` counts within a video,
     `index` counts over all videos, and `key` is one of `arrays`, or `flow_picture` if they include
@@ -126,6 +126,10 @@ class Store(StoreTables):
             first use. Without it, frames are read with parallel range requests.
         cache_bytes: The size limit of `cache`.
         allow_damage: Whether a local zarr store opens although shards are missing or cut off.
+
+    Attributes:
+        videos: The names of the videos.
+        arrays: A mapping whose keys are the names of the arrays, such as `img`, `gt` and `flow`.
 
     Raises:
         DataError: If `url` is not a store, or is damaged or incomplete.
@@ -204,7 +208,7 @@ class Store(StoreTables):
 
     @name_keywords("pack", advises_command=True)
     def read(self, video: int | str, frame: int, key: str) -> NDArray[Any]:
-        """Return one frame of a video, with the type and shape in the schema.
+        """Return one frame of a video, with the type and shape that docs/formats.md lists.
 
         Args:
             video: The name of the video, or its position in `videos`.

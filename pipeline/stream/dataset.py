@@ -124,6 +124,9 @@ class VideoDataset(Dataset[Any]):
         without_flow: "zero" gives still images a flow of 0, also after `transform`, so that they
             mix with videos. Videos always need flow.
 
+    Attributes:
+        videos: The names of the videos, as DATASET/VIDEO.
+
     Raises:
         UsageError: If an argument is invalid.
         DataError: If a file is invalid, or if a manifest or store no longer matches its files.
@@ -134,7 +137,7 @@ class VideoDataset(Dataset[Any]):
         and 1 and is not RGB. Known keys get their types back between the steps of a `Compose`.
 
         `ColorJitter`, `RandomAdjustSharpness` and `RandomRotation` of uint8 frames run on OpenCV.
-        They differ from torchvision by a grey level or two, and a rotation by nearest neighbour
+        They differ from torchvision by a few grey levels, and a rotation by nearest neighbour
         takes under 0.5 % of its pixels from the neighbouring pixel. So convert to float after the
         colour changes.
 

@@ -31,9 +31,9 @@ class VideoLoader(EpochSampler):
     """Batches of a VideoDataset, prefetched by threads or by worker processes.
 
     Order and augmentation depend only on the seed, the epoch and the position, not on the number of
-    threads, workers or ranks. Each loop over the loader is the next epoch. After `load_state_dict`,
-    loading continues with the next batch. From a remote store with a cache, each of up to 8 nodes
-    downloads only its share of a shuffled epoch.
+    threads, workers or ranks; the note below has the exception. Each loop over the loader is the
+    next epoch. After `load_state_dict`, loading continues with the next batch. From a remote store
+    with a cache, each of up to 8 nodes downloads only its share of a shuffled epoch.
 
     Args:
         dataset: The samples.
@@ -70,6 +70,10 @@ class VideoLoader(EpochSampler):
         restarts them at the next loop, but other changes do not reach them. They ignore Ctrl-C, so
         a script can catch `KeyboardInterrupt` and go on. Batches are in pinned memory as soon as
         the process uses CUDA.
+
+        The loader cannot seed a random generator that is a global variable of an installed package.
+        If a transform draws from one, the batches depend on the workers. Make the generator an
+        attribute of the transform instead.
 
     Examples:
         >>> import vsodpipe as vp

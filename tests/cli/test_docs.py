@@ -179,7 +179,7 @@ def test_the_reference_is_up_to_date() -> None:
 
 @pytest.fixture(scope="module")
 def site(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    if find_spec("material") is None or find_spec("mkdocstrings_handlers") is None:
+    if find_spec("material") is None:
         pytest.skip("no mkdocs here: pip install -e '.[docs]'")
     folder = tmp_path_factory.mktemp("site")
     build = [sys.executable, "-m", "mkdocs", "build", "--strict"]
@@ -201,10 +201,12 @@ def test_site_has_every_page_and_the_api(site: Path) -> None:
         assert f'href="{name}"' in start, f"{name} is not in the menu"
     assert (site / "page.webp").is_file() and "vsodpipe demo" in start
     assert "url=stores.html" in (site / "videos.html").read_text(encoding="utf-8")
-    names = (site / "api" / "names.html").read_text(encoding="utf-8")
-    for name in ("Store.read_clip", "VideoDataset.from_recipe", "VideoLoader.state_dict"):
-        assert f'.{name}"' in names
-    assert all(f">{title}:<" in names for title in ("Parameters", "Returns", "Raises", "Examples"))
+    assert 'src="pipeline.svg"' in start and (site / "pipeline.svg").is_file()
+    assert "url=../api.html" in (site / "api/names.html").read_text(encoding="utf-8")
+    names = (site / "api.html").read_text(encoding="utf-8")
+    for name in ("Store.read_clip", "VideoDataset.from_recipe", "commands.import_"):
+        assert f"<code>{name}</code>" in names
+    assert all(f">{title}:<" in names for title in ("Arguments", "Returns", "Raises", "Example"))
     assert "plan_epoch" not in names
     reference = (site / "commands.html").read_text(encoding="utf-8")
     for name in (name for names in GROUPS.values() for name in names):
@@ -213,7 +215,7 @@ def test_site_has_every_page_and_the_api(site: Path) -> None:
             assert option.hidden or option.opts[0] in reference
     assert "VSODPIPE_DEBUG" in (site / "environment.html").read_text(encoding="utf-8")
     python = (site / "python.html").read_text(encoding="utf-8")
-    assert 'href="api/names.html#vsodpipe.stream.dataset.VideoDataset"' in python
+    assert 'href="api.html#videodataset"' in python
 
 
 @pytest.mark.checkout

@@ -24,7 +24,7 @@ from vsodpipe import models
 from vsodpipe.__main__ import main
 from vsodpipe.manifest.schema import read_manifest
 
-TESTED_APART = ("commands", "clusters", "papers", "server", "tutorial")
+TESTED_APART = ("api", "commands", "clusters", "papers", "server", "tutorial")
 """Pages with a test of their own."""
 IN_DEMO = "run in the folder that `vsodpipe demo` writes"
 INSTALLS = ("pip", "python3")

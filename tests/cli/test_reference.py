@@ -5,11 +5,13 @@ import inspect
 import re
 import runpy
 import shutil
+from importlib import import_module
 
 import pytest
 
 from helpers import ROOT
 from helpers.process_state import read_process_state
+from vsodpipe import commands
 
 PUBLIC = runpy.run_path(str(ROOT / "docs/site/public.py"))
 NAMES = dict(PUBLIC["list_public_names"]())
@@ -18,9 +20,10 @@ NAMES |= {
     for name, value in NAMES.items()
     for method in PUBLIC["METHODS"].get(value.__name__, ())
 }
+WITH_EXAMPLES = {**NAMES, "vsodpipe.commands": commands}
 RAISE_NOTHING = {
     *("Flow", "VsodpipeError", "MemoryPlan", "silent", "flow_to_picture", "turned", "names"),
-    *("state_dict", "reset"),
+    *("state_dict", "reset", "RAFT"),
 }
 
 
@@ -31,7 +34,7 @@ def test_a_docstring_has_its_sections(name):
     sections = dict(zip(parts[1::2], parts[2::2], strict=True))
     assert "Examples" in sections
     assert ("Raises" in sections) == (value.__name__ not in RAISE_NOTHING)
-    if value.__name__ in ("Flow", "RAFT"):  # their constructors are those of other libraries
+    if value.__name__ in PUBLIC["INHERITED_PARAMETERS"]:
         return
     signature = inspect.signature(value)
     described = re.findall(r"(?m)^    \**(\w+):", sections.get("Args", ""))
@@ -40,8 +43,16 @@ def test_a_docstring_has_its_sections(name):
     assert has_result == bool({"Returns", "Yields"} & sections.keys())
 
 
+def test_the_page_is_current_with_any_python_and_libraries():
+    text = runpy.run_path(str(ROOT / "docs/site/api.py"))["format_page"]()
+    saved = (ROOT / "docs/api.md").read_text(encoding="utf-8").rpartition("\n<!--")[0]
+    assert saved.splitlines() == text.splitlines(), "Run: python docs/site/reference.py"
+    for module in map(import_module, (*PUBLIC["MODULES"], "vsodpipe.commands")):
+        assert not [name for name in module.__all__ if f"{name}`" not in text]
+
+
 @pytest.mark.slow
-@pytest.mark.parametrize("name", NAMES)
+@pytest.mark.parametrize("name", WITH_EXAMPLES)
 def test_an_example_runs_and_leaves_its_caller_alone(
     name, made, tmp_path, monkeypatch, two_threads
 ):
@@ -50,7 +61,7 @@ def test_an_example_runs_and_leaves_its_caller_alone(
     shutil.copytree(made / "demo", tmp_path, symlinks=True, dirs_exist_ok=True)
     monkeypatch.chdir(tmp_path)
     monkeypatch.delenv("VSODPIPE_DATA", raising=False)
-    text = inspect.getdoc(NAMES[name])
+    text = inspect.getdoc(WITH_EXAMPLES[name])
     example = doctest.DocTestParser().get_doctest(text, {"__name__": "__main__"}, name, None, 0)
     report = []
     before = read_process_state()

@@ -50,13 +50,15 @@ class Flow(AuxiliaryImage):
     Padding is white in a flow image, and zero in vectors. Affine, perspective and elastic
     transforms warp flow images, and reject vectors.
 
-    `Flow(data)` also takes the channels last, as `optical_flow` yields them, and moves them first.
+    Args:
+        data: A flow image or vectors, as a tensor or an array. Channels that come last, as
+            `optical_flow` yields them, are moved first.
 
     Examples:
         >>> import torch
         >>> from torchvision.transforms import v2
         >>> import vsodpipe as vp
-        >>> flow = torch.ones(2, 4, 4).as_subclass(vp.Flow)
+        >>> flow = vp.Flow(torch.ones(2, 4, 4))
         >>> v2.functional.horizontal_flip(flow)[:, 0, 0].tolist()
         [-1.0, 1.0]
     """
