@@ -89,6 +89,15 @@ def release_videos(
         )
 
 
+def warn_of_old_maps(key: str, videos: Sequence[str], reporter: Reporter) -> None:
+    """Warn that `videos`, if there are any, have new frames but the same files of a map."""
+    if videos:
+        reporter.warn(
+            f"the frames of {few(videos)} have changed, but not the files of --map {key}. If these "
+            "are other videos now, replace those files too, and repeat the command."
+        )
+
+
 def hash_content(fingerprints: object) -> str:
     """Return the hash for `name_aside`. A repeated update thus finds its earlier copy."""
     return hashlib.sha256(ascii(fingerprints).encode()).hexdigest()[: len(ANY_CONTENT)]

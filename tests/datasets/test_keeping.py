@@ -219,3 +219,68 @@ def test_an_import_warns_of_old_masks_although_the_old_video_was_only_renamed():
     Path("card/a.mp4").rename("card/z.mp4")
     record("a", 3)
     assert "but not the masks" in succeed(IMPORT).text
+
+
+@pytest.mark.parametrize("folder", ["card", "shelf"])
+def test_an_import_warns_of_one_recording_under_two_names(folder):
+    record("a", 0), record("b", 1)
+    succeed(IMPORT)
+    Path("shelf").mkdir()
+    Path("card/a.mp4").rename(f"{folder}/z.mp4")
+    command = f"import --own lab_train {folder} --quiet"
+    assert "under two names: a and z." in succeed(command).text
+    assert "two names" not in succeed(f"{command} --remove a").text
+
+
+@pytest.mark.parametrize("options", ["", pytest.param("--engine dis", marks=pytest.mark.slow)])
+@pytest.mark.parametrize("is_overwritten", [False, True])
+def test_a_store_gives_up_only_the_frames_that_its_dataset_has_removed(options, is_overwritten):
+    for seed, name in enumerate("ab"):
+        write_video(Path("card", name), seed, 2)
+        succeed(f"{IMPORT}/{name}")
+    store = succeed(f"pack lab_train --size 16 {options}").value["path"]
+    first = read_store(store)
+    if is_overwritten:
+        write_video(Path("card/b"), 5, 2)
+    succeed("import --own lab_train --remove b")
+    succeed(f"{IMPORT}/a")
+    assert succeed("pack lab_train").value["removed"] == ["b"]
+    assert list(map(read_store, list_aside())) == [{"b": first["b"]}] * is_overwritten
+
+
+@pytest.mark.parametrize("masks", ["drawn", "drawn/{video}/{frame}.png"])
+def test_only_a_pattern_gives_masks_to_a_replaced_video(masks):
+    record("a", 0)
+    write_masks("drawn/a", [0])
+    succeed(f"{PACK} --masks {masks}")
+    record("a", 3)
+    assert succeed(PACK).names("have no masks" if masks == "drawn" else "but not the masks")
+
+
+@pytest.mark.parametrize("command", [PACK, IMPORT])
+@pytest.mark.parametrize("key", ["edge", pytest.param("flow", marks=pytest.mark.slow)])
+def test_new_frames_with_old_maps_get_a_warning(command, key):
+    for seed, name in enumerate("ab"):
+        record(name, 3 * seed)
+        write_masks(f"extra/{name}", [0, 1])
+    succeed(f"{command} --map {key}=extra")
+    record("a", 6), record("b", 9)
+    shutil.copy("extra/b/00001.png", "extra/b/00000.png")
+    assert succeed(command).names(f"frames of a have changed, but not the files of --map {key}")
+    assert "have changed" not in succeed(command).text
+
+
+@pytest.mark.parametrize("has_video_column", [False, True])
+def test_force_sets_aside_the_segments_of_a_deleted_recording(has_video_column):
+    def pack(name, options=""):
+        title, cell = ("video,", f"{name},") if has_video_column else ("", "")
+        Path("t.csv").write_text(f"{title}start_frame,end_frame,name\n{cell}0,2,{name}")
+        succeed(f"pack card/{name}.mp4 --segments t.csv --size 16 --out s.zarr {options}")
+        return read_store("s.zarr")
+
+    record("a", 0), record("b", 1)
+    first = pack("a")
+    Path("card/a.mp4").unlink()
+    assert list(pack("b")) == ["a", "b"]
+    assert list(pack("b", "--force")) == ["b"]
+    assert list(map(read_store, list_aside())) == [first]

@@ -8,7 +8,7 @@ import json
 import os
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, replace
+from dataclasses import asdict, dataclass, replace
 from pathlib import Path
 
 from pydantic import TypeAdapter
@@ -30,6 +30,7 @@ MASK_RULE = "their reading"
 """The key of the rule among the inputs of the record of converted masks."""
 STILLS_READING = "mask_options"
 """The key of the user's options among the details of that record."""
+_REMOVED_KEY = "removed_contents"
 _FIXED_KEYS = (
     *("sources", "masks", "classes", "masks_as", "stride"),
     *("damaged", "maps", "videos", "removed", "unlabelled"),
@@ -124,6 +125,16 @@ class ImportCall(FrameSelection, MaskOptions):
 _CALLS = TypeAdapter(list[ImportCall])
 
 
+@dataclass(frozen=True)
+class RemovedContent:
+    """What a video was when `--remove` took it out. A field is empty if it is unknown."""
+
+    source: str = ""
+    """The digest of its video file, or of one of its images."""
+    frames: str = ""
+    """The fingerprint of its frames in the dataset."""
+
+
 def _supersedes(new: str | None, old: str | None) -> bool:
     """Return whether a `new` source of masks or maps makes the `old` source obsolete.
 
@@ -179,6 +190,23 @@ def read_object_names(folder: Path) -> dict[str, dict[str, int]]:
     return {}
 
 
+def read_removed_contents(folder: Path) -> dict[str, RemovedContent]:
+    """Return the contents of removed videos by name. Earlier versions recorded none."""
+    with suppress(DataError, OSError, KeyError, TypeError, ValueError):
+        contents = read_json(folder / record_files.IMPORT, "")[_REMOVED_KEY]
+        return TypeAdapter(dict[str, RemovedContent]).validate_python(contents)
+    return {}
+
+
+def add_removed_contents(folder: Path, contents: Mapping[str, RemovedContent]) -> None:
+    """Record the contents of removed videos, until they are imported again."""
+    if contents:
+        record = read_json(folder / record_files.IMPORT, "Import the dataset again.")
+        contents = {**read_removed_contents(folder), **contents}
+        record[_REMOVED_KEY] = {name: asdict(content) for name, content in contents.items()}
+        _write_calls(folder, record, read_calls(folder))
+
+
 def list_videos_with_flow(folder: Path) -> set[str]:
     """Return the videos of a dataset that were imported with `--map flow`."""
     calls = (c for c in read_calls(folder) if any(text.startswith("flow=") for text in c.maps))
@@ -231,6 +259,9 @@ def write_record(
     all_names = {**read_object_names(folder), **object_names}
     if any(all_names.values()):
         record["object_names"] = {video: ids for video, ids in all_names.items() if ids}
+    contents = read_removed_contents(folder)
+    if still_removed := {name: asdict(contents[name]) for name in contents if name not in videos}:
+        record[_REMOVED_KEY] = still_removed
     _write_calls(folder, record, [*calls, replace(call, videos=videos or None)])
 
 

@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import Any
 
 from vsodpipe.arrays import VECTOR_ARRAYS, Array, get_array
-from vsodpipe.datasets import array_files, given_flow, user_maps
+from vsodpipe.datasets import array_files, given_flow, keeping, user_maps
 from vsodpipe.datasets.discovery import locations, matching, patterns
 from vsodpipe.datasets.discovery.found import FileSet, list_aliases
 from vsodpipe.datasets.discovery.map_folders import MapFolder
@@ -159,6 +159,8 @@ class MappedSource:
                 if video_map is not None:
                     maps_by_video[video.name] |= dict.fromkeys(names, video_map)
                     hashes[video.name] = video_map.content_hash
+            outdated = self._list_outdated_videos(names[0], pairs, context.stored)
+            keeping.warn_of_old_maps(name.key, outdated, self._reporter)
             owners = [_name_owner(video) for video, video_map in pairs if video_map]
             entry = StoredMap(
                 folders=paths,
@@ -171,6 +173,24 @@ class MappedSource:
         videos = [MappedVideo(video, maps_by_video[video.name], keys) for video in listing.videos]
         is_stored = listing.is_stored and self._new_record == self._stored_maps
         return Listing(videos, listing.skipped, is_stored, listing.unlisted_count, listing.removed)
+
+    def _list_outdated_videos(
+        self,
+        array: str,
+        pairs: Sequence[tuple[PackVideo, VideoMap | None]],
+        stored: Sequence[MappedVideo],
+    ) -> list[str]:
+        """Return the videos that get other frames, but the map that is stored in `array`."""
+        settings = self.context.settings
+        stored_by_name = {video.name: video for video in stored if array in video.maps}
+        return [
+            video.name
+            for video, video_map in pairs
+            if video_map
+            and (old := stored_by_name.get(video.name))
+            and old.maps[array].content_hash == video_map.content_hash
+            and old.hash_arrays(settings)["img"] != video.hash_arrays(settings)["img"]
+        ]
 
     def _fingerprint_map(
         self, array: Array, paths: Sequence[str], folders: Sequence[MapFolder]

@@ -9,6 +9,7 @@ from pathlib import Path, PurePath
 from typing import Any
 
 from vsodpipe.datasets import catalogue
+from vsodpipe.datasets.importing import import_record
 from vsodpipe.errors import DataError, UsageError
 from vsodpipe.io.files import read_bytes
 from vsodpipe.manifest import inheritance
@@ -52,6 +53,24 @@ class OldSources:
                 return self._is_in_store(name, source.listed.store)
             return self._is_in_files(name)
         return False
+
+    def is_removed_from_dataset(self, name: str) -> bool:
+        """Return whether `import --remove` has given up exactly the stored frames of a video."""
+        stored_hash = read_image_hash(self.attributes, name)
+        content = self._removed_contents.get(name) if stored_hash else None
+        return content is not None and content.frames == stored_hash
+
+    @cached_property
+    def _removed_contents(self) -> dict[str, import_record.RemovedContent]:
+        root = self.request.root
+        with suppress(DataError, UsageError):
+            if root is not None:
+                return import_record.read_removed_contents(root / self._dataset_name)
+        return {}
+
+    @cached_property
+    def _dataset_name(self) -> str:
+        return inheritance.read_part(self.attributes, "").origin or self._store.dataset
 
     @cached_property
     def _is_cache(self) -> bool:
@@ -107,7 +126,7 @@ class OldSources:
         """The frames of each video of the dataset that the store was packed from."""
         root = self.request.root
         with suppress(DataError, UsageError):
-            name = inheritance.read_part(self.attributes, "").origin or self._store.dataset
+            name = self._dataset_name
             if root is not None and (root / name).is_dir():
                 videos = catalogue.find(name, root).videos
                 return {video.name: [frame.img for frame in video.frames] for video in videos}

@@ -58,7 +58,8 @@ def list_outgoing(
         old_hash = old_hashes.get(name) or read_image_hash(attributes, name)
         stays = old_hash in staying_hashes if old_hash else name in new_hashes
         if is_removed or not stays:
-            is_given_up = is_removed or (may_replace and name in new_hashes)
+            is_replaced = may_replace and name in new_hashes
+            is_given_up = is_removed or is_replaced or sources.is_removed_from_dataset(name)
             outgoing.append(OutgoingVideo(name, is_given_up, partial(sources.has_frames, name)))
     return outgoing
 

@@ -30,6 +30,13 @@ def has_unchanged_source(video: ScannedVideo) -> bool:
     return False
 
 
+def is_available(video: FoundVideo) -> bool:
+    """Return whether the file or the frames of a recording can be reached."""
+    with suppress(DataError):
+        return bool(video.frames or locations.read_stamp(video.url))
+    return False
+
+
 def locate_recordings(
     stored: Sequence[ScannedVideo], listed: Sequence[FoundVideo]
 ) -> list[ScannedVideo]:

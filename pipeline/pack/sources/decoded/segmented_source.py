@@ -262,6 +262,8 @@ class SegmentedSource(WatchedSource):
                 if url not in described_urls and not (url in self._by_url and rows[url])
             ]
             for source in listing.to_found_videos(others):
+                if not (rows[source.url] or recordings.is_available(source)):
+                    continue  # its segments are set aside
                 videos = stored[source.url]
                 if videos[0].labels.has_layout_masks:
                     source = listing.add_dataset_masks(source)

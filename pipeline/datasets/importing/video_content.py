@@ -1,0 +1,48 @@
+"""Recognise the videos of an imported dataset by their content, whatever their names."""
+
+from collections import defaultdict
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
+from pathlib import Path
+
+from vsodpipe import record_files
+from vsodpipe.datasets.naming import folders
+from vsodpipe.errors import DataError
+from vsodpipe.io import derived
+from vsodpipe.io.fingerprints import compute_digests, compute_fingerprints
+
+
+def digest_sample(files: Sequence[Path]) -> str:
+    """Return the digest of the middle one of `files`; empty if it cannot be read."""
+    with suppress(DataError, IndexError):
+        return compute_digests([files[len(files) // 2]])[0]
+    return ""
+
+
+def digest_source(video_dir: Path) -> str:
+    """Return the digest of the decoded video file, or else of one frame; empty if unknown."""
+    with suppress(DataError):
+        if record := derived.read_record(video_dir / "RGB" / record_files.DECODED_FRAMES):
+            return next(iter(record.inputs.values()), "")
+    return digest_sample(folders.list_images(video_dir / "RGB"))
+
+
+def fingerprint_frames(video_dir: Path) -> str:
+    """Return the fingerprint that a store records of all frames; empty if one is unreadable."""
+    with suppress(DataError):
+        files = folders.index_frames(video_dir / "RGB").values()
+        return compute_fingerprints([{str(n): file for n, file in enumerate(files)}])[0]
+    return ""
+
+
+def find_copies(
+    dataset: Path, old_videos: Sequence[str], new_videos: Sequence[str]
+) -> Iterator[tuple[str, str]]:
+    """Yield each pair of an old and a new video that have the same frames."""
+    old_by_digest = defaultdict(list)
+    for old in old_videos:
+        old_by_digest[digest_source(dataset / old)].append(old)
+    for new in new_videos if old_videos else ():
+        for old in old_by_digest[digest_source(dataset / new)]:
+            if fingerprint_frames(dataset / old) == fingerprint_frames(dataset / new):
+                yield old, new
