@@ -90,6 +90,13 @@ def check_name(url: str, container: Container) -> None:
         raise UsageError(f"{url}: HDF5 can only be written to a local file NAME.h5. Copy it later.")
     if container == "zarr" and is_hdf5:
         raise UsageError(f"{url}: HDF5 suffix. Add --format hdf5, or name it NAME.zarr.")
+    # Earlier versions have written folders of such a name, which can still be updated.
+    if url.lower().endswith(".zip") and (os.path.isfile(url) or read_attributes(url) is None):
+        raise UsageError(
+            f"{url}: a store is written as a folder, so name it NAME.zarr. To get one file, then "
+            "zip that folder (zip -0 -r NAME.zarr.zip NAME.zarr), or convert it: "
+            "vsodpipe pack NAME.zarr --format hdf5 --out NAME.h5"
+        )
 
 
 def check_vacant(url: str, container: Container) -> None:
