@@ -17,6 +17,7 @@ from vsodpipe.flows.compute.video_plan import FlowTask
 from vsodpipe.flows.flow_options import FLOW_FORMATS, FlowOptions
 from vsodpipe.flows.foreign import adoption
 from vsodpipe.flows.records.record import FlowMetadata
+from vsodpipe.flows.still_frames import StillFrames
 from vsodpipe.flows.timing import advice, estimate
 from vsodpipe.io.files import is_read_only
 from vsodpipe.runtime import cluster as clusters
@@ -203,10 +204,8 @@ def warn_of_results(
             reporter.warn(written_flow.damage)
     has_images = any(FLOW_FORMATS[form].is_flow_image for form in options.formats)
     if summary.still and options.colour == "frame" and has_images:
-        reporter.warn(
-            f"{summary.still} of {summary.computed} frames have less than 1 px of motion, so their "
-            "images mostly show noise. Use --colour video or radius:N."
-        )
+        remedy = "Run again with --force and --colour video or radius:N."
+        reporter.warn(StillFrames(summary.still, summary.computed).format_warning(remedy))
     if cuts := summary.cuts:
         descriptions = [f"{video} (at frame {few(frames)})" for video, frames in cuts.items()]
         reporter.warn(

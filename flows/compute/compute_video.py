@@ -51,6 +51,7 @@ from vsodpipe.flows.output.writers import (
 )
 from vsodpipe.flows.records.journal import Checkpoint, Journal
 from vsodpipe.flows.records.record import get_details, make_derived_record
+from vsodpipe.flows.still_frames import MIN_MOTION
 from vsodpipe.io import derived
 from vsodpipe.io.files import get_partial_path, lock_path, shorten_path
 from vsodpipe.io.fingerprints import read_fingerprint
@@ -66,8 +67,6 @@ PREFETCHED_FRAMES = 4
 CHECKPOINT_PAIRS = 24
 """Frame pairs between checkpoints. Usual batch sizes divide it, so that an engine that starts at a
 checkpoint forms the same batches, and rounds alike."""
-MIN_MOTION = 1.0
-"""A frame whose largest motion is below this (px) counts as still."""
 MAX_ATTEMPTS = 100
 """Drafts of one video that a job may lose. Without locks, each other job can take one or two."""
 

@@ -1,7 +1,8 @@
 """After packing, checking on a few videos that frames are in order and masks fit their frames.
 
 File names decide both, and can mislead. `datasets.pixels.pixel_check` does the comparison.
-Given flow is compared with its frames too, by `flows.foreign.vector_check`.
+Given flow is compared with its frames too, by `flows.foreign.vector_check`. Computed flow is
+checked for still frames.
 """
 
 from collections.abc import Iterator
@@ -15,11 +16,14 @@ from vsodpipe.datasets.pixels import pixel_check, pixel_measures
 from vsodpipe.flows.files import STEPS
 from vsodpipe.flows.foreign import vector_check
 from vsodpipe.flows.records.record import is_given
+from vsodpipe.flows.still_frames import StillFrames
 from vsodpipe.io import images
 from vsodpipe.manifest import pixels as manifest_pixels
 from vsodpipe.manifest.schema import Split
+from vsodpipe.pack.options import PackOptions
 from vsodpipe.pack.source import PackSource
 from vsodpipe.pack.sources.dataset.file_source import FileSource
+from vsodpipe.pack.sources.memory.scan import MemoryVideo
 from vsodpipe.pack.sources.memory.source import MemorySource
 from vsodpipe.pack.writer import manifest
 from vsodpipe.pack.writer.request import PackResult
@@ -56,6 +60,23 @@ def warn_of_flow(result: PackResult, reporter: Reporter) -> None:
         store = Store(result.path)
         for key in (key for key in VECTOR_ARRAYS if key in store.arrays):
             vector_check.warn_of_misfit(result.path, _sample_pairs(store, key), reporter, key)
+
+
+def warn_of_still_frames(
+    source: PackSource[Any], result: PackResult, options: PackOptions, reporter: Reporter
+) -> None:
+    """Warn if flow images that this command has computed show no motion."""
+    still_frames = StillFrames()
+    still_frames.add(result.still_frames)
+    if isinstance(source, MemorySource):  # iterators get their flow before the writer starts
+        for video in source.scanned.values():
+            if isinstance(video, MemoryVideo) and video.chunks is not None:
+                still_frames.add(video.chunks.still_frames)
+    if still_frames.still:
+        fewer_frames = "a lower --fps" if options.fps else "a larger --stride"
+        vectors = "" if options.network else ", or with --flow vectors if your network takes them"
+        remedy = f"Run again with --force, and with {fewer_frames} to skip frames{vectors}."
+        reporter.warn(still_frames.format_warning(remedy))
 
 
 def _sample_pairs(store: Store, key: str) -> Iterator[vector_check.FramePair]:

@@ -7,6 +7,7 @@ from pathlib import Path
 from typing import Any, Generic
 
 from vsodpipe.datasets.user_maps import MapName
+from vsodpipe.flows.still_frames import StillFrames
 from vsodpipe.pack.source import Listing, PackSource, V
 from vsodpipe.pack.writer.layout import ShardLayout
 from vsodpipe.pack.writer.shard_writer import ShardTask
@@ -44,6 +45,8 @@ class PackResult:
     removed: Sequence[str]
     kept: bool
     """Whether the store was up to date."""
+    still_frames: StillFrames
+    """Those among the frames whose flow images the writer has computed."""
 
     @property
     def frames(self) -> int:

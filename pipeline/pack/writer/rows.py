@@ -30,6 +30,8 @@ class Cell(NamedTuple):
     """Pixels as in the schema, but flow as float32 (H, W, 2); or a chunk that is encoded."""
     source_crc: int = 0
     """CRC-32C of its source file, if it has one."""
+    is_still: bool | None = None
+    """For a flow image that the engine has just computed: whether nothing moves in it."""
 
 
 Row = dict[str, Cell]

@@ -31,6 +31,7 @@ from vsodpipe.arrays import SOFT_MASKS, VECTOR_ARRAYS
 from vsodpipe.flows import Image
 from vsodpipe.flows.files import quantise_flow
 from vsodpipe.flows.output.writers import MotionLimiter
+from vsodpipe.flows.still_frames import StillFrames
 from vsodpipe.io.video import video_index
 from vsodpipe.pack.source import PackSource, V
 from vsodpipe.pack.transaction.journal import PackJournal, ShardNote
@@ -147,26 +148,33 @@ class ShardWriter:
     may_run_twice: bool = True
     """Whether a cluster may repeat a task, because its first worker has died."""
 
-    def __call__(self, tasks: Sequence[ShardTask], advance: Callable[[], None]) -> None:
-        """Write the shards of `tasks`; `advance` is called for each frame."""
+    def __call__(self, tasks: Sequence[ShardTask], advance: Callable[[], None]) -> StillFrames:
+        """Write the shards of `tasks`, and count still frames; each frame calls `advance`."""
         if self.may_run_twice and len(tasks) > 1:  # some of them may be finished
             notes = list(self.journal.load_notes(task.key for task in tasks))
             tasks = [task for task, note in zip(tasks, notes, strict=True) if note is None]
         segments = [segment for task in tasks for segment in task.segments]
         sizes = {task.group.size for task in tasks}
+        counts: list[Future[StillFrames]] = []
         with open_encoder(self.context, segments, sizes) as encoder:
             writer_threads = min(math.ceil(encoder.threads / ENCODERS_PER_WRITER), MAX_WRITERS)
             with run_behind(writer_threads, writer_threads) as submit_upload:
                 for task in tasks:
                     pending = encoder.submit_segments(task.segments, task.group.size, advance)
                     # The thread needs our context variables, to send warnings to the client.
-                    submit_upload(partial(copy_context().run, self._finish_shard, task, pending))
+                    finish = partial(copy_context().run, self._finish_shard, task, pending)
+                    counts.append(submit_upload(finish))
+        still_frames = StillFrames()
+        for count in counts:
+            still_frames.add(count.result())
+        return still_frames
 
-    def _finish_shard(self, task: ShardTask, pending: PendingRows) -> None:
+    def _finish_shard(self, task: ShardTask, pending: PendingRows) -> StillFrames:
         """Wait until a shard is encoded, write its files, and mark it as finished."""
         rows = pending.wait()
         pending.warn()
         self.journal.save_note(task.key, self.write_files(task, rows))
+        return count_still_frames(zip(pending.videos, rows, strict=True))
 
     def write_files(self, task: ShardTask, rows: Sequence[EncodedRow]) -> ShardNote:
         """Write one shard file for each array, and return their sizes and checksums.
@@ -200,10 +208,19 @@ class Chunk(NamedTuple):
     """CRC-32C of the `data`."""
     source_crc: int
     """CRC-32C of its source file."""
+    is_still: bool | None = None
+    """As in `Cell`."""
 
 
 EncodedRow = dict[str, Chunk]
 """The chunk of each array that a frame has."""
+
+
+def count_still_frames(rows: Iterable[tuple[str, EncodedRow]]) -> StillFrames:
+    """Count the still frames among `rows`, each of which comes with the name of its video."""
+    images = [(video, c) for video, row in rows for c in row.values() if c.is_still is not None]
+    videos = [video for video, image in images if image.is_still]
+    return StillFrames(len(videos), len(images), set(videos))
 
 
 @dataclass(frozen=True, slots=True)
@@ -224,6 +241,8 @@ class PendingRows:
     """The H.264 tasks, which complete the `frames`."""
     limiters: list[MotionLimiter] = field(default_factory=list)
     """One for each video. It shortens the flow vectors that are too long to be stored."""
+    videos: list[str] = field(default_factory=list)
+    """The video of each of the `frames`."""
 
     def is_done(self) -> bool:
         return all(frame.done() for frame in self.frames) and all(g.done() for g in self.groups)
@@ -296,6 +315,7 @@ class Encoder:
             if not group:
                 return
             pending.frames.extend(group)
+            pending.videos.extend([video] * len(group))
             if settings.compression == "video":
                 # This task waits for its frames. That cannot deadlock, as tasks start in order.
                 pending.groups.append(self.submit(partial(_encode_group, group)))
@@ -344,7 +364,7 @@ def _encode_frame(
 
 
 def _make_chunk(data: shards.Data, cell: Cell) -> Chunk:
-    return Chunk(data, shards.crc32c(data), cell.source_crc)
+    return Chunk(data, shards.crc32c(data), cell.source_crc, cell.is_still)
 
 
 def _encode_pixels(

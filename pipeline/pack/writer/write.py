@@ -13,6 +13,7 @@ from vsodpipe.datasets import keeping
 from vsodpipe.datasets.left_out import report_losses
 from vsodpipe.datasets.removal import Removal
 from vsodpipe.errors import DataError, VsodpipeError, counted, few
+from vsodpipe.flows.still_frames import StillFrames
 from vsodpipe.io import derived
 from vsodpipe.io.output import OutputFolder
 from vsodpipe.pack.features import feature_index
@@ -96,7 +97,16 @@ def pack_store(request: PackRequest[V], cluster: Cluster, reporter: Reporter) ->
         old_videos = {(v.name, v.hash_arrays(settings)["img"]) for v in stored.layout.videos}
         new_videos = {(v.name, v.hash_arrays(settings)["img"]) for v in layout.videos}
         new_count = len(new_videos - old_videos)
-        return PackResult(name, attributes, layout, listing, new_count, removed, is_up_to_date)
+        return PackResult(
+            name,
+            attributes,
+            layout,
+            listing,
+            new_count,
+            removed,
+            is_up_to_date,
+            update.still_frames,
+        )
 
 
 class _StoreUpdate(Generic[V]):
@@ -110,6 +120,7 @@ class _StoreUpdate(Generic[V]):
         self._target = target
         self._cluster = cluster
         self._reporter = reporter
+        self.still_frames = StillFrames()
         self._journal = PackJournal(target.output)
         self._files = self._journal.list_files()
         if COMMIT in self._files:
@@ -263,10 +274,10 @@ class _StoreUpdate(Generic[V]):
         with self._reporter.task(title, total, "frame", finished_frames) as counter:
             # Workers must be able to read this file, so a local store has to be shared with them.
             owner = f"{journal.output.url}/{journal_files.OWNER}"
-            for _ in self._cluster.map_unordered(
+            for still_frames in self._cluster.map_unordered(
                 writer, batches, advance=counter.advance, list_files=lambda _: [owner]
             ):
-                pass
+                self.still_frames.add(still_frames)
 
     @contextmanager
     def commit_afterwards(

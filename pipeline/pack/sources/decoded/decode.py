@@ -19,6 +19,7 @@ from vsodpipe.flows.colour import flow_to_picture
 from vsodpipe.flows.compute.pairs import FrameFlow, compute_shot_flows
 from vsodpipe.flows.engines.resized import upscale_flow
 from vsodpipe.flows.occlusion import find_occlusion
+from vsodpipe.flows.still_frames import is_still
 from vsodpipe.io import images
 from vsodpipe.io.video import video_index
 from vsodpipe.io.video.video_index import SeekPoint
@@ -94,7 +95,9 @@ class ComputedRows(RowReader):
         if "flow" in self.arrays:
             row["flow"] = Cell(scale_flow(resized_flow, flow_size))
         if "flow_picture" in self.arrays:  # before scaling, which would change directions
-            row["flow_picture"] = Cell(flow_to_picture(resized_flow))
+            row["flow_picture"] = Cell(
+                flow_to_picture(resized_flow), is_still=is_still(flow, native_size)
+            )
         if motion.backward is not None:
             backward = _restore_size(motion.backward, native_size, size)
             row["flow_backward"] = Cell(scale_flow(resize_frame(backward, size), flow_size))

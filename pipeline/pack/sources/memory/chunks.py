@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import IO
 
 from vsodpipe.errors import DataError, VsodpipeError
+from vsodpipe.flows.still_frames import StillFrames
 from vsodpipe.store import shards
 from vsodpipe.store.reader import Store
 
@@ -74,6 +75,8 @@ class VideoChunks:
     """The frames of the video of this name in `store`."""
     _spans: dict[str, "array[int]"] = field(default_factory=dict)
     """For each array, the offset and the length of one frame after the other."""
+    still_frames: StillFrames = field(default_factory=StillFrames)
+    """Those among the frames whose flow images were computed for these chunks."""
 
     def add_chunks(self, name: str, chunks: list[shards.Data | None]) -> None:
         """Append frames to an array. What the store already has takes no space."""

@@ -22,7 +22,13 @@ from vsodpipe.pack.sources.memory.chunks import VideoChunks
 from vsodpipe.pack.sources.memory.columns import Column
 from vsodpipe.pack.sources.memory.rows import make_column_row
 from vsodpipe.pack.writer.rows import LazyRow, ReadContext, RowReader
-from vsodpipe.pack.writer.shard_writer import EncodedRow, PendingRows, Segment, open_encoder
+from vsodpipe.pack.writer.shard_writer import (
+    EncodedRow,
+    PendingRows,
+    Segment,
+    count_still_frames,
+    open_encoder,
+)
 from vsodpipe.runtime.cluster import Cluster
 from vsodpipe.store import h264
 from vsodpipe.store.settings import Size
@@ -173,6 +179,7 @@ class VideoEncoder:
                 self._keep_rows(results[number], arrays)
 
     def _keep_rows(self, rows: Sequence[EncodedRow], arrays: Sequence[str]) -> None:
+        self.chunks.still_frames.add(count_still_frames((self.name, row) for row in rows))
         for array in arrays:
             self.chunks.add_chunks(array, [r[array].data if array in r else None for r in rows])
 
