@@ -92,6 +92,8 @@ class TrainingProvenance(ManifestHashes, FlowProvenance, total=False):
     """Dataset -> the image size and lossy compression of the store that it was read from."""
     has_lanes: bool
     """Whether the samples have the order of `shuffle_in_lanes`. Older runs keep theirs."""
+    keeps_bars: bool
+    """Whether the network was trained on frames with letterbox bars, so inference keeps them."""
     stages_from_files: list[str]
     """The stages that read no store."""
     features: dict[str, dict[str, Any]]

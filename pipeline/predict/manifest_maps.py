@@ -139,7 +139,7 @@ def predict(
             with reporter.task(title, split.frames, "frame", kept) as counter:
                 _predict_dataset(predictors, files, out / name, missing, counter)
             if saved.stage.data.takes_flow and not (_computes_flow(saved, files) or split.is_still):
-                _warn_of_misleading_flow(files, missing, reporter)
+                _warn_of_misleading_flow(files, missing, predictors[0].keeps_bars, reporter)
     return [out / name for name in datasets]
 
 
@@ -379,21 +379,27 @@ def _find_outdated(
     return outdated
 
 
-def _warn_of_misleading_flow(files: FileReader, names: Container[str], reporter: Reporter) -> None:
+def _warn_of_misleading_flow(
+    files: FileReader, names: Container[str], keeps_bars: bool, reporter: Reporter
+) -> None:
     """Name the videos with bars or repeats. Stored flow is used as it is, as benchmarks do."""
-    misleading = _select_misleading(files, names)
+    misleading = _select_misleading(files, names, keeps_bars)
     if misleading:
+        cause = "repeated frames" if keeps_bars else "bars or repeated frames"
         reporter.warn(
-            f"{files.dataset}: bars or repeated frames in {few(misleading)} distort the stored "
+            f"{files.dataset}: {cause} in {few(misleading)} distort the stored "
             "flow, so these maps may be wrong. vsodpipe predict computes the flow without them."
         )
 
 
-def _select_misleading(files: FileReader, names: Container[str]) -> list[str]:
-    """Return those of the videos with these `names` that have bars or repeated frames."""
+def _select_misleading(
+    files: FileReader, names: Container[str], keeps_bars: bool = False
+) -> list[str]:
+    """Return those of these videos that have repeated frames or, unless `keeps_bars`, bars."""
+    check_video = scene.has_repeats if keeps_bars else scene.has_bars_or_repeats
 
     def is_misleading(video: int) -> bool:
-        return scene.has_bars_or_repeats(partial(_read_images, files, video))
+        return check_video(partial(_read_images, files, video))
 
     videos = [video for video, name in enumerate(files.videos) if name in names]
     pixels = max((math.prod(files.size(video)) for video in videos), default=1)

@@ -114,6 +114,7 @@ class Predictor(FramePredictor):
             stop=threading.Event(),
             say=Reporter().warn,
             stretches=False,
+            keeps_bars=bool(saved.provenance.get("keeps_bars")),
         )
         self.saved = saved
         self._has_compared_flow = False

@@ -29,6 +29,7 @@ from vsodpipe.models.provenance import (
 )
 from vsodpipe.models.recipe import Stage
 from vsodpipe.predict.flow import settings as flow_settings
+from vsodpipe.predict.inputs.scene import are_bars_common
 from vsodpipe.redaction import redact
 from vsodpipe.resolve.dataset import Dataset
 from vsodpipe.stream import loader
@@ -93,6 +94,7 @@ def build_provenance(
         "mask_readings": _hash_datasets(data_by_stage, hash_mask_reading),
         "stores": describe_stores(clips),
         "has_lanes": True,
+        "keeps_bars": job.stages[-1].data.takes_flow and are_bars_common(clips[-1].readers),
         "stages_from_files": stages_from_files,
         "features": _describe_features(clips),
         "recipe_also_names": missing_datasets,

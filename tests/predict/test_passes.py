@@ -23,6 +23,7 @@ from vsodpipe.predict.flow.live import LiveFlow
 from vsodpipe.predict.inference import frame_pass, video_pass
 from vsodpipe.predict.inference.frame_pass import NetworkTask
 from vsodpipe.predict.inference.frame_predictor import FramePredictor
+from vsodpipe.predict.inputs.scene import are_bars_common
 from vsodpipe.predict.inputs.scene_check import SceneCheck, SceneLog
 from vsodpipe.predict.inputs.video_source import wrap_frames
 from vsodpipe.runtime.progress import Reporter
@@ -269,6 +270,28 @@ def test_a_network_without_flow_gets_the_bars_and_repeats():
     predicted = predict_video(frames, [plain, make_task(("img", "flow"))])
     of_scene = add_bars(compute_maps(("img", "flow"), frames=FRAMES[:2])[[0, 0, 1]])
     check_frames(predicted, compute_maps(("img",), frames=frames), of_scene, frames=frames)
+
+
+def test_a_network_that_was_trained_with_bars_gets_them_beside_others(capsys):
+    frames = add_bars(FRAMES[:9])
+    inputs = ("img", "flow")
+    task = make_task(inputs)
+    stage = task.predictor.stage
+    task.predictor.stage = replace(stage, data=replace(stage.data, size=frames.shape[1:3]))
+    task.predictor.keeps_bars = True
+    predicted = predict_video(frames, [make_task(inputs), task], overlay_flow=task.flow)
+    of_scene = add_bars(compute_maps(inputs, frames=FRAMES[:9]))
+    check_frames(predicted, of_scene, compute_maps(inputs, frames=frames), frames=frames)
+    assert "not cropped" not in capsys.readouterr().err
+
+
+@pytest.mark.parametrize(("plain_videos", "expected"), [(3, True), (4, False)])
+def test_a_quarter_of_the_training_videos_make_bars_common(plain_videos, expected):
+    videos = [*[FRAMES] * plain_videos, add_bars(FRAMES)]
+    reader = SimpleNamespace(
+        videos=videos, frames=videos.__getitem__, read=lambda video, frame, _: videos[video][frame]
+    )
+    assert are_bars_common([reader]) is expected
 
 
 def test_bars_are_white_in_flow_images():

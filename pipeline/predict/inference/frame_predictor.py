@@ -133,6 +133,8 @@ class FramePredictor:
     stretches: bool = True
     """Stretch maps to 0..1 if the paper does so. In videos without an object, this would create one
     from noise."""
+    keeps_bars: bool = False
+    """Whether the network was trained with letterbox bars, so that they are not cropped for it."""
     _returns_probabilities: bool | None = field(default=None, init=False)
     """Whether the network returns probabilities instead of logits; None before the first batch."""
     rates: list[float] = field(default_factory=list, init=False)

@@ -3,7 +3,7 @@
 Networks that take flow get the `scene`, without bars and repeated frames; their saliency maps are
 then put back into the frames of the video. An ordinary file is decoded once. Only networks with
 references, and flow images normalised by the largest motion of the video, need another pass first.
-Memory use does not depend on the length.
+Memory use does not depend on the length. A network that was trained with bars gets them too.
 """
 
 import bisect
@@ -11,6 +11,7 @@ from collections.abc import Generator, Iterator, Sequence
 from contextlib import ExitStack, closing
 from dataclasses import replace
 from itertools import accumulate, chain, dropwhile
+from typing import Literal
 
 import numpy as np
 
@@ -28,6 +29,9 @@ from vsodpipe.predict.inputs.repeats import DeduplicatedSource
 from vsodpipe.predict.inputs.scene_check import SceneCheck
 from vsodpipe.predict.inputs.video_source import TimedFrame, VideoSource
 from vsodpipe.runtime.progress import Reporter
+
+FrameKind = Literal["original", "scene", "scene with bars"]
+"""The frames that a network gets."""
 
 
 def predict_video(
@@ -49,24 +53,34 @@ def predict_video(
 
     Raises DataError for frames that cannot be decoded, and for a video too short for flow.
     """
-    with_flow = [task for task in tasks if task.flow is not None]
-    without_flow = [task for task in tasks if task.flow is None]
-    # a network must get the same frames as if it were alone
-    needs_two_passes = bool(without_flow) and (bool(with_flow) or overlay_flow is not None)
-    if source.is_stream and (needs_two_passes or _needs_whole_video(tasks, overlay_flow)):
+    # A network must get the same frames as if it were alone, so each kind of frames has a pass.
+    kinds = [_choose_frames(task) for task in tasks]
+    tasks_by_kind: dict[FrameKind, list[NetworkTask]] = {}
+    if overlay_flow is not None:  # it is carried by the first pass
+        owner = next((task for task in tasks if task.flow == overlay_flow), None)
+        tasks_by_kind[_choose_frames(owner) if owner else "scene"] = []
+    for kind, task in zip(kinds, tasks, strict=True):
+        tasks_by_kind.setdefault(kind, []).append(task)
+    has_several_passes = len(tasks_by_kind) > 1
+    if source.is_stream and (has_several_passes or _needs_whole_video(tasks, overlay_flow)):
         source = source.with_exact_length()
-    if not needs_two_passes:
+    if not has_several_passes:
         yield from _run_pass(source, tasks, reporter, overlay_flow, finished)
         return
-    with (
-        closing(_run_pass(source, with_flow, reporter, overlay_flow, finished)) as scene_pass,
-        closing(_run_pass(source, without_flow, reporter, None, finished)) as raw_pass,
-    ):
-        for scene_frame, raw_frame in _align_passes(scene_pass, raw_pass):
-            scene_maps = iter(scene_frame.maps)
-            raw_maps = iter(raw_frame.maps)
-            maps = tuple(next(scene_maps if task.flow else raw_maps) for task in tasks)
-            yield replace(scene_frame, maps=maps)
+    with ExitStack() as stack:
+        passes: list[Iterator[PredictedFrame]] = []
+        for group in tasks_by_kind.values():
+            frames = _run_pass(source, group, reporter, None if passes else overlay_flow, finished)
+            passes.append(stack.enter_context(closing(frames)))
+        for aligned in _align_passes(*passes):
+            maps = {k: iter(frame.maps) for k, frame in zip(tasks_by_kind, aligned, strict=True)}
+            yield replace(aligned[0], maps=tuple(next(maps[kind]) for kind in kinds))
+
+
+def _choose_frames(task: NetworkTask) -> FrameKind:
+    if task.flow is None:
+        return "original"
+    return "scene with bars" if task.predictor.keeps_bars else "scene"
 
 
 def _align_passes(*passes: Iterator[PredictedFrame]) -> Iterator[tuple[PredictedFrame, ...]]:
@@ -97,14 +111,18 @@ def _run_pass(
     overlay_flow: LiveFlow | None,
     finished: int,
 ) -> Generator[PredictedFrame]:
-    """Like `predict_video`, for networks that all take flow, or none."""
+    """Like `predict_video`, for networks that all get one kind of frames."""
     flows = list_flows(tasks, overlay_flow)
     run_lengths: list[int] = []
     distinct: VideoSource
     if flows:
-        cropped, frames = scene.crop_bars(source, reporter)
+        keeps_bars = any(task.predictor.keeps_bars for task in tasks)
+        if keeps_bars:
+            cropped, frames = source, source.frames(reporter.warn)
+        else:
+            cropped, frames = scene.crop_bars(source, reporter)
         distinct, frames, finished = _drop_repeats(cropped, frames, flows, finished, run_lengths)
-        check = SceneCheck(cropped, [task.log for task in tasks])
+        check = SceneCheck(cropped, [task.log for task in tasks], keeps_bars)
     else:
         cropped = source
         distinct = source

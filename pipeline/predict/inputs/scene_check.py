@@ -42,7 +42,10 @@ class SceneLog:
 class SceneCheck:
     """Examines the distinct frames of a video in order, with the masks of some networks."""
 
-    def __init__(self, source: VideoSource, logs: Sequence[SceneLog]) -> None:
+    def __init__(
+        self, source: VideoSource, logs: Sequence[SceneLog], keeps_bars: bool = False
+    ) -> None:
+        self._keeps_bars = keeps_bars
         self._source = source
         self._logs = logs
         self._runs: list[range] = []
@@ -81,6 +84,8 @@ class SceneCheck:
         repeats = sum(len(run) - 1 for run in self._runs)
         if source.bars:
             reporter.say(f"{source.video.name}: the bars ({source.bars}) count as background.")
+        if self._frames_with_bars and self._keeps_bars:
+            reporter.say(f"{source.video.name}: the network gets the bars, as in its training.")
         if repeats:
             frames = counted(repeats, "repeated frame")
             reporter.say(f"{source.video.name}: {frames}, each with the map of its original.")
@@ -135,7 +140,7 @@ class SceneCheck:
                 f"seems to have cuts (at frame {few(cuts)}). Maps next to a cut may be wrong. "
                 "The flow crosses them, unlike the flow that pack computes for training."
             )
-        if self._frames_with_bars:
+        if self._frames_with_bars and not self._keeps_bars:
             remedy = (
                 "Pass a list or a file." if self._source.is_stream else "Predict that part alone."
             )

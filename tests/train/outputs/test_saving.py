@@ -177,6 +177,7 @@ def test_the_provenance_of_a_run_on_files(interrupted):
         "flow_stops_at_cuts": False,
         "flow_crosses_cuts": False,
         "has_lanes": True,
+        "keeps_bars": False,
         "manifest_sha256": interrupted.source.sha256(),
         "flow_records": {"TINY_train": interrupted.source.split("TINY_train").flow},
     }
