@@ -173,3 +173,25 @@ def test_the_range_of_deep_images_is_said(
         write_bytes(tmp_path / f"cam/{number}.png", b"")
         Image.fromarray(np.full((4, 4), 4000, np.uint16)).save(tmp_path / f"cam/{number}.png")
     assert "cam: the images use 12 of 16 bits" in notes([f"{tmp_path}/cam"], tmp_path, capsys)
+
+
+@pytest.mark.parametrize(
+    ("argument", "other", "file"),
+    [
+        ("all", "cat/0.png", "thermal/0.png"),
+        ("all", "0.png", "ir/0.png"),
+        ("all", "day/a.mp4", "depth/b.mp4"),
+        ("all", "a.mp4", "mask.mp4"),
+        ("all/*", "cat/0.png", "mask/0.png"),
+    ],
+)
+def test_a_video_with_a_reserved_name_is_not_left_out_in_silence(
+    argument, other, file, tmp_path, capsys
+):
+    for name in (other, file):
+        write_bytes(tmp_path / "all" / name, encode_jpeg(np.zeros((8, 8, 3), np.uint8)))
+    paths = [f"{tmp_path}/{argument}"]
+    left_out = Path(file).parts[0]
+    assert f"{left_out}. If one is a video" in notes(paths, tmp_path, capsys)
+    paths.append(f"{tmp_path}/all/{left_out}")
+    assert len(local_videos.find_videos(paths, tmp_path).videos) == 2

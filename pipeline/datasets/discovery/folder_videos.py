@@ -55,7 +55,8 @@ def find_in_folder(folder: Path, name: str, reporter: Reporter) -> list[DatasetF
         return [catalogue.find(str(folder), folder.parent, matched=False)]
     entries = sorted(folders.list_entries(folder), key=lambda path: images.natural_key(path.name))
     masks = select_and_report_masks(entries, reporter)
-    entries = [path for path in entries if path not in masks and not _is_sidecar(path)]
+    sidecars = {path for path in entries if path not in masks and _is_sidecar(path)}
+    entries = [path for path in entries if path not in masks and path not in sidecars]
     stills = [path for path in entries if is_still_image(path)]
     photos: list[Path] = []
     if has_photos_beside_videos(folder):
@@ -97,6 +98,9 @@ def find_in_folder(folder: Path, name: str, reporter: Reporter) -> list[DatasetF
         # The folder is one video.
         used_entries = {*stills, frame_folder}
         datasets = [_load_clip(frame_folder, folder, name)]
+        if frame_folder == folder:  # maps are only read beside a folder such as RGB
+            maps = [path for path in sidecars if folders.guess_kind(path) not in ("gt", "flow")]
+            report_reserved_names(maps, reporter)
     elif video_layouts.detect_layout(folder):
         # The folder is a dataset in a known layout. Its masks are matched to frames later.
         used_entries = {*entries}
@@ -104,6 +108,7 @@ def find_in_folder(folder: Path, name: str, reporter: Reporter) -> list[DatasetF
         datasets += [catalogue.find(str(path), folder) for path in video_files]
     elif video_files or clips:
         # Each video file and each folder of frames is a video.
+        report_reserved_names(sidecars, reporter)
         used_entries = {*video_files, *clips}
         datasets = []
         for path in entries:
@@ -113,6 +118,7 @@ def find_in_folder(folder: Path, name: str, reporter: Reporter) -> list[DatasetF
             elif path in used_entries:
                 datasets.append(catalogue.find(str(path), folder))
     else:
+        report_reserved_names(sidecars, reporter)
         return _search_one_level_down(folder, entries, reporter)
     _report_ignored(folder, [*entries, *hidden_videos], used_entries, reporter)
     return datasets
@@ -146,6 +152,23 @@ def _report_ignored(
 ) -> None:
     if ignored := [p.relative_to(folder).as_posix() for p in entries if p not in used_entries]:
         reporter.say(f"note: {folder}: left out: {few(ignored)}. Name them to use them, too.")
+
+
+def report_reserved_names(skipped: Collection[Path], reporter: Reporter) -> None:
+    """Name those `skipped` paths that would be videos, were they not called like masks or maps."""
+    videos = [
+        str(path)
+        for path in sorted(skipped)
+        if ".vsod." not in path.name and not folders.has_record(path)
+        if path.suffix.lower() in images.VIDEO_SUFFIXES
+        or folders.find_frame_folder(path)
+        or _list_video_files(path)
+    ]
+    if videos:
+        reporter.say(
+            f"note: left out of the videos, since such names stand for masks, flow or maps: "
+            f"{few(videos)}. If one is a video, rename it, or name it by itself."
+        )
 
 
 def has_photos_beside_videos(folder: Path) -> bool:

@@ -18,6 +18,7 @@ from vsodpipe.datasets.discovery.folder_videos import (
     find_or_advise,
     is_empty_file,
     is_still_image,
+    report_reserved_names,
     select_and_report_masks,
 )
 from vsodpipe.datasets.file_model import DatasetFolder, VideoFiles
@@ -207,7 +208,7 @@ def find_at_paths(
     matches: list[Path] = []
     for source in map(str, paths):
         if not patterns.is_pattern(source):
-            matches += (Path(path).absolute() for path in _expand_glob(source))
+            matches += (Path(path).absolute() for path in _expand_glob(source, reporter))
         elif "://" in source:
             raise UsageError(f"{source}: expected local files. Download them first.")
         else:
@@ -242,16 +243,17 @@ def find_at_paths(
     return datasets
 
 
-def _expand_glob(source: str) -> list[str]:
+def _expand_glob(source: str, reporter: Reporter) -> list[str]:
     """Return the path `source`, or those that match it as a glob, in natural order."""
     if Path(source).exists():
         return [source]
     if not glob.has_magic(source):
         raise DataError(f"{source}: no such file or folder. Check the path.")
     # skip results that an earlier run wrote next to the videos
-    matches = [
-        p for p in glob.glob(source, recursive=True) if not folders.is_mask_or_result(Path(p))
-    ]
+    matches = glob.glob(source, recursive=True)
+    skipped = set(filter(folders.is_mask_or_result, map(Path, matches)))
+    report_reserved_names(skipped, reporter)
+    matches = [path for path in matches if Path(path) not in skipped]
     if not matches:
         raise UsageError(
             f"{source}: no video or folder matches. Check the path, and quote the glob."
