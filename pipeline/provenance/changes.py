@@ -109,13 +109,21 @@ def find_changes(
     for path, is_store in is_store_by_path.items():
         if "://" in path:
             continue
-        with suppress(DataError):  # the reader reports damaged data
+        try:
             if is_store:
                 change = find_earliest_change(Store(path), on_timeout, visited_stores)
             else:
                 change = find_dataset_change(Path(path), on_timeout)
-            if change is not None:
-                yield change
+        except DataError as error:
+            change = describe_failed_check(path, error)
+        if change is not None:
+            yield change
+
+
+def describe_failed_check(path: str, error: DataError) -> Change:
+    """Return the Change for damaged records of sources, which no reader of frames would notice."""
+    reason = f"cannot be compared with its sources: {error}"
+    return Change(shorten_location(path), reason, [], has_remedy=True)
 
 
 def find_dataset_change(folder: Path, on_timeout: Warn | None = None) -> Change | None:

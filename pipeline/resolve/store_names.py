@@ -47,8 +47,12 @@ def is_part(source: Source, split: Split) -> bool:
     # Lists, and subsets written by earlier versions, record no selection: count their frames.
     if "://" not in source.root and Path(source.root, split.dataset).is_dir():
         with suppress(DataError, UsageError):
-            videos = catalogue.find(split.dataset, Path(source.root)).videos
-            return split.frames < sum(len(video.frames) for video in videos)
+            faults: dict[str, str] = {}  # a broken video must not make a part pass for the whole
+            videos = catalogue.find(split.dataset, Path(source.root), faults=faults).videos
+            if faults.keys() - {video.name for video in split.videos}:
+                return True
+            frames = sum(len(video.frames) for video in split.videos if video.name not in faults)
+            return frames < sum(len(video.frames) for video in videos)
     return False
 
 

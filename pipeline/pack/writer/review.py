@@ -17,6 +17,7 @@ from vsodpipe.errors import DataError, UsageError, counted, shell
 from vsodpipe.pack.source import Listing, PackVideo
 from vsodpipe.pack.writer.layout import ShardLayout, StoredState
 from vsodpipe.pack.writer.request import PackRequest
+from vsodpipe.provenance.records.damaged_options import list_damaged_options
 from vsodpipe.provenance.records.store_record import (
     check_settings,
     has_computed_flow,
@@ -37,6 +38,18 @@ def check_not_empty(store: str, listing: Listing[Any]) -> None:
         count = counted(len(listing.skipped), "video")
         raise DataError(f"none of {count} can be packed: {listing.skipped[0].reason}")
     raise UsageError(f"{store}: would have no videos left. Delete the store instead.")
+
+
+def check_recorded_options(
+    request: PackRequest[Any], attributes: Mapping[str, Any], reporter: Reporter
+) -> None:
+    """Raise DataError if an update would forget options of the store; with `force`, warn."""
+    store = request.url.rstrip("/")
+    if options := list_damaged_options(store, attributes):
+        problem = f"{store}: its record of {' and '.join(options)} is corrupt"
+        if not (request.force or request.is_disposable):
+            raise DataError(f"{problem}. Name its videos and these options again, and add --force.")
+        reporter.warn(f"{problem}, so only what this command names applies.")
 
 
 def check_lost_arrays(

@@ -59,6 +59,7 @@ def pack_store(request: PackRequest[V], cluster: Cluster, reporter: Reporter) ->
         # Read the existing store, list the videos that it is to have, and assign them to shards.
         update = _StoreUpdate(request, target, cluster, reporter)
         attributes = update.attributes
+        review.check_recorded_options(request, attributes, reporter)
         stored_videos, stored = update.load_stored()
         listing = update.list_videos(stored_videos, is_rebuilt=not stored.layout.videos)
         layout = ShardLayout(listing.videos, settings, stored.layout.capacities)

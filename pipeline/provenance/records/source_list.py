@@ -129,14 +129,19 @@ class VideoOrigin:
     masks: list[str]
 
 
+def is_from_videos(store: Store) -> bool:
+    """Return whether a store was packed from decoded videos, and so has a source list."""
+    settings = parse_settings(store.attributes, store.url)
+    return isinstance(settings, DecodeSettings) and not store.is_from_arrays
+
+
 def find_origin(store: Store, is_wanted: Callable[[str], bool]) -> VideoOrigin | None:
     """Return the first video of a store whose source path or URL satisfies `is_wanted`.
 
     Returns None if no video does, or if the store was not packed from decoded videos. Raises
     DataError if the store is corrupt.
     """
-    settings = parse_settings(store.attributes, store.url)
-    if store.is_from_arrays or not isinstance(settings, DecodeSettings):
+    if not is_from_videos(store):
         return None
     for video in load_videos(store.url):
         if is_wanted(video.url):

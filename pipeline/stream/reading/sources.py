@@ -11,7 +11,6 @@ switches only if every sample stays the same, bit for bit. Flow vectors exist on
 import logging
 import os
 from collections.abc import Callable, Collection, Sequence
-from contextlib import suppress
 from dataclasses import replace
 from functools import cache
 from typing import Any
@@ -127,9 +126,10 @@ def _open_splits(source: NameOrPath | Store) -> list[tuple[str | None, Reader]]:
     """
     store = source if isinstance(source, Store) else names.find_store(source)
     if store is not None:
-        change = None
-        with suppress(DataError):  # a store is readable even if its list of sources is not
+        try:
             change = changes.find_earliest_change(store, log.warning)
+        except DataError as error:  # a store is readable even if its list of sources is not
+            change = changes.describe_failed_check(store.url, error)
         if change is not None:
             if change.contradicts_folder:
                 raise DataError(str(change))

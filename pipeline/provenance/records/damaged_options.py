@@ -1,0 +1,32 @@
+"""Tell a damaged record of a store's options from an absent one.
+
+The readers of these records return nothing in both cases, so that the store still opens. But an
+update would then drop the option, and for example bring back the videos of `--remove`.
+"""
+
+from collections.abc import Mapping
+from typing import Any
+
+from vsodpipe.provenance.records import (
+    mask_choices,
+    removed_videos,
+    segment_tables,
+    source_arguments,
+    stored_maps,
+)
+
+
+def list_damaged_options(url: str, attributes: Mapping[str, Any]) -> list[str]:
+    """Return the options whose record is in the `attributes` of a store, but cannot be read."""
+    record = attributes.get("packed_from")
+    details = record.get("made") if isinstance(record, dict) else None
+    if not isinstance(details, dict):
+        return []
+    options = (
+        ("sources", source_arguments.RECORD_KEY, source_arguments.read_arguments(url, attributes)),
+        ("--masks", mask_choices.RECORD_KEY, mask_choices.read_choices(url, attributes)),
+        ("--map", stored_maps.RECORD_KEY, stored_maps.read_stored_maps(attributes)),
+        ("--segments", segment_tables.RECORD_KEY, segment_tables.read_tables(url, attributes)),
+        ("--remove", removed_videos.RECORD_KEY, removed_videos.read_removed(attributes)),
+    )
+    return [option for option, key, entries in options if details.get(key) and not entries]
