@@ -17,6 +17,7 @@ from vsodpipe import flows
 from vsodpipe.datasets import catalogue
 from vsodpipe.datasets.catalogue import DatasetFolder, VideoFiles
 from vsodpipe.datasets.discovery import local_videos
+from vsodpipe.datasets.discovery.found import warn_of_conversion
 from vsodpipe.datasets.discovery.search import discover_videos
 from vsodpipe.datasets.engine_options import DEFAULT_ENGINE
 from vsodpipe.flows import Engine, review
@@ -63,6 +64,7 @@ def run(options: JobOptions, reporter: Reporter) -> Outcome:
         # 1. Find the videos.
         root = _locate_for_workers(catalogue.data_root(options.data), options)
         dataset, all_videos = _find_videos(options, root, reporter)
+        warn_of_conversion(dataset.videos, reporter)
 
         # 2. Create the engine. Settings that are left out are those of any existing flow.
         videos = [*dataset.videos, *all_videos]

@@ -16,6 +16,8 @@ Image = NDArray[np.uint8]
 
 RANGE_TOLERANCE = 0.02
 """Allowed overshoot of 0..1, as resizing may produce."""
+MIN_CONTRAST = 32
+"""Levels of 255 that the middle 90 % of a frame's values span, below which it looks flat."""
 
 
 def to_array(value: Any) -> NDArray[Any]:
@@ -65,6 +67,20 @@ def to_rgb(image: Any) -> NDArray[np.uint8]:
     if array.dtype != np.uint8:
         raise DataError(f"image: expected uint8 or floats in 0..1, got {array.dtype}.")
     return np.ascontiguousarray(np.broadcast_to(array, (*array.shape[:2], 3)))
+
+
+def loses_contrast(original: NDArray[Any], converted: Image) -> bool:
+    """Return whether a frame is flat in 8 bits, although the `original` has many more levels."""
+
+    def select_middle(image: NDArray[Any]) -> NDArray[Any]:
+        step = max(1, min(image.shape[:2]) // 128)
+        values = np.sort(image[::step, ::step], axis=None)
+        margin = len(values) // 20
+        return values[margin : len(values) - margin]
+
+    if np.ptp(select_middle(converted)) >= MIN_CONTRAST:
+        return False
+    return len(np.unique(select_middle(original))) > 4 * MIN_CONTRAST
 
 
 def quantise_maps(name: str, maps: NDArray[Any]) -> NDArray[np.uint8]:

@@ -6,6 +6,7 @@ from pathlib import Path
 
 from vsodpipe.datasets import catalogue
 from vsodpipe.datasets.catalogue import DatasetFolder
+from vsodpipe.datasets.discovery.found import warn_of_conversion
 from vsodpipe.datasets.discovery.search import discover_videos
 from vsodpipe.errors import UsageError, counted, shell, unknown
 from vsodpipe.flows import job as flow_job
@@ -28,6 +29,7 @@ def run(options: PredictOptions, reporter: Reporter) -> Outcome:
     """Write saliency maps, and an overlay video, for any videos."""
     device = devices.resolve_device(options.device)
     dataset = _find_videos(options, reporter)
+    warn_of_conversion(dataset.videos, reporter)
     names = options.checkpoint or [default.choose_network(reporter.warn)]
     predictors = networks.load_predictors(names, device, reporter, options)
     jobs = video_maps.make_jobs(dataset.videos, predictors, _parse_forms(options), options)

@@ -16,6 +16,8 @@ from vsodpipe.datasets.discovery.patterns import PatternFile
 from vsodpipe.datasets.file_model import FrameFiles, VideoFiles
 from vsodpipe.datasets.naming import folders
 from vsodpipe.errors import DataError, UsageError
+from vsodpipe.io import conversion_loss
+from vsodpipe.runtime.progress import Reporter
 
 
 @dataclass(frozen=True, slots=True)
@@ -183,3 +185,14 @@ def check_void_applies(void: Sequence[str], videos: Sequence[FoundVideo]) -> Non
             f"--void {void[0]}: there are no mask images. Name them with --masks. In a labelling "
             "tool, call the class __ignore__ instead."
         )
+
+
+def warn_of_conversion(videos: Iterable[FoundVideo | VideoFiles], reporter: Reporter) -> None:
+    """Warn once if `videos` look different as 8-bit RGB, or lose most of their contrast."""
+
+    def choose_file(video: FoundVideo | VideoFiles) -> str | Path:
+        if video.frames:
+            return video.frames[len(video.frames) // 2].img
+        return video.url if isinstance(video, FoundVideo) else str(video.file)
+
+    conversion_loss.warn_of_conversion(((v.name, choose_file(v)) for v in videos), reporter.warn)

@@ -235,11 +235,14 @@ def find_at_paths(
             datasets += find_or_advise(path, reporter)
         else:
             datasets.append(catalogue.find(str(path), path.parent))
+    names_by_range: dict[str, list[str]] = {}
     for dataset in datasets:
         for video in dataset.videos:
             has_pixels = video.frames and not is_empty_file(video.frames[0].img)
-            if has_pixels and (level_note := images.levels(video.frames[0].img)):
-                reporter.say(f"note: {video.name}: the images {level_note}")
+            if has_pixels and (levels := images.levels(video.frames[0].img)):
+                names_by_range.setdefault(str(levels), []).append(video.name)
+    for level_range, names in names_by_range.items():
+        reporter.say(f"note: {few(names)}: the images {level_range}")
     return datasets
 
 

@@ -42,8 +42,8 @@ class LevelRange:
         return self.black > 0 or all(self.white != 2**bits - 1 for bits in BIT_DEPTHS)
 
     def __str__(self) -> str:
-        bits = "" if self.is_stretched else f"use {self.white.bit_length()} of 16 bits: "
-        return f"{bits}{self.black} is black and {self.white} is white"
+        verb = "are stretched" if self.is_stretched else f"use {self.white.bit_length()} of 16 bits"
+        return f"{verb}: {self.black} is black and {self.white} is white"
 
     def to_8_bits(self, image: NDArray[Any]) -> NDArray[np.uint8]:
         """Return the image with levels from 0 to 255; those outside of the range are clipped."""

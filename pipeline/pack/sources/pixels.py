@@ -17,7 +17,7 @@ from vsodpipe.flows.files import STEPS
 from vsodpipe.flows.foreign import vector_check
 from vsodpipe.flows.records.record import is_given
 from vsodpipe.flows.still_frames import StillFrames
-from vsodpipe.io import images
+from vsodpipe.io import conversion_loss, images
 from vsodpipe.manifest import pixels as manifest_pixels
 from vsodpipe.manifest.schema import Split
 from vsodpipe.pack.options import PackOptions
@@ -43,6 +43,11 @@ def warn_of_pixels(source: PackSource[Any], result: PackResult, reporter: Report
         return
     if isinstance(source, FileSource):
         manifest_pixels.warn_of_files(source.listed.split, source.listed.root, reporter)
+        dataset = source.listed
+        if result.computed and dataset.has_local_files:
+            frames = ((v.name, v.frames[len(v.frames) // 2]) for v in dataset.videos)
+            files = ((name, dataset.locate_file(frame.img)) for name, frame in frames)
+            conversion_loss.warn_of_conversion(files, reporter.warn)
     elif "://" not in result.path and result.frames <= manifest.MAX_FRAMES:
         store = Store(result.path)
         (split,) = describe_store(store).manifest.datasets

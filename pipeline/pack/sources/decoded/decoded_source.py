@@ -18,7 +18,7 @@ from typing import NamedTuple
 from vsodpipe import record_files
 from vsodpipe.arrays import get_array
 from vsodpipe.datasets.discovery import locations
-from vsodpipe.datasets.discovery.found import FoundVideo
+from vsodpipe.datasets.discovery.found import FoundVideo, warn_of_conversion
 from vsodpipe.datasets.left_out import report_losses
 from vsodpipe.datasets.masks import cut_outs
 from vsodpipe.datasets.masks.mask_decoding import WHITE_ON_BLACK, MaskEncoding
@@ -144,6 +144,9 @@ class DecodedSource:
             checks.check_reused_names(videos, context.stored, context.reporter)
             checks.report_changes(videos, context.stored, context.reporter)
             checks.warn_of_gaps(videos, context.stored, self._by_url, context.reporter)
+            stored_contents = {video.frames.content for video in context.stored}
+            new_urls = {v.url for v in videos if v.frames.content not in stored_contents}
+            warn_of_conversion((v for v in self.videos if v.url in new_urls), context.reporter)
             context.journal.save_order([redact(video.url) for video in videos])
         listed_urls = {video.url for video in self.videos}
         unlisted_count = sum(video.url not in listed_urls for video in videos)

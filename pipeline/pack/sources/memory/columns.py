@@ -25,7 +25,7 @@ from vsodpipe.datasets import given_flow
 from vsodpipe.datasets.masks.objects import MAX_ID
 from vsodpipe.errors import DataError, UsageError, VsodpipeError
 from vsodpipe.io.files import summarise_error
-from vsodpipe.io.image_arrays import RANGE_TOLERANCE, to_array, to_rgb
+from vsodpipe.io.image_arrays import RANGE_TOLERANCE, loses_contrast, to_array, to_rgb
 from vsodpipe.io.images import natural_key
 from vsodpipe.store.settings import Size
 
@@ -110,6 +110,8 @@ class Column:
     """For `gt` and `object_ids`: the column `ignore`, whose pixels become background."""
     lacks_end: bool = False
     """Whether it is flow with an item for each pair of frames; see `fit_length`."""
+    flat_frames: set[int] = field(default_factory=set, compare=False)
+    """The frames that have lost most of their contrast in 8 bits. Only the first is examined."""
 
     @property
     def is_read_once(self) -> bool:
@@ -309,7 +311,10 @@ class Column:
         has_dimensions = frame.ndim >= 2 and frame.size > 0 and frame.shape[2:] == channels
         has_shape = has_dimensions and size in (None, frame.shape[:2])
         if has_shape and role.name == "image" and _is_in_unit_range(frame):
-            return to_rgb(frame)
+            image = to_rgb(frame)
+            if number == 0 and loses_contrast(frame, image):
+                self.flat_frames.add(number)
+            return image
         if has_shape and _has_valid_values(frame, role.name):
             return frame.astype(np.float32 if self.array.is_vectors else role.dtype, copy=False)
         expected_shape = ", ".join(map(str, (*(size or ("H", "W")), *channels)))

@@ -74,6 +74,8 @@ class MemoryVideo:
     counts: Sequence[ArrayCount] = field(default=(), compare=False)
     may_have_void: bool = field(default=False, compare=False)
     """Whether it has the object `VOID_ID`, and no key `ignore`."""
+    has_lost_contrast: bool = field(default=False, compare=False)
+    """Whether its images are floats in a range that is too narrow for 8 bits."""
 
     @property
     def has_given_ids(self) -> bool:
@@ -245,6 +247,7 @@ def scan_video(
         columns=by_array,
         counts=counts,
         may_have_void=any(void_ids),
+        has_lost_contrast=bool(image_column.flat_frames),
     )
 
 

@@ -17,6 +17,7 @@ from vsodpipe.datasets.left_out import report_losses
 from vsodpipe.errors import DataError, UsageError, few
 from vsodpipe.flows import Engine
 from vsodpipe.io import derived
+from vsodpipe.io.conversion_loss import describe_lost_contrast
 from vsodpipe.manifest import inheritance
 from vsodpipe.manifest.schema import Selection
 from vsodpipe.pack.source import BadVideo, ListContext, Listing, Provenance, SourceSample
@@ -198,8 +199,10 @@ class MemorySource:
         )
 
     def report_videos(self, videos: Sequence[MemoryVideo], reporter: Reporter) -> None:
-        """Warn of what a stride has left out, and of an ID that usually means void."""
+        """Warn of what a stride has left out, of lost contrast, and of an ID that may mean void."""
         report_losses((count for video in videos for count in video.counts), reporter)
+        if names := [video.name for video in videos if video.has_lost_contrast]:
+            reporter.warn(describe_lost_contrast(names))
         if names := [video.name for video in videos if video.may_have_void]:
             reporter.warn(
                 f"{few(names)}: the ID {scan.VOID_ID} is stored as an object. If it means void, "
