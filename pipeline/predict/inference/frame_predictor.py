@@ -135,6 +135,8 @@ class FramePredictor:
     from noise."""
     is_in_training: bool = False
     """Whether the network is trained afterwards; see `eval_mode`."""
+    keeps_bars: bool = False
+    """Whether the network was trained with letterbox bars, so that they are not cropped for it."""
     _returns_probabilities: bool | None = field(default=None, init=False)
     """Whether the network returns probabilities instead of logits; None before the first batch."""
     rates: list[float] = field(default_factory=list, init=False)
