@@ -284,3 +284,31 @@ def test_force_sets_aside_the_segments_of_a_deleted_recording(has_video_column):
     assert list(pack("b")) == ["a", "b"]
     assert list(pack("b", "--force")) == ["b"]
     assert list(map(read_store, list_aside())) == [first]
+
+
+@pytest.mark.parametrize(
+    "command, is_folder, was_stored",
+    [
+        (PACK, False, True),
+        (IMPORT, False, True),
+        (IMPORT, True, True),
+        (IMPORT, False, False),
+        pytest.param(f"{PACK} --engine dis", True, False, marks=pytest.mark.slow),
+        pytest.param(f"{PACK} --segments t.csv", False, True, marks=pytest.mark.slow),
+    ],
+)
+def test_other_content_at_a_removed_path_gets_a_warning(command, is_folder, was_stored):
+    def write(name, seed):
+        write_video(Path("card", name), seed, 2) if is_folder else record(name, seed)
+
+    Path("t.csv").write_text("video,start_frame,end_frame,name\na,0,2,a\nb,0,2,b")
+    write("a", 0), write("b", 1)
+    if was_stored:
+        succeed(command)
+    succeed(f"{command} --remove b")
+    list(map(Path.touch, Path("card").rglob("*")))
+    write("a", 2)  # so that the record is written again
+    assert "stays without" not in succeed(f"{command} --quiet").text
+    write("b", 4)
+    assert "stays without b, although the source has changed" in succeed(f"{command} --quiet").text
+    assert "stays without" not in succeed(f"{command} --remove b").text

@@ -312,7 +312,7 @@ def test_an_update_follows_corrected_and_emptied_labels(server, vsodpipe):
 def test_a_removed_video_is_not_sent_again(server, vsodpipe, masks):
     def pack(*words):
         code, _, err = vsodpipe("pack", *words, "--out", "a.zarr", "--server", server.url)
-        assert code == 0, err
+        assert code == 0 and "has changed since --remove" not in err, err
         return list(Store(f"{server.url}/data/a.zarr").videos)
 
     write_project()

@@ -200,7 +200,7 @@ def read_removed_contents(folder: Path) -> dict[str, RemovedContent]:
 
 def add_removed_contents(folder: Path, contents: Mapping[str, RemovedContent]) -> None:
     """Record the contents of removed videos, until they are imported again."""
-    if contents:
+    if contents and is_imported(folder):
         record = read_json(folder / record_files.IMPORT, "Import the dataset again.")
         contents = {**read_removed_contents(folder), **contents}
         record[_REMOVED_KEY] = {name: asdict(content) for name, content in contents.items()}

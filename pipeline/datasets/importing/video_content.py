@@ -6,10 +6,23 @@ from contextlib import suppress
 from pathlib import Path
 
 from vsodpipe import record_files
+from vsodpipe.datasets.discovery.found import FoundVideo
 from vsodpipe.datasets.naming import folders
 from vsodpipe.errors import DataError
 from vsodpipe.io import derived
 from vsodpipe.io.fingerprints import compute_digests, compute_fingerprints
+
+
+def list_source_files(video: FoundVideo) -> list[Path]:
+    """Return the images of a video, or else its video file."""
+    return [frame.img for frame in video.frames] or [video.path]
+
+
+def lacks_digest(video: FoundVideo, digest: str) -> bool:
+    """Return whether no source file of a video has this `digest`; False if that is unknown."""
+    with suppress(DataError):
+        return bool(digest) and digest not in compute_digests(list_source_files(video))
+    return False
 
 
 def digest_sample(files: Sequence[Path]) -> str:

@@ -1,8 +1,9 @@
 """Keep the videos of an earlier `pack --remove` out of a store, as `import` does."""
 
-from collections.abc import Collection
+from collections.abc import Callable, Collection
 from typing import Any
 
+from vsodpipe.datasets.removal import describe_changed
 from vsodpipe.errors import few
 from vsodpipe.pack.source import ListContext
 from vsodpipe.provenance.records.removed_videos import RemovedVideo
@@ -14,10 +15,12 @@ def keep_out(
     remedy: str,
     *,
     is_alone: bool = False,
+    has_changed: Callable[[RemovedVideo], bool] = lambda _: False,
 ) -> set[RemovedVideo]:
     """Return those of the removed `videos` of a source that stay out, and tell the user.
 
-    They return with `--force`, and if the command names no other video (`is_alone`).
+    They return with `--force`, and if the command names no other video (`is_alone`). A changed
+    source may be an edit or another recording, so its video stays out with a warning.
     """
     if not videos:
         return set()
@@ -25,8 +28,11 @@ def keep_out(
     if context.is_forced or is_alone:
         context.reporter.say(f"note: the store gets back {names}, which --remove had taken out")
         return set()
-    context.reporter.say(
-        f"note: the store stays without {names}, even if the frames are new. "
-        f"To undo a --remove, {remedy}."
-    )
+    if changed := set(filter(has_changed, videos)):
+        context.reporter.warn(describe_changed("the store", [v.name for v in changed], remedy))
+    if others := sorted(video.name for video in videos if video not in changed):
+        context.reporter.say(
+            f"note: the store stays without {few(others)}, even if the frames are new. "
+            f"To undo a --remove, {remedy}."
+        )
     return set(videos)

@@ -1,7 +1,7 @@
 """What a store remembers of `pack --remove`: the videos that stay out of later updates."""
 
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Any
 
 from pydantic import TypeAdapter, ValidationError
@@ -15,6 +15,10 @@ class RemovedVideo:
     name: str
     url: str = ""
     """The file or folder of a decoded video, or of a segment's recording; without passwords."""
+    stamp: str = field(default="", compare=False)
+    """The stamp of that file or folder when it was last scanned; empty if unknown."""
+    content: str = field(default="", compare=False)
+    """The hash of its frames at that time."""
 
 
 def read_removed(attributes: Mapping[str, Any]) -> list[RemovedVideo]:

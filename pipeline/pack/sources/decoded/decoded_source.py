@@ -43,7 +43,11 @@ from vsodpipe.pack.sources.decoded import (
 )
 from vsodpipe.pack.sources.decoded.credentials import Credentials, redact_video
 from vsodpipe.pack.sources.decoded.label_reading import MaskSettings
-from vsodpipe.pack.sources.decoded.recordings import locate_recordings
+from vsodpipe.pack.sources.decoded.recordings import (
+    describe_removed,
+    has_other_content,
+    locate_recordings,
+)
 from vsodpipe.pack.sources.kept_out import keep_out
 from vsodpipe.pack.writer.rows import ReadContext, RowReader
 from vsodpipe.provenance.records import source_list
@@ -163,9 +167,7 @@ class DecodedSource:
             checks.check_related(self.default_url, scanned_videos, context.stored)
         videos = self._merge_with_stored(scanned_videos, skipped, context)
         # Only now do the new videos have their names.
-        removed |= {
-            RemovedVideo(v.name, redact(v.url)) for v in videos if context.is_removed(v.name)
-        }
+        removed |= {describe_removed(v) for v in videos if context.is_removed(v.name)}
         videos = [video for video in videos if not context.is_removed(video.name)]
         if context.is_rebuilt:
             videos = self._rescan_unlisted(videos, context)
@@ -175,14 +177,20 @@ class DecodedSource:
 
     def _list_removed(self, context: ListContext[ScannedVideo]) -> set[RemovedVideo]:
         """Return the videos that this command removes from the store, and those that stay out."""
-        stored = (RemovedVideo(video.name, redact(video.url)) for video in context.stored)
+        stored = map(describe_removed, context.stored)
         removed = {v for v in (*stored, *context.removed_earlier) if context.is_removed(v.name)}
         named_urls = {redact(video.url) for video in self.videos}
         named = {video for video in context.removed_earlier if video.url in named_urls} - removed
         is_alone = named_urls <= {video.url for video in named}
         remedy = "pack that video alone into the store, or add --force"
-        staying_out = keep_out(named, context, remedy, is_alone=is_alone)
+        staying_out = keep_out(
+            named, context, remedy, is_alone=is_alone, has_changed=self._has_changed
+        )
         return removed | staying_out | (set(context.removed_earlier) - named)
+
+    def _has_changed(self, removed: RemovedVideo) -> bool:
+        source = self._by_url.get(self._credentials.restore_url(removed.url))
+        return source is not None and has_other_content(source, removed)
 
     def _merge_with_stored(
         self,

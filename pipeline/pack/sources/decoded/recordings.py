@@ -14,6 +14,7 @@ from vsodpipe.datasets.discovery import locations
 from vsodpipe.datasets.discovery.found import FoundVideo
 from vsodpipe.errors import DataError, RefusedError
 from vsodpipe.io.fingerprints import compute_fingerprints
+from vsodpipe.provenance.records.removed_videos import RemovedVideo
 from vsodpipe.provenance.records.scanned import ScannedVideo, compress, decompress
 from vsodpipe.provenance.source_checksums import hash_file
 from vsodpipe.redaction import redact
@@ -27,6 +28,26 @@ def has_unchanged_source(video: ScannedVideo) -> bool:
             return compute_fingerprints([files]) == [video.frames.content]
         stamp = locations.read_stamp(video.url)
         return stamp == video.stamp or _hash_video(video.url, stamp) == video.frames.content
+    return False
+
+
+def describe_removed(video: ScannedVideo) -> RemovedVideo:
+    """Return what a store remembers of a video that `--remove` takes out."""
+    return RemovedVideo(video.name, redact(video.url), video.stamp, video.frames.content)
+
+
+def has_other_content(source: FoundVideo, removed: RemovedVideo) -> bool:
+    """Return whether a recording is known to differ from the one that was `removed` at its path."""
+    if not removed.stamp or source.stamp == removed.stamp:
+        return False
+    with suppress(DataError, RefusedError):
+        files = [str(frame.img) for frame in source.frames] or [source.url]
+        stamps = list(map(locations.read_stamp, files))
+        if any(stamp.startswith("0 ") for stamp in stamps):  # a server has got only the names
+            return False
+        if source.frames:  # the stamp of a folder is the fingerprint of its images
+            return True
+        return stamps != [removed.stamp] and _hash_video(source.url, stamps[0]) != removed.content
     return False
 
 

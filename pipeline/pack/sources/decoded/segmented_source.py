@@ -162,11 +162,12 @@ class SegmentedSource(WatchedSource):
     ) -> set[RemovedVideo]:
         """Return the videos that stay out. A segment is forgotten once its row is gone."""
         rows = {RemovedVideo(entry.row.name, redact(entry.url)) for entry in assigned}
-        stored = {RemovedVideo(video.name, redact(video.url)) for video in context.stored}
-        removed = {video for video in rows | stored if context.is_removed(video.name)}
-        earlier = rows.intersection(context.removed_earlier) - removed
+        stored = set(map(recordings.describe_removed, context.stored))
+        earlier = {video for video in context.removed_earlier if video in rows}
+        # A set keeps the first of equal videos, and a row does not know its content.
+        removed = {v for v in (*stored, *earlier, *rows) if context.is_removed(v.name)}
         remedy = "give the row another name, or add --force"
-        removed |= keep_out(earlier, context, remedy)
+        removed |= keep_out(earlier - removed, context, remedy, has_changed=self._has_changed)
         described = set(map(redact, described_urls))
         without_row = set(context.removed_earlier) - rows
         removed |= {video for video in without_row if video.url not in described}
