@@ -35,6 +35,6 @@ class StillFrames:
         videos = f" (in {few(sorted(self.videos))})" if self.videos else ""
         return (
             f"{self.still} of {self.computed} frames have less than {MIN_MOTION:g} px of motion"
-            f"{videos}. They are still or repeated, so their flow images mostly show noise. "
+            f"{videos}. Flow images of still or repeated frames mostly show noise. "
             f"{remedy}"
         )

@@ -40,10 +40,10 @@ def write_store(
 ) -> dict[str, Any]:
     """Write frames to a store, or add and update videos in a store that this function wrote.
 
-    The store changes only once all frames are checked. They are read in the calling thread. A value
-    with an index is read a second time if the store lacks it, and an interrupted call resumes.
-    Arrays of zarr, HDF5 and dask are read by chunk, with at most 256 MB for each key. A key
-    replaces all its stored frames of that video. Hard cuts are detected, and clips do not cross
+    The store changes only once all frames are checked. They are read in the calling thread. An
+    array is read once to detect changes, and again if it has to be written. An interrupted call
+    resumes. Arrays of zarr, HDF5 and dask are read by chunk, with at most 256 MB for each key. A
+    key replaces all its stored frames of that video. Hard cuts are detected, and clips do not cross
     them.
 
     The frames of iterators are resized and compressed as they arrive, and wait in a temporary file

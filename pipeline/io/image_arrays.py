@@ -78,9 +78,10 @@ def loses_contrast(original: NDArray[Any], converted: Image) -> bool:
         margin = len(values) // 20
         return values[margin : len(values) - margin]
 
-    if np.ptp(select_middle(converted)) >= MIN_CONTRAST:
+    levels = int(np.ptp(select_middle(converted))) + 1
+    if levels > MIN_CONTRAST:
         return False
-    return len(np.unique(select_middle(original))) > 4 * MIN_CONTRAST
+    return len(np.unique(select_middle(original))) > max(8, 4 * levels)
 
 
 def quantise_maps(name: str, maps: NDArray[Any]) -> NDArray[np.uint8]:

@@ -209,8 +209,8 @@ class Predictor(FramePredictor):
         """Yield the saliency map of each frame: float32 (H, W) in 0..1, at the size of the frame.
 
         Args:
-            video: A file, a folder of frames, or frames in memory, as `read_frames` takes them. A
-                static camera is only recognised if they can be read twice, so not from a generator.
+            video: A file, a folder of frames, or frames in memory, as `read_frames` takes them.
+                For a static camera, pass no generator: background subtraction reads a video twice.
 
         Yields:
             The saliency map of each frame.

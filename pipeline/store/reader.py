@@ -129,7 +129,7 @@ class Store(StoreTables):
 
     Attributes:
         videos: The names of the videos.
-        arrays: A mapping whose keys are the names of the arrays, such as `img`, `gt` and `flow`.
+        arrays: The names of the arrays, such as `img`, `gt` and `flow`.
 
     Raises:
         DataError: If `url` is not a store, or is damaged or incomplete.

@@ -85,7 +85,8 @@ class VideoDataset(Dataset[Any]):
             (T, 1 or 3, H, W). A frame without such a map has zeros, and is False in
             `has_object_ids`, and so on, (T,).
         flow: "images" for the colour image, "vectors" for (T, 2, H, W), (u, v) in pixels, or "both"
-            for the image, and the vectors as `flow_vectors`. Vectors need a store.
+            for the image, and the vectors as `flow_vectors`. Vectors need a store. "picture" and
+            "raw" are older names of the first two.
         direction: "both" adds `flow_backward`, the flow to the previous frame, in the form of
             `flow`; with flow="both", also `flow_backward_vectors`. It needs a store of
             `pack --direction both`.
@@ -102,11 +103,11 @@ class VideoDataset(Dataset[Any]):
         compose_flow: With a `frame_step` above 1, whether flow leads to the next frame of the clip.
             By default, vectors are composed from the stored steps; images cannot be, and a warning
             says so. False gives the stored flow. With `clip_sampler` and in `read`, the stored flow
-            is the default. With True, only the last frame keeps it, and a step back in time needs
-            a store with both directions.
+            is the default. True composes there too, except for the last frame of the clip. A step
+            back in time then needs a store with both directions.
         weighted: Whether the weights of a manifest apply to a mixture of training datasets. Each
-            sample of a dataset with weight 3 then has three indices. The indices for a fraction,
-            as in 0.5, give random samples of that dataset.
+            sample of a dataset with weight 3 then has three indices. With weight 0.5, a dataset has
+            half as many indices as samples, and each index gives a random sample.
         normalize_flow: Whether `v2.Normalize` in `transform` normalises flow images like the
             frames. By default they stay in 0..1, and a warning says so. Vectors never change.
         as_tuple: Give each sample as a tuple of these keys, such as ("img", "flow", "gt"), and not
@@ -146,8 +147,8 @@ class VideoDataset(Dataset[Any]):
         under 2 % of the frame, and rotations of flow by under 15 degrees. If a transform cannot be
         checked, a warning says so.
 
-        The `fill` of a v2 transform applies to maps; in a dict by type, its entry "others" does to
-        those that are no masks or labels. Flow is always filled with no motion.
+        The `fill` of a v2 transform applies to maps. If it is a dict by type, `fill["others"]`
+        applies to maps other than masks and labels. Flow is always filled with no motion.
 
     Examples:
         >>> import vsodpipe as vp
@@ -349,8 +350,8 @@ class VideoDataset(Dataset[Any]):
         Args:
             video: One of `videos`; the name of the dataset may be left out.
             frames: Indices in the video, in any order and with repeats, or a slice; by default all.
-            **earlier_form: `indices` of samples, here or in place of `video`, give these samples as
-                a list of batches before the transform. Loaders call this form.
+            **earlier_form: Only for older programs: `read(indices)` returns the samples with these
+                indices as a list of batches, before the transform.
 
         Returns:
             A sample with tensors (T, ...), `frame_index` (T,) and the list `frame_names`.

@@ -6,8 +6,9 @@ baseline is no candidate for `best.pt`.
 
 from collections.abc import Sequence
 
+from vsodpipe.errors import few, shell
 from vsodpipe.models import checkpoint
-from vsodpipe.models.provenance import read_run_json
+from vsodpipe.models.provenance import INIT_STAGE, read_run_json
 from vsodpipe.train import run_folder, validate
 from vsodpipe.train.settings import StageRun
 from vsodpipe.train.state import TrainState
@@ -20,6 +21,18 @@ def validate_initial_weights(run: StageRun, state: TrainState) -> None:
         metrics = validate.compute_metrics(job, state, run.data.validation, run.reporter.say)
         run.reporter.say(f"before training: {validate.format_metrics(metrics)}")
         run_folder.record_initial_metrics(job, metrics)
+        _warn_of_seen_videos(run)
+
+
+def _warn_of_seen_videos(run: StageRun) -> None:
+    seen = run.provenance.get("trained_on", {}).get(INIT_STAGE, {}).values()
+    fingerprints = {fingerprint for videos in seen for fingerprint in videos.values()} - {None}
+    validated = run.provenance.get("validated_on", {}).get(run.stage.name, {}).values()
+    if names := [name for videos in validated for name in videos if videos[name] in fingerprints]:
+        run.reporter.warn(
+            f"the initial weights were trained on the validation videos {few(names)}, so the "
+            "metrics before and after training are optimistic. Validate on other videos."
+        )
 
 
 def report_gain(stage_runs: Sequence[StageRun], index: int, state: TrainState) -> None:
@@ -40,12 +53,12 @@ def report_gain(stage_runs: Sequence[StageRun], index: int, state: TrainState) -
         f"{state.best_metric:.3f} after the best epoch"
     )
     if not validate.is_better(run.stage, {metric: state.best_metric}, initial_metrics[metric]):
-        warning = (
+        initial = run.job.init[0] if run.job.init else stage_runs[0].stage.pretrained
+        run.reporter.warn(
             f"stage {run.stage.name}: no epoch beats the initial weights on the validation data. "
-            "Keep those weights for such videos, annotate more videos, or start a run with "
-            f"--set optim.lr={run.stage.optim.lr / 10:g}"
+            "Annotate frames of more videos, or predict such videos with "
+            f"{shell('--checkpoint', initial)}"
         )
-        run.reporter.warn(run.job.add_stage_options(warning))
 
 
 def _list_validation_videos(run: StageRun) -> set[tuple[str, str]]:

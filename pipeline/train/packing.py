@@ -362,7 +362,13 @@ def _require_store(stage_store: StageStore) -> Store:
         manifest_store = choice.refused[0].store
         if manifest_store:
             return manifest_store  # the reader will report which array is missing
-    return stage_store.provide(remedies.require_store(choice, stage_store.dataset))
+    dataset = stage_store.dataset
+    takes_vectors = stage_store.data.needs_vectors and not dataset.split.is_still
+    if takes_vectors and choice.store is None and not choice.refused:
+        raise DataError(
+            f"{dataset.name}: has no store with flow vectors. {remedies.propose_vectors(dataset)}"
+        )
+    return stage_store.provide(remedies.require_store(choice, dataset))
 
 
 def _provide_both_directions(stage_store: StageStore) -> Store:

@@ -19,7 +19,7 @@ from vsodpipe.io.files import shorten_location
 from vsodpipe.manifest import mask_encodings
 from vsodpipe.manifest.mask_encodings import sample_annotated_frames
 from vsodpipe.models import choose, data_hooks
-from vsodpipe.models.optimisers import find_group, find_group_module
+from vsodpipe.models.optimisers import SCHEDULES, find_group, find_group_module
 from vsodpipe.models.provenance import TrainingProvenance
 from vsodpipe.models.recipe import Data, Optim, Stage
 from vsodpipe.provenance import changes
@@ -224,6 +224,18 @@ def propose_fine_tuning(job: Job, data: StageData, reporter: Reporter) -> None:
 
 
 def review_schedule(run: StageRun) -> None:
+    """Say what is wrong with the schedule of a stage, before any stage starts."""
+    optim = run.stage.optim
+    if optim.min_lr > optim.lr and SCHEDULES[optim.schedule].uses_min_lr:
+        warning = (
+            f"stage {run.stage.name}: the learning rate rises from {optim.lr:g} to its min_lr of "
+            f"{optim.min_lr:g}. For a decay, start a run with --set optim.min_lr={optim.lr / 100:g}"
+        )
+        run.reporter.warn(run.job.add_stage_options(warning))
+    _review_length(run)
+
+
+def _review_length(run: StageRun) -> None:
     """Say if a stage is too short for its warm-up, its moving average or its `min_steps`."""
     stage = run.stage
     steps = run.clips.steps() * stage.epochs

@@ -109,7 +109,7 @@ def compute_metrics(
     if warn and all(row.get("is_empty") for rows in by_dataset.values() for row in rows):
         warn(
             f"stage {state.stage.name}: all predictions on the validation data are empty. Check "
-            "that the training masks show the objects, or train for more epochs."
+            "that the training masks show the objects, or train for more steps."
         )
     return _average_rows([_average_rows(rows) for rows in by_dataset.values()])
 

@@ -179,6 +179,7 @@ def test_the_range_of_deep_images_is_said(
     ("argument", "other", "file"),
     [
         ("all", "cat/0.png", "thermal/0.png"),
+        ("all", "cat/0.png", "thermal/dog/0.png"),
         ("all", "0.png", "ir/0.png"),
         ("all", "day/a.mp4", "depth/b.mp4"),
         ("all", "a.mp4", "mask.mp4"),

@@ -40,6 +40,7 @@ def describe(file):
         (HIDDEN * (OPACITY[..., None] > 0), ""),
         (np.dstack([RGB, OPACITY | 255]), ""),
         (HOT_SPOT, "contrast"),
+        (np.where(HOT_SPOT > 9000, HOT_SPOT, 7000 + THERMAL % 40), "contrast"),
         (THERMAL, ""),
         (0 * THERMAL, ""),
     ],

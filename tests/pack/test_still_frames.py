@@ -36,9 +36,9 @@ def pack(form, **options):
 )
 def test_repeated_frames_get_one_warning_whose_remedy_works(form, remedy, capsys):
     pack(form)
-    assert (
-        capsys.readouterr().err.count("2 of 8 frames have less than 1 px of motion (in cat)") == 1
-    )
+    said = capsys.readouterr().err
+    assert said.count("2 of 8 frames have less than 1 px of motion (in cat)") == 1
+    assert ("Write all videos again" in said) == (form != "files")
     pack(form, force=True, **remedy)
     assert "px of motion" not in capsys.readouterr().err
 

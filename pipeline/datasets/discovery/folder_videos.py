@@ -156,14 +156,20 @@ def _report_ignored(
 
 def report_reserved_names(skipped: Collection[Path], reporter: Reporter) -> None:
     """Name those `skipped` paths that would be videos, were they not called like masks or maps."""
-    videos = [
-        str(path)
-        for path in sorted(skipped)
-        if ".vsod." not in path.name and not folders.has_record(path)
-        if path.suffix.lower() in images.VIDEO_SUFFIXES
-        or folders.find_frame_folder(path)
-        or _list_video_files(path)
-    ]
+
+    def is_video(path: Path) -> bool:
+        if ".vsod." in path.name or folders.has_record(path):
+            return False
+        return path.suffix.lower() in images.VIDEO_SUFFIXES or bool(folders.find_frame_folder(path))
+
+    def holds_videos(path: Path) -> bool:
+        if ".vsod." in path.name or not folders.is_folder(path) or folders.has_record(path):
+            return False
+        if folders.guess_kind(path) in ("gt", "flow"):  # these have a subfolder for each video
+            return bool(_list_video_files(path))
+        return any(map(is_video, folders.list_entries(path)))
+
+    videos = [str(path) for path in sorted(skipped) if is_video(path) or holds_videos(path)]
     if videos:
         reporter.say(
             f"note: left out of the videos, since such names stand for masks, flow or maps: "

@@ -193,6 +193,11 @@ class MaskFinder:
         message = f"{video.name}: taking the masks in {redact(origin)}"
         if has_other_name and "://" in video.url:  # the videos beside it are unknown
             self._reporter.warn(f"{message}, although that folder has another name.")
+        elif has_other_name and self._request.source is None:
+            self._reporter.warn(
+                f"{message}, although that folder has another name. If they belong to another "
+                "video, move that video's masks elsewhere, and run again with --force."
+            )
         elif has_other_name or is_found_above:
             self._reporter.say(f"note: {message}")
 

@@ -80,7 +80,9 @@ def warn_of_still_frames(
     if still_frames.still:
         fewer_frames = "a lower --fps" if options.fps else "a larger --stride"
         vectors = "" if options.network else ", or with --flow vectors if your network takes them"
-        remedy = f"Run again with --force, and with {fewer_frames} to skip frames{vectors}."
+        # With force, `write_store` keeps only the videos of that call.
+        again = "Write all videos again" if isinstance(source, MemorySource) else "Run again"
+        remedy = f"{again} with --force, and with {fewer_frames} to skip frames{vectors}."
         reporter.warn(still_frames.format_warning(remedy))
 
 

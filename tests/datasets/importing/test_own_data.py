@@ -239,7 +239,8 @@ def test_masks_that_may_be_of_another_video_are_named(
     write_masks(tmp_path / masks, write_file(tmp_path / video, 1, 2), [0, 1])
     import_own("mine", [str(tmp_path / video)], tmp_path / "data", Reporter())
     said = " ".join(capsys.readouterr().err.split())
-    assert f"note: surf: taking the masks in {tmp_path / masks}" in said
+    level = "note" if masks == "masks" else "warning"  # for a folder with another name
+    assert f"{level}: surf: taking the masks in {tmp_path / masks}" in said
 
 
 @pytest.mark.parametrize(

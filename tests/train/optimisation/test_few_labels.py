@@ -11,7 +11,7 @@ import torch
 
 from helpers import small_job
 from vsodpipe import models
-from vsodpipe.errors import UsageError
+from vsodpipe.errors import DataError, UsageError
 from vsodpipe.models import checkpoint, choose, recipe
 from vsodpipe.report.runs import read_curves
 from vsodpipe.runtime.progress import Reporter
@@ -142,6 +142,7 @@ def test_repeats_add_no_validation_and_reach_the_learning_rate(source, tmp_path)
         (["optim.warmup_steps=4"], "--set optim.warmup_steps=0"),
         (["ema=0.99", "ema_from_start=true"], "--set ema_from_start=false"),
         (["min_steps=6", "steps_per_epoch=2"], "--set steps_per_epoch=0 --set min_steps=6"),
+        (["optim.min_lr=0.02"], "--set optim.min_lr=0.0001"),
         (["min_steps=0"], "--set min_steps=5"),
     ],
 )
@@ -151,7 +152,7 @@ def test_a_short_run_names_the_setting_that_helps(source, tmp_path, monkeypatch,
     changes = ["min_steps=1", *changes]
     assert advice in "".join(train(make_job(source, tmp_path, *changes)))
     advised = make_job(source, tmp_path / "again", *changes, *advice.split()[1::2])
-    assert "has only" not in "".join(train(advised))
+    assert "tart a run with" not in "".join(train(advised))
 
 
 @pytest.mark.parametrize(
@@ -196,3 +197,16 @@ def test_the_first_validation_changes_no_training(source, tmp_path, monkeypatch)
     shutil.rmtree(job.run)
     train(replace(job, stages=(recipe.override(job.stages[0], ["validate.split=none"]),)))
     torch.testing.assert_close(checkpoint.read(job.last, None).state_dict, validated)
+
+
+def test_a_second_round_warns_of_validation_videos_that_the_first_has_seen(source, tmp_path):
+    train(first := make_job(source, tmp_path, "steps_per_epoch=1"))
+    for split in ("train", "TINY_test"):
+        job = make_job(source, tmp_path / split, "steps_per_epoch=1", f"validate.split={split}")
+        _, warned = train(replace(job, init=(first.run,)))
+        assert ("were trained on the validation videos" in warned) == (split == "train")
+
+
+def test_a_missing_store_is_asked_for_with_its_vectors(source, tmp_path):
+    with pytest.raises(DataError, match=r"--format vectors.* --flow both"):
+        train(make_job(source, tmp_path, "data.source=store", "data.flow=vectors"))
