@@ -8,7 +8,7 @@ import numpy as np
 import pytest
 
 from helpers.videos import SIZE, SPEEDS, render_shot
-from vsodpipe import VideoDataset
+from vsodpipe import VideoDataset, record_files
 from vsodpipe.datasets.discovery import local_videos
 from vsodpipe.flows.colour import flow_to_picture
 from vsodpipe.resolve.names import open_source
@@ -154,6 +154,8 @@ def test_a_cut_moves_to_the_next_listed_frame(run):
     Path("train.txt").write_text("".join(f"cat/RGB/{n}.png\n" for n in range(0, 14, 2)))
     run("flow train.txt --engine dis")
     assert read_split().videos[0].cuts == (4,)
+    Path("cat/RGB", record_files.INHERITED).write_text('{"cuts": ["4"]}')
+    assert read_split().videos[0].cuts == (2, 4), "the cuts of an export stay beside those of flow"
 
 
 def test_flow_of_another_program_is_found():

@@ -285,9 +285,13 @@ def test_a_network_that_was_trained_with_bars_gets_them_beside_others(capsys):
     assert "not cropped" not in capsys.readouterr().err
 
 
-@pytest.mark.parametrize(("plain_videos", "expected"), [(3, True), (4, False)])
-def test_a_quarter_of_the_training_videos_make_bars_common(plain_videos, expected):
-    videos = [*[FRAMES] * plain_videos, add_bars(FRAMES)]
+@pytest.mark.parametrize(
+    ("plain_videos", "videos_with_bars", "expected"), [(3, 1, True), (4, 1, False), (24, 8, True)]
+)
+def test_a_quarter_of_the_training_videos_make_bars_common(
+    plain_videos, videos_with_bars, expected
+):
+    videos = [*[FRAMES] * plain_videos, *[add_bars(FRAMES)] * videos_with_bars]
     reader = SimpleNamespace(
         videos=videos, frames=videos.__getitem__, read=lambda video, frame, _: videos[video][frame]
     )

@@ -61,16 +61,20 @@ def test_values_that_cannot_be_void_are_refused(tmp_path, name, kind, reading, m
         mask_survey.survey_masks([save_label(tmp_path / name, kind)], reading=reading)
 
 
-def test_a_void_margin_scores_like_a_crop():
+@pytest.mark.parametrize("protocol", ["pysod", "a2s"])
+def test_a_void_margin_scores_like_a_crop(protocol):
     gt, void = LABEL == 1, LABEL == 2
     noise = np.random.default_rng(0).integers(0, 60, LABEL.shape)
     saliency = (np.roll(gt, 2, 1) * 150 + noise + 20).astype(np.uint8)
     saliency[:3], saliency[-3:] = 255, 0
-    scores = vp.Scores("pysod", skip_void=True)
+    scores = vp.Scores(protocol, skip_void=True)
     voids = np.stack([void, np.ones_like(void)])  # the second leaves no frame
     scores.update(np.stack([saliency, 255 - saliency]), np.stack([LABEL > 0, gt]), ignore=voids)
-    frame = reference_metrics.measure_frame(saliency[3:-3, 4:-4], gt[3:-3, 4:-4], "pysod")
-    expected = reference_metrics.summarise_curves(frame)
+    crops = saliency[3:-3, 4:-4], gt[3:-3, 4:-4]
+    crop_scores = vp.Scores(protocol)  # for the metrics of a2s that the reference lacks
+    crop_scores.update(*crops)
+    assert scores.compute() == pytest.approx(crop_scores.compute(), abs=1e-6, nan_ok=True)
+    expected = reference_metrics.summarise_curves(reference_metrics.measure_frame(*crops, protocol))
     assert {key: scores.compute()[key] for key in expected} == pytest.approx(expected, abs=1e-6)
     with pytest.raises(UsageError, match="pass the void pixels"):
         scores.update(saliency, gt)

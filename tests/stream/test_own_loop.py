@@ -97,8 +97,13 @@ def test_weights_of_the_manifest_count(source, weight, count, kind):
         assert videos == {"TINY_train/ball": 5, "TINY_train/cube": 4, "TINY_test/dice": count}
         frames |= set(samples)
     assert len(frames) == 14, "a fraction must be another one in each epoch"
+
+
+@pytest.mark.parametrize("split, count", [("train", 24), ("val", 14), ("test", 14)])
+def test_only_training_data_is_weighted(source, split, count):
+    file = write_mixture(source, 3, split)
+    assert len(VideoDataset(file)) == count
     assert len(VideoDataset(file, weighted=False)) == 14
-    assert len(VideoDataset(write_mixture(source, weight, "val"))) == 14
 
 
 @pytest.mark.parametrize("model", ["dbsnet", "dpa"])

@@ -29,8 +29,9 @@ def train(source, run, *changes):
 
 def train_plainly(network, batches):
     groups = [
-        {"params": [p for p in network.parameters() if p.ndim > 1], "weight_decay": 0.5},
-        {"params": [p for p in network.parameters() if p.ndim == 1], "weight_decay": 0},
+        {"params": [parameter], "weight_decay": decay, "first_step": first_step}
+        for layer, first_step in ((network.body, 4), (network.head, 0))
+        for parameter, decay in ((layer.weight, 0.5), (layer.bias, 0))
     ]
     optimiser = torch.optim.AdamW(groups)
     average = deepcopy(network.state_dict())
@@ -39,7 +40,7 @@ def train_plainly(network, batches):
         cosine = (1 + math.cos(math.pi * step / (len(batches) - 1))) / 2
         rates.append(min(1, (step + 1) / 3) * (0.01 + 0.09 * cosine))
         for group in optimiser.param_groups:
-            group["lr"] = rates[-1]
+            group["lr"] = rates[-1] if step >= group["first_step"] else 0
         optimiser.zero_grad()
         logits = network(batch["img"], batch["flow"])["saliency"]
         loss = F.binary_cross_entropy_with_logits(logits, batch["gt"])
@@ -63,6 +64,7 @@ def test_train_equals_a_plain_loop(source, tmp_path, monkeypatch):
 
     monkeypatch.setattr(epoch_loop, "train_step", note_batch)
     optim = ("lr=0.1", "min_lr=0.01", "warmup_steps=2", "clip_norm=0.3", "weight_decay=0.5")
+    optim += ("groups={body={from_epoch=1}}",)
     changes = ("accumulate=2", "ema=0.35", *(f"optim.{change}" for change in optim))
     weights, events = train(source, tmp_path / "run", *changes)
     keys = [key for batch in batches for key in batch["key"]]

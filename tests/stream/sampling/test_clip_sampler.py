@@ -8,6 +8,7 @@ from pathlib import Path
 import cv2
 import numpy as np
 import pytest
+import torch
 from torch.utils.data import DataLoader
 from torchvision.transforms import v2
 
@@ -216,14 +217,16 @@ def test_still_images_mix_with_videos(mixture, caplog):
     assert batch["object_ids"][0].sum() == 3 * 64
 
 
-def test_read_gives_a_transform_of_frames_one_frame_at_a_time(mixture):
+@pytest.mark.parametrize("dtype", [torch.float32, torch.uint8])
+def test_read_gives_a_transform_of_frames_one_frame_at_a_time(mixture, dtype):
     def crop(sample):
         assert sample["img"].ndim == 3
         return v2.RandomCrop(8)(sample)
 
-    dataset = vp.VideoDataset("TINY_train", transform=crop)
+    dataset = vp.VideoDataset("TINY_train", transform=crop, dtype=dtype)
     clip = dataset.read(dataset.videos[0], [1, 0, 1])
     assert clip["img"].shape == (3, 3, 8, 8) and clip["img"][0].equal(clip["img"][2])
+    assert clip["img"].dtype == dtype
 
 
 @pytest.mark.parametrize(

@@ -15,8 +15,8 @@ from vsodpipe.errors import DataError, UsageError
 from vsodpipe.models import checkpoint, choose, recipe
 from vsodpipe.report.runs import read_curves
 from vsodpipe.runtime.progress import Reporter
+from vsodpipe.train import epoch_loop, stage_data, validate
 from vsodpipe.train import job as train_job
-from vsodpipe.train import stage_data, validate
 from vsodpipe.train.a2s import chain, chain_recipes
 
 FORMER_WARMUPS = {
@@ -164,10 +164,13 @@ def test_a_resumed_run_ends_with_both_scores(
 ):
     changes = ("validate.split=TINY_test", f"validate.metric={metric}", "steps_per_epoch=1")
     job = make_job(source, tmp_path, "epochs=2", *changes, bias=0)
-    scores = [{metric: start}, {metric: 0.6}, KeyboardInterrupt, {metric: 0.4}]
+    scores = [{metric: start}, KeyboardInterrupt, {metric: 0.6}, KeyboardInterrupt, {metric: 0.4}]
     monkeypatch.setattr(validate, "compute_metrics", Mock(side_effect=scores))
-    with pytest.raises(KeyboardInterrupt):
+    with monkeypatch.context() as patch, pytest.raises(KeyboardInterrupt):
+        patch.setattr(epoch_loop, "SAVE_SECONDS", -1)  # saves within the first epoch
         train(job)
+    with pytest.raises(KeyboardInterrupt):
+        train(job, resume=True)
     said, warned = train(job, resume=True)
     assert said.endswith(f"{metric} {start:.3f} before training, {best:.3f} after the best epoch")
     assert ("no epoch beats" not in warned) == has_helped

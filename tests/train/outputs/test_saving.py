@@ -184,6 +184,17 @@ def test_the_provenance_of_a_run_on_files(interrupted):
     assert {key: note[key] for key in expected} == expected
 
 
+def test_the_data_of_the_last_stage_decides_whether_bars_are_kept(job, quiet, monkeypatch):
+    monkeypatch.setattr(
+        run_provenance, "are_bars_common", lambda readers: readers[0].dataset == "TINY_test"
+    )
+    changes = ("steps_per_epoch=1", "data.source=files")
+    (first,) = small_job.stages(*changes)
+    (last,) = small_job.stages(*changes, 'data.datasets=["TINY_test"]')
+    train_job.train(replace(job, stages=(first, replace(last, name="second"))), quiet)
+    assert checkpoint.read(job.last, None).provenance["keeps_bars"]
+
+
 @pytest.mark.parametrize("file", ["run", "run/recipe.toml", "run/checkpoints/best.pt"])
 def test_a_folder_with_contents_is_refused_before_packing(source, tmp_path, quiet, file):
     (tmp_path / file).parent.mkdir(parents=True, exist_ok=True)
