@@ -50,7 +50,8 @@ def test_only_visible_losses_are_named(file, pixels, loss):
         frame = av.VideoFrame.from_ndarray(pixels, "bgra" if pixels.ndim == 3 else "gray16le")
         with av.open(file, "w") as container:
             stream = container.add_stream("ffv1", rate=24)
-            stream.width, stream.height, stream.pix_fmt = 64, 48, frame.format.name
+            codec = stream.codec_context
+            codec.width, codec.height, codec.pix_fmt = 64, 48, frame.format.name
             container.mux([*stream.encode(frame), *stream.encode()])
     else:
         pages = [Image.fromarray(pixels)] if file == "stack.tif" else []
