@@ -24,14 +24,10 @@ os.environ.setdefault("OMP_WAIT_POLICY", "PASSIVE")
 with suppress(AttributeError, OSError):
     os.sched_setscheduler(0, os.SCHED_BATCH, os.sched_param(0))
 
-# Every process starts seconds faster with compiled modules. If these are not wanted in the
-# checkout, they are kept elsewhere.
-if os.environ.pop("PYTHONDONTWRITEBYTECODE", ""):
-    cache_folder = os.environ.setdefault(
-        "PYTHONPYCACHEPREFIX", f"{tempfile.gettempdir()}/vsodpipe-compiled"
-    )
-    sys.pycache_prefix = cache_folder
-    sys.dont_write_bytecode = False
+# Every process starts seconds faster with compiled modules. They stay in `__pycache__`, because
+# with any other folder, Python would ignore those that pip has compiled for the libraries.
+os.environ.pop("PYTHONDONTWRITEBYTECODE", None)
+sys.dont_write_bytecode = False
 
 # Tests do not wait for the disk; `faults/power.py` checks what is synced, and when.
 os.fsync = lambda descriptor: None
