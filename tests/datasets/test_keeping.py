@@ -143,7 +143,7 @@ def test_new_settings_do_not_give_up_a_video_whose_file_is_gone():
 
 
 @pytest.mark.parametrize("options", ["", "--engine dis", "--format hdf5"])
-def test_a_folder_of_frames_may_grow_but_not_shrink(options):
+def test_a_folder_of_frames_may_grow_but_not_shrink(options, trusted_hdf5):
     write_video(Path("datasets/lab_train/a"), 1, 4)
     files = sorted(Path("datasets/lab_train/a").glob("*/00003.*"))
     for file in files:

@@ -35,6 +35,7 @@ from vsodpipe.resolve.dataset import Dataset
 from vsodpipe.runtime import devices, hints, plugins
 from vsodpipe.runtime.devices import ACCELERATORS, count_devices
 from vsodpipe.runtime.progress import Reporter
+from vsodpipe.store import hdf5_format
 from vsodpipe.store import schema as store_schema
 from vsodpipe.store.filesystem import StoreFiles
 from vsodpipe.store.settings import PackSettings
@@ -203,6 +204,12 @@ def there(device: str) -> Iterator[str]:
     """Each available type of device, as torch's default device."""
     with torch.device(device):
         yield device
+
+
+@pytest.fixture
+def trusted_hdf5(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Open intact HDF5 stores without the process that guards against crashes, a second each."""
+    monkeypatch.setattr(hdf5_format, "_probe_in_subprocess", lambda url, version: None)
 
 
 @pytest.fixture
