@@ -40,12 +40,15 @@ def test_tensors_take_the_flow_of_optical_flow():
     warped = vp.warp(tensors, flow)
     assert warped.requires_grad and warped.equal(vp.warp(tensors, vectors.expand(3, -1, -1, -1)))
     for form in (flow, flow.astype(float), torch.from_numpy(flow), vectors):
-        typed = vp.Flow(form)
-        assert type(typed) is vp.Flow and typed.dtype == torch.float32 and typed.equal(vectors)
+        for typed in (vp.Flow(form), vp.Flow(data=form)):
+            assert type(typed) is vp.Flow and typed.dtype == torch.float32 and typed.equal(vectors)
 
 
 def test_flow_keeps_images_as_bytes_and_warns_of_the_units_of_a_store():
-    assert vp.Flow(np.zeros((5, 7, 3), np.uint8)).dtype == torch.uint8
+    images = np.arange(210, dtype=np.uint8).reshape(2, 3, 5, 7)
+    for form in (images, list(images), np.moveaxis(images, 1, -1), torch.from_numpy(images)):
+        typed = vp.Flow(form)
+        assert typed.dtype == torch.uint8 and typed.equal(torch.from_numpy(images))
     stored = np.zeros((2, 5, 7), np.int16)
     for form in (stored, torch.from_numpy(stored)):
         with pytest.warns(UserWarning, match="flow / 64"):

@@ -66,6 +66,8 @@ class Flow(AuxiliaryImage):
     is_flow = True  # a released name
 
     def __new__(cls, *arguments: Any, **keywords: Any) -> Self:
+        if not arguments and "data" in keywords:
+            arguments = (keywords.pop("data"),)
         if len(arguments) == 1:
             if str(getattr(arguments[0], "dtype", "")) in ("int16", "torch.int16"):
                 warnings.warn(
@@ -73,7 +75,7 @@ class Flow(AuxiliaryImage):
                     f"flow / {STEPS}; for pixels, pass floats.",
                     stacklevel=2,
                 )
-            arguments = (_move_channels_first(arguments[0]),)
+            arguments = (_convert_flow(arguments[0]),)
         return super().__new__(cls, *arguments, **keywords)
 
     @classmethod
@@ -87,11 +89,13 @@ class Flow(AuxiliaryImage):
         return _adapt_tensor_method(getattr(func, "__name__", ""), args, kwargs or {}, result)
 
 
-def _move_channels_first(data: Any) -> Any:
-    """Return flow (..., H, W, C) as a tensor (..., C, H, W), and anything else as it is."""
+def _convert_flow(data: Any) -> Any:
+    """Return flow with its channels first, in a form that the constructor of `Tensor` takes."""
     if isinstance(data, list) and data and isinstance(data[0], np.ndarray):
         data = np.stack(data)
     shape: Sequence[int] = getattr(data, "shape", ())
+    if isinstance(data, np.ndarray) and data.dtype == np.uint8 and shape[-3:-2] == (3,):
+        return torch.from_numpy(data.copy())  # the constructor casts arrays to float32
     if len(shape) < 3 or shape[-3] in (2, 3) or shape[-1] not in (2, 3):
         return data
     if isinstance(data, Tensor):
