@@ -204,7 +204,8 @@ def check_length(video: VideoFiles, frame_count: int, options: FlowOptions) -> N
         gap_text = f" at a gap of {options.gap}" if options.gap > 1 else ""
         raise DataError(
             f"video {video.name}: expected at least {min_frames} frames for flow{gap_text}, "
-            f"got {frame_count}. Remove the video, or use --tail zero (zero flow)."
+            f"got {frame_count}. Add frames, or remove the video. "
+            "The commands flow and predict also take --tail zero (zero flow)."
         )
 
 

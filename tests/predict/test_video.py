@@ -511,7 +511,7 @@ def test_bad_input_gives_one_line(tmp_path: Path, vsodpipe: Run, clip: Path) -> 
     write_bytes(tmp_path / "A_test/dog/RGB/0.png", io_images.encode_png(np.zeros((8, 8))))
     refused(vsodpipe("predict", "A_test", *call), "is part of a dataset", "--out")
     write_film(tmp_path / "one.mp4", [0])
-    refused(vsodpipe("predict", "one.mp4", *call), "at least 2 frames for flow, got 1")
+    refused(vsodpipe("predict", "one.mp4", *call), "at least 2 frames for flow, got 1. Add frames")
     for number, height in enumerate((48, 48, 50)):
         picture = np.zeros((height, 64, 3), np.uint8)
         write_bytes(tmp_path / f"sizes/{number}.png", io_images.encode_png(picture))
