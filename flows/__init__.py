@@ -70,7 +70,9 @@ def create(
         **chosen: Options of the engine, such as `weights` or `preset`; see docs/flow.md.
 
     Returns:
-        The engine.
+        An engine. Its method `clip(frames, direction="forward", gap=1)` yields the flow of each
+        pair of frames, float32 (H, W, 2) in pixels, and `plan(height, width)` returns its
+        `MemoryPlan`. It passes messages about memory to its attribute `say`.
 
     Raises:
         UsageError: If the engine or an option is unknown.

@@ -68,7 +68,7 @@ class IterationTally:
 
 
 def silent(message: str) -> None:
-    """The default of `Engine.say`: print nothing.
+    """Print nothing; this is the default of an engine's attribute `say`.
 
     Args:
         message: What an engine says about its memory.
@@ -133,7 +133,7 @@ def pairwise(
     least: int,
     multiple: int = 1,
 ) -> Iterator[Any]:
-    """Implement `Engine.clip` with a function of two frames.
+    """Implement an engine's method `clip` with a function of two frames.
 
     Args:
         flow: Returns the flow from its first frame to its second, float32 (H, W, 2).

@@ -10,8 +10,8 @@ that a notebook shows as a table. It leaves random generators and thread counts 
 
 Examples:
     >>> import vsodpipe as vp
-    >>> packed = vp.commands.pack("DEMO_train", size=(48, 64), out="small.zarr", quiet=True)
-    >>> split = vp.commands.manifest("small.zarr", hold_out=0.2, name="split", quiet=True)
+    >>> packed = vp.commands.pack("DEMO_train", size=(48, 64), out="tiny.zarr", quiet=True)
+    >>> split = vp.commands.manifest("tiny.zarr", hold_out=0.2, name="split", quiet=True)
     >>> len(vp.VideoDataset("manifests/split.json", "val").videos)
     2
 """

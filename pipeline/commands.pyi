@@ -437,8 +437,8 @@ def pack(
         name: Dataset or manifest; or videos: a file, folder, glob, pattern, archive, URL or list.
         more: More videos.
         format: Store format; hdf5 is only for a dataset or manifest.
-        size: Stored size in pixels: N, HEIGHTxWIDTH, 480p, native, or short:N for the short side at
-            the same aspect ratio (default: as in the store, else 384).
+        size: Stored size in pixels: N, HEIGHTxWIDTH, 480p (always 480x854), native, or short:N for
+            the short side at the same aspect ratio (default: as in the store, else 384).
         compression: raw loads fastest; small is jpeg at a lower quality; video is the smallest,
             with H.264 frames and lossy flow vectors (default: as in the store, else raw).
         flow: Flow to store; missing images are rendered from the vectors on reading (default: both

@@ -31,7 +31,8 @@ INTRODUCTION = """\
 # Python reference
 
 This page has every public name. For an introduction, read [Loading in PyTorch](python.md) and \
-[Flow in Python](python_flow.md).
+[Flow in Python](python_flow.md). `import vsodpipe as vp` gives the main names and `vp.commands`. \
+Any other module needs its own import, such as `from vsodpipe import raft`.
 
 The examples run in the folder that `vsodpipe demo` writes. In shapes, B is the batch size, T the \
 frames of a clip, C the channels, and H and W the height and width. A [store](stores.md) holds a \

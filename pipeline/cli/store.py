@@ -45,8 +45,8 @@ SizeOption = Annotated[
     str | None,
     Option(
         metavar="SIZE",
-        help="Stored size in pixels: N, HEIGHTxWIDTH, 480p, native, or short:N for the "
-        "short side at the same aspect ratio (default: as in the store, else 384).",
+        help="Stored size in pixels: N, HEIGHTxWIDTH, 480p (always 480x854), native, or short:N "
+        "for the short side at the same aspect ratio (default: as in the store, else 384).",
         rich_help_panel=STORE_SECTION,
     ),
 ]

@@ -74,7 +74,8 @@ def write_store(
         size: The stored size: a side, (height, width), "short:480", or "native" to keep that of
             the frames. By default, a new store has 384x384.
         compression: raw, lossless, jpeg, small or video; a new store is raw. See docs/stores.md.
-        engine: A flow engine, such as "dis", for videos without the key `flow`.
+        engine: A flow engine, such as "dis", that computes the flow of all videos of the store.
+            No video may then have the key `flow`.
         flow: Whether flow is stored as "images", "vectors" or "both"; by default as in `pack`.
         force: Write the store anew, with only these videos.
         quiet: Print no progress.
@@ -84,7 +85,8 @@ def write_store(
             `direction`, `weights` and `remove`. `cluster` needs lazy readers that can be pickled.
 
     Returns:
-        The result of `vsodpipe.commands.pack`.
+        The dict that `vsodpipe.commands.pack` returns. Among its keys are `path` and `manifest`,
+        and the store's numbers of `videos`, `frames` and `bytes`.
 
     Raises:
         VsodpipeError: If a value has another type, shape or range, or if `flow` is given together

@@ -144,10 +144,11 @@ class Scores:
             self._last[video] = frame
 
     def compute(self) -> dict[str, Any]:
-        """Return the total: `videos`, `frames`, and all metrics, such as `jf`, `max_f` and `mae`.
+        """Return the total: `videos`, `frames`, and all metrics of the protocol.
 
         Returns:
-            The value of each metric by its name.
+            The value of each metric by its name, such as `jf`, `max_f` and `mae`. Protocols that
+            evaluate each object, such as `davis17`, have no metrics of saliency maps.
 
         Raises:
             DataError: If no frame was added, or if no frame of a video counts.

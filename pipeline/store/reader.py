@@ -220,7 +220,7 @@ class Store(StoreTables):
             1/64 px for `flow`.
 
         Raises:
-            UsageError: If there is no video of this name.
+            UsageError: If the name of the video or of the array is unknown.
             IndexError: If there is no such position.
             DataError: If the frame has no `key`, or if the store is damaged.
 
@@ -250,7 +250,7 @@ class Store(StoreTables):
             The frames as `read` returns them, stacked along a new first axis.
 
         Raises:
-            UsageError: If there is no video of this name.
+            UsageError: If the name of the video or of the array is unknown.
             IndexError: If there is no such position.
             DataError: If a frame has no `key`, or if the store is damaged.
 
@@ -337,6 +337,8 @@ class Store(StoreTables):
             out: An array with the type and the shape of so many frames.
 
         Raises:
+            IndexError: If there is no such frame.
+            ValueError: If `out` has another type or shape.
             DataError: If the store is damaged, or if the frames have different sizes.
 
         Examples:

@@ -78,12 +78,14 @@ class VideoDataset(Dataset[Any]):
         frame_step: Distance between the frames of a clip, reduced for short videos. With several,
             such as (1, 2, 4), each clip draws one.
         size: The size of the samples, as `pack` takes it: (height, width), 384 for a square,
-            "256x448", "short:256", "480p", or "native". By default, they are not resized.
+            "256x448", "short:256", "480p" (always 480x854), or "native". By default, they are not
+            resized.
         keys: What to read, such as ("img", "gt"); by default everything that all datasets have, and
             `gt` if one has it. Only on request, there are `object_ids` (int64; background 0, and 1
             in black-and-white masks), `ignore` (1 for void labels) and the maps of `--map`, as
             (T, 1 or 3, H, W). A frame without such a map has zeros, and is False in
-            `has_object_ids`, and so on, (T,).
+            `has_object_ids`, and so on, (T,). Without `gt`, every frame counts as annotated, both
+            for `valid` and as the start of a clip.
         flow: "images" for the colour image, "vectors" for (T, 2, H, W), (u, v) in pixels, or "both"
             for the image, and the vectors as `flow_vectors`. Vectors need a store. "picture" and
             "raw" are older names of the first two.
@@ -95,7 +97,8 @@ class VideoDataset(Dataset[Any]):
         transform: A transform of `torchvision.transforms.v2`, or a function, that takes and returns
             a dict of uint8 tensors. Flow has the type `vsodpipe.Flow`. uint8 results become
             `dtype`, and masks keep their values. If it picks frames of a clip, `valid` follows.
-            Colour transforms and `v2.Normalize` change only `img`; see `normalize_flow`.
+            Colour transforms and `v2.Normalize` change only `img`; see `normalize_flow`. Put
+            `v2.ToDtype(torch.float32, scale=True)` before `v2.Normalize`, which needs floats.
         dtype: torch.float32, or torch.uint8 for images in 0..255.
         turn_flow: Whether flips and rotations in `transform` adapt the colours of flow images to
             the new directions. By default they do not, and a warning says so. With True,

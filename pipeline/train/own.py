@@ -99,8 +99,8 @@ def fit(
         The run folder.
 
     Raises:
-        UsageError: If the network is unsuitable.
-        DataError: If data is missing.
+        UsageError: If the network is unsuitable, or if no dataset has the given name.
+        DataError: If data of a dataset is missing.
 
     Examples:
         >>> import torch

@@ -19,7 +19,7 @@ def draw(img: Any, flow: Any = None, **masks: Any) -> Image.Image:
 
     Args:
         img: An image, (H, W, 3) or a tensor (3, H, W), uint8 or floats in 0..1; or a sample, whose
-            flow and mask are drawn too. The frames of a clip are drawn one below the other.
+            flow and mask are drawn too. The frames of a sample are drawn one below the other.
         flow: Vectors (H, W, 2) in pixels or a flow image, channels first or last.
         **masks: Saliency maps or masks (H, W) or (1, H, W): bool, floats in 0..1, or uint8 levels.
 
