@@ -297,7 +297,8 @@ def test_memory_that_runs_out_in_threads(
         nonlocal calls
         with lock:
             calls += 1
-            fails = 2 < calls <= 2 + failures
+            # Timing decides which plans the failures hit. The third plan is the last one.
+            fails = 2 < calls <= 2 + failures and len(said) < 2
         if fails:
             raise RuntimeError("DefaultCPUAllocator: can't allocate memory: you tried 7 bytes")
         return flow(self, *parts)
