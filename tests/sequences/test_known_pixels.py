@@ -17,8 +17,8 @@ from vsodpipe.io.files import write_bytes
 from vsodpipe.score.metrics.table import METRICS
 
 COMBINATIONS = read_combinations()
-DEFAULT_COUNT = 25
-"""So many combinations, which have every value, run in the default tests; the others add pairs."""
+DEFAULT_COUNT = 45
+"""So many combinations run in the default tests; the others add pairs, but reach no more code."""
 
 
 @pytest.mark.parametrize("number", slow_except(range(DEFAULT_COUNT), range(len(COMBINATIONS))))
