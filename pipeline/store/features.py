@@ -17,7 +17,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from vsodpipe.errors import DataError
-from vsodpipe.store import shards
+from vsodpipe.store import shards, zarr_format
 from vsodpipe.store.fetch import Files, ReplacedError
 from vsodpipe.store.schema import SHARD_BYTES
 
@@ -61,14 +61,11 @@ class FeatureLayout:
 
     def encode_metadata(self) -> bytes:
         """Return the `zarr.json` of the array."""
-        import zarr
         from zarr.codecs import Crc32cCodec
 
-        files: dict[str, Any] = {}
         # xarray wants dimensions of different lengths to have different names
         dimensions = (f"{self.name}_{axis}" for axis in ("channel", "row", "column"))
-        zarr.create_array(
-            zarr.storage.MemoryStore(files),
+        return zarr_format.encode_array_metadata(
             shape=(self.frames, *self.shape),
             chunks=(1, *self.shape),
             shards=(self.shard_frames, *self.shape),
@@ -77,7 +74,6 @@ class FeatureLayout:
             dimension_names=("frame", *dimensions),
             attributes={"provenance": dict(self.provenance)},
         )
-        return bytes(files["zarr.json"].to_bytes())
 
 
 def encode_chunk(features: NDArray[Any]) -> bytes:

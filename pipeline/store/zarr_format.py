@@ -1,15 +1,15 @@
-"""zarr stores: writing their metadata and tables with zarr, and loading them without it.
+"""zarr stores: writing their metadata and tables, and loading them without zarr.
 
 The attributes of the root say all that the reader has to know; the rest of the metadata is for
 other programs. Opening reads zarr.json, and then all tables in parallel.
 """
 
 import json
-import warnings
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Literal
 
 import numpy as np
+from numpy.typing import NDArray
 
 from vsodpipe.arrays import get_array
 from vsodpipe.errors import DataError
@@ -37,20 +37,15 @@ def encode_metadata_files(
 
     The root's zarr.json comes last and completes the store.
     """
-    import zarr
-    from zarr.codecs import Crc32cCodec
-
     about = schema.check_attributes(attributes, "pack")
-    files: dict[str, Buffer] = {}
-    root = zarr.create_group(zarr.storage.MemoryStore(files), attributes=attributes)
+    files: dict[str, bytes] = {}
     for group in about.groups:
         if group.path:
-            root.create_group(group.path)
+            files[f"{group.path}/{METADATA_FILE}"] = _encode_json(_describe_group({}))
         for array in about.arrays:
             role = get_array(array).role
             shape = role.shape(group.size)
-            root.create_array(
-                group.named(array),
+            files[f"{group.named(array)}/{METADATA_FILE}"] = encode_array_metadata(
                 shape=(group.frames, *shape),
                 chunks=(1, *shape),
                 shards=(group.shard, *shape),
@@ -60,21 +55,79 @@ def encode_metadata_files(
                 attributes=schema.array_attributes(array, attributes["flow_vectors"]),
             )
     for name in schema.table_names(about):
-        table = root.create_array(
-            name,
-            shape=tables[name].shape,
-            chunks=tables[name].shape,
-            dtype=tables[name].dtype,
-            compressors=Crc32cCodec(),
-            dimension_names=schema.table_kind(name)[1],
-            config={"write_empty_chunks": True},
-        )
-        table[...] = tables[name]
-    with warnings.catch_warnings():
-        warnings.simplefilter("ignore")  # not every program reads consolidated metadata
-        zarr.consolidate_metadata(root.store)
-    last = files.pop("zarr.json")
-    return [(name, data.to_bytes()) for name, data in {**files, "zarr.json": last}.items()]
+        files[f"{name}/{METADATA_FILE}"] = _encode_json(_describe_table(name, tables[name]))
+        files[_name_table_file(name)] = _encode_table(tables[name])
+    files[METADATA_FILE] = _encode_json(_describe_group(attributes, _consolidate_metadata(files)))
+    return list(files.items())
+
+
+def encode_array_metadata(**arguments: Any) -> bytes:
+    """Return the zarr.json of an array with these arguments of `zarr.create_array`.
+
+    The array is created alone. In a group, zarr would parse the root's attributes for each array,
+    which takes quadratic time if the videos have many sizes.
+    """
+    import zarr
+
+    files: dict[str, Buffer] = {}
+    zarr.create_array(zarr.storage.MemoryStore(files), **arguments)
+    return files[METADATA_FILE].to_bytes()
+
+
+def _describe_group(
+    attributes: dict[str, Any], members: dict[str, Any] | None = None
+) -> dict[str, Any]:
+    """Return the metadata of a group; with `members`, it is consolidated."""
+    inline = {"kind": "inline", "must_understand": False, "metadata": members}
+    consolidated = {} if members is None else {"consolidated_metadata": inline}
+    return {"attributes": attributes, "zarr_format": 3, **consolidated, "node_type": "group"}
+
+
+def _consolidate_metadata(files: dict[str, bytes]) -> dict[str, Any]:
+    """Return the metadata of all groups and arrays among `files`, by path.
+
+    The order is that of zarr, which needs the members of a group to be adjacent.
+    """
+    members = {}
+    for file, data in files.items():
+        path, _, name = file.rpartition("/")
+        if name == METADATA_FILE:
+            node = json.loads(data)
+            members[path] = _describe_group({}, {}) if node["node_type"] == "group" else node
+    paths = sorted(members, key=lambda path: (path.count("/"), path.casefold()))
+    return {path: members[path] for path in paths}
+
+
+def _encode_json(metadata: dict[str, Any]) -> bytes:
+    return json.dumps(metadata, indent=2).encode()
+
+
+def _name_table_file(name: str) -> str:
+    return f"{name}/c{'/0' * len(schema.table_kind(name)[1])}"
+
+
+def _describe_table(name: str, table: NDArray[Any]) -> dict[str, Any]:
+    """Return the metadata with which other programs read the result of `_encode_table`."""
+    byte_order = {"configuration": {"endian": "little"}} if table.itemsize > 1 else {}
+    return {
+        "shape": table.shape,
+        "data_type": table.dtype.name,
+        "chunk_grid": {"name": "regular", "configuration": {"chunk_shape": table.shape}},
+        "chunk_key_encoding": {"name": "default", "configuration": {"separator": "/"}},
+        "fill_value": table.dtype.type(0).item(),
+        "codecs": [{"name": "bytes", **byte_order}, {"name": "crc32c"}],
+        "attributes": {},
+        "dimension_names": schema.table_kind(name)[1],
+        "zarr_format": 3,
+        "node_type": "array",
+        "storage_transformers": [],
+    }
+
+
+def _encode_table(table: NDArray[Any]) -> bytes:
+    """Return the only chunk of a table, as `_read_tables` reads it."""
+    body = table.astype(table.dtype.newbyteorder("<"), copy=False).tobytes()
+    return body + shards.crc32c(body).to_bytes(shards.CRC_BYTES, "little")
 
 
 def _choose_codecs(codec: shards.Codec, about: schema.Attributes) -> dict[str, Any]:
@@ -153,7 +206,7 @@ def _index_pixels(
 def _read_tables(files: Files, about: schema.Attributes) -> schema.Tables:
     """Return the tables; each is one chunk with a checksum at its end."""
     names = schema.table_names(about)
-    chunks = [f"{name}/c{'/0' * len(schema.table_kind(name)[1])}" for name in names]
+    chunks = [_name_table_file(name) for name in names]
     tables = {}
     for name, chunk, data in zip(names, chunks, files.read_whole(chunks), strict=True):
         body = data[: -shards.CRC_BYTES]

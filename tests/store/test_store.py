@@ -6,18 +6,21 @@ from collections.abc import Callable
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
+from unittest import mock
 
 import cv2
 import numpy as np
 import pytest
 import zarr
 
+import vsodpipe as vp
 from helpers.stores import add_vectors, pack_train, use_small_shards
 from vsodpipe.errors import DataError
 from vsodpipe.io.files import write_bytes
 from vsodpipe.manifest.schema import Source
-from vsodpipe.store import jpeg_codec, reader, shards
+from vsodpipe.store import jpeg_codec, reader, shards, zarr_format
 from vsodpipe.store import schema as store_schema
+from vsodpipe.store.fetch import Files
 
 
 @pytest.mark.slow
@@ -104,6 +107,42 @@ def test_xarray_names_dimensions_and_scales_flow(source: Source, tmp_path: Path)
         assert opened["flow"].attrs["units"] == "px"
         steps = reader.Store(path).read(0, 1, "flow")
         np.testing.assert_allclose(opened["flow"][1].values, steps / 64.0)
+
+
+def write_sizes(path, count):
+    """Write a store of videos with `count` sizes; only the second of two frames has a mask."""
+    images = [np.full((8, 8 + n, 3), n, np.uint8) for n in range(count)]
+    videos = {
+        f"v{n}": {"img": [image, image + 50], "gt": {1: np.eye(8, 8 + n, dtype=bool)}}
+        for n, image in enumerate(images)
+    }
+    vp.write_store(path, videos, size="native", quiet=True)
+
+
+@pytest.mark.parametrize("sizes", [1, 3])
+def test_zarr_reads_the_tables_and_the_consolidated_metadata(tmp_path, sizes):
+    path = tmp_path / "t.zarr"
+    write_sizes(path, sizes)
+    listed = dict(zarr.open_group(path, mode="r", use_consolidated=True).members(max_depth=None))
+    found = dict(zarr.open_group(path, mode="r", use_consolidated=False).members(max_depth=None))
+    assert listed.keys() == found.keys()
+    for name, node in found.items():
+        assert isinstance(node, zarr.Group) or node.metadata == listed[name].metadata
+    assert listed["video_size"][:].tolist() == [[8, 8 + n] for n in range(sizes)]
+    assert listed["has_gt"][:].tolist() == [False, True] * sizes
+    for name, table in zarr_format.load(Files(str(path), None, 0)).tables.items():
+        np.testing.assert_array_equal(listed[name][:], table, strict=True)
+        assert [*listed[name].metadata.dimension_names] == store_schema.table_kind(name)[1]
+
+
+def test_more_sizes_do_not_parse_the_root_more_often(tmp_path):
+    """The root grows with the videos, so the time would be quadratic."""
+    counts = []
+    for sizes in (2, 6):
+        with mock.patch.object(json, "loads", wraps=json.loads) as loads:
+            write_sizes(tmp_path / f"{sizes}.zarr", sizes)
+        counts.append(sum('"groups"' in str(call.args[0]) for call in loads.call_args_list))
+    assert counts[0] == counts[1] > 0
 
 
 def test_shards_are_near_64_mb() -> None:
