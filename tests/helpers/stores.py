@@ -1,16 +1,15 @@
 """Tiny stores, and a file server with range requests, for the tests of packing and reading."""
 
-import threading
 from collections.abc import Iterator
 from contextlib import contextmanager
 from functools import partial
-from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 from typing import Any
 
 import numpy as np
 import pytest
 
+from helpers.web import serve_site
 from vsodpipe import flows
 from vsodpipe.datasets import catalogue
 from vsodpipe.datasets.masks.mask_decoding import WHITE_ON_BLACK
@@ -111,58 +110,8 @@ def serve_folder(
 
     Without `ranges`, it sends whole files, as `python -m http.server` does.
     """
-    requests: list[tuple[str, str | None]] = []
-
-    class Handler(BaseHTTPRequestHandler):
-        protocol_version = "HTTP/1.1"
-
-        def do_HEAD(self) -> None:
-            self._answer(False)
-
-        def do_GET(self) -> None:
-            requests.append((self.path, self.headers.get("Range")))
-            self._answer(True)
-
-        def _answer(self, with_body: bool) -> None:
-            file = folder / self.path.strip("/")
-            wanted = ranges and self.headers.get("Range")
-            if not file.is_file():
-                self.send_response(404)
-                self.send_header("Content-Length", "0")
-                self.end_headers()
-                return
-            total = file.stat().st_size
-            first = 0
-            last = file.stat().st_size - 1
-            if wanted:
-                first, last = map(int, wanted.removeprefix("bytes=").split("-"))
-            with open(file, "rb") as opened:
-                opened.seek(first)
-                body = opened.read(last + 1 - first)
-            self.send_response(206 if wanted else 200)
-            if wanted:
-                end = first + len(body) - 1
-                self.send_header("Content-Range", f"bytes {first}-{end}/{total}")
-            if ranges:
-                self.send_header("Accept-Ranges", "bytes")
-            self.send_header("Content-Length", str(len(body)))
-            self.end_headers()
-            if with_body:
-                self.wfile.write(body)
-
-        def log_message(self, *_: object) -> None:
-            pass
-
-    running = ThreadingHTTPServer(("127.0.0.1", 0), Handler)
-    running.daemon_threads = True
-    thread = threading.Thread(target=running.serve_forever, args=(0.05,))
-    thread.start()
-    try:
-        yield f"http://127.0.0.1:{running.server_address[1]}", requests
-    finally:
-        running.shutdown()
-        thread.join()
-        running.server_close()
+    with serve_site(folder, ranges=ranges, etags=False, listings=False) as site:
+        yield site.url, site.requests
 
 
 def make_dataset(name, videos, root="."):

@@ -23,6 +23,8 @@ class WebServer:
     ranges: bool = True
     """Without, it sends whole files, as `python -m http.server` does."""
     lengths: bool = True
+    etags: bool = True
+    listings: bool = True
     fault: Callable[[BaseHTTPRequestHandler], int | str | None] = lambda _: None
     """Returns a status, DROP or SHORT for a request, or None to answer it."""
     url: str = ""
@@ -65,7 +67,7 @@ class _Handler(BaseHTTPRequestHandler):
         if self.path in site.redirects:
             self._send(302, {"Location": site.redirects[self.path].encode().decode("latin-1")}, b"")
             return
-        if isinstance(fault, int) or not path.exists():
+        if isinstance(fault, int) or not (path.exists() if site.listings else path.is_file()):
             self._send(fault if isinstance(fault, int) else 404, {}, b"")
             return
         if path.is_dir():
@@ -74,7 +76,7 @@ class _Handler(BaseHTTPRequestHandler):
             self._send(200, {"Content-Type": "text/html"}, page.encode(), fault)
             return
         body, version = site.read_file(path, self)
-        headers = {"ETag": version}
+        headers = {"ETag": version} if site.etags else {}
         span = site.ranges and re.fullmatch(r"bytes=(\d+)-(\d*)", self.headers.get("Range", ""))
         if not span:
             self._send(200, headers, body, fault)
@@ -100,10 +102,15 @@ class _Handler(BaseHTTPRequestHandler):
         pass
 
 
+class _Server(ThreadingHTTPServer):
+    request_queue_size = 128
+    """A connection that finds the queue full waits a second, and readers open many at once."""
+
+
 @contextmanager
 def serve_site(folder: Path, **habits) -> Iterator[WebServer]:
     """Serve `folder` during the block; `habits` are attributes of the WebServer."""
-    with ThreadingHTTPServer(("127.0.0.1", 0), _Handler) as server:
+    with _Server(("127.0.0.1", 0), _Handler) as server:
         server.site = WebServer(folder, url=f"http://127.0.0.1:{server.server_port}", **habits)
         server.handle_error = lambda *_: None  # clients hang up on answers that they do not need
         thread = threading.Thread(target=server.serve_forever, args=(0.01,))
