@@ -1,5 +1,6 @@
 """Fixtures of all tests: tiny clips, data roots, manifests. They need no network and no GPU."""
 
+import logging
 import os
 import re
 import shutil
@@ -59,6 +60,14 @@ def one_thread() -> None:
 def no_hint_at_workers() -> None:
     """Whether a loader warns of a slow transform would depend on the speed of the machine."""
     video_loader.HINT_SECONDS = float("inf")
+
+
+@pytest.fixture(scope="session", autouse=True)
+def propagating_torch_loggers() -> None:
+    """Let pytest capture them at the root. It would attach to each of fifty, six times per test."""
+    for name, logger in list(logging.root.manager.loggerDict.items()):
+        if name.startswith("torch.") and isinstance(logger, logging.Logger):
+            logger.propagate = True
 
 
 HAS_GPU = any(map(count_devices, ACCELERATORS))

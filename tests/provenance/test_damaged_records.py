@@ -65,7 +65,7 @@ def test_a_broken_video_does_not_make_a_part_the_whole(source, broken):
 
 
 @pytest.mark.parametrize("copy", ["c.zarr.zip", "c.h5", "c.zarr"])
-def test_a_copy_of_a_store_does_not_count_as_damaged(store, copy):
+def test_a_copy_of_a_store_does_not_count_as_damaged(store, copy, trusted_hdf5):
     if copy.endswith(".zip"):
         shutil.make_archive("c.zarr", "zip", store)
     else:

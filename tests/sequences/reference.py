@@ -6,6 +6,7 @@ another. All arrays are float (H, W, C): images in 0..255, masks in 0..1, and ve
 
 import hashlib
 from dataclasses import dataclass, replace
+from functools import cache
 from itertools import groupby
 
 import cv2
@@ -42,18 +43,24 @@ def record_video(video: Video, keys: tuple[str, ...], stride: int = 1) -> list[F
     """Return every `stride`-th frame of a video, with those of the arrays `keys` that it has."""
     frames = []
     for number in video.frames[::stride]:
-        arrays = {"img": footage.render_image(video, number).astype(np.float32)}
-        arrays["depth"] = np.dstack([footage.render_depth(video, number)] * 3).astype(np.float32)
-        for key, own in footage.render_own_maps(video, number).items():
-            arrays[key] = own[..., None] / np.float32(255 if key == "edge" else 1)
-        if number in video.annotated:
-            labels = footage.render_labels(video, number)[..., None].astype(np.float32)
-            arrays["ignore"] = np.float32(labels == footage.VOID)
-            arrays["object_ids"] = labels * (1 - arrays["ignore"])
-            arrays["gt"] = footage.render_mask(video, number)[..., None] / np.float32(255)
-        wanted = {key: array for key, array in arrays.items() if key in keys}
+        arrays = _render_arrays(video, number)
+        wanted = {key: array.copy() for key, array in arrays.items() if key in keys}
         frames.append(Frame(number, footage.find_shot(video, number), wanted))
     return frames
+
+
+@cache
+def _render_arrays(video: Video, number: int) -> dict[str, np.ndarray]:
+    arrays = {"img": footage.render_image(video, number).astype(np.float32)}
+    arrays["depth"] = np.dstack([footage.render_depth(video, number)] * 3).astype(np.float32)
+    for key, own in footage.render_own_maps(video, number).items():
+        arrays[key] = own[..., None] / np.float32(255 if key == "edge" else 1)
+    if number in video.annotated:
+        labels = footage.render_labels(video, number)[..., None].astype(np.float32)
+        arrays["ignore"] = np.float32(labels == footage.VOID)
+        arrays["object_ids"] = labels * (1 - arrays["ignore"])
+        arrays["gt"] = footage.render_mask(video, number)[..., None] / np.float32(255)
+    return arrays
 
 
 def split_into_shots(frames: list[Frame]) -> list[list[Frame]]:
@@ -207,6 +214,8 @@ def resize_for_network(frames: list[Frame], size: Size) -> list[Frame]:
 
 def _resize(frame: Frame, size: Size, interpolate) -> Frame:
     height, width = frame.arrays["img"].shape[:2]
+    if (height, width) == size:
+        return frame
     rows = (2 * np.arange(size[0]) + 1) * height // (2 * size[0])
     columns = (2 * np.arange(size[1]) + 1) * width // (2 * size[1])
     arrays = {}

@@ -4,6 +4,7 @@ import math
 from itertools import permutations
 
 import numpy as np
+from scipy.spatial.distance import cdist
 
 EPS = np.spacing(1)
 PROTOCOLS = {
@@ -80,7 +81,7 @@ def measure_boundary(mask: np.ndarray, gt: np.ndarray) -> float:
 
 
 def _square_distances(points: np.ndarray, others: np.ndarray) -> np.ndarray:
-    return (points[:, :1] - others[:, 0]) ** 2 + (points[:, 1:] - others[:, 1]) ** 2
+    return cdist(points, others, "sqeuclidean")
 
 
 def measure_thresholds(values: np.ndarray, gt: np.ndarray, thresholds: np.ndarray) -> tuple:
