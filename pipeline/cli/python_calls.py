@@ -11,7 +11,8 @@ from vsodpipe.cli import help_page, main, parameters
 from vsodpipe.cli.parameters import Parameter, to_identifier
 
 _COMMANDS = re.compile(r"(?P<lead>|.*?: )(?P<commands>vsodpipe .*)")
-_WORD = r"""(?:(?<!\w)'[^']*'|(?<!\w)"[^"]*"|[^\s.,;:()]|[.,;:]+(?=[^\s).,;:]))++"""
+# An atomic group, because Python 3.11.2 matches too much with a possessive `(...)++`.
+_WORD = r"""(?>(?:(?<!\w)'[^']*'|(?<!\w)"[^"]*"|[^\s.,;:()]|[.,;:]+(?=[^\s).,;:]))+)"""
 """A word of a command within a sentence, without the punctuation that follows it."""
 _COMMAND_LINE = rf"(?: (?:\.\.?(?![^\s,])|{_WORD}))+"
 _PARTS = re.compile(
