@@ -86,7 +86,7 @@ def _describe_group(
 def _consolidate_metadata(files: dict[str, bytes]) -> dict[str, Any]:
     """Return the metadata of all groups and arrays among `files`, by path.
 
-    The order is that of zarr, which needs the members of a group to be adjacent.
+    The paths are sorted by depth and name, because zarr needs siblings to be adjacent.
     """
     members = {}
     for file, data in files.items():

@@ -64,7 +64,7 @@ def no_hint_at_workers() -> None:
 
 @pytest.fixture(scope="session", autouse=True)
 def propagating_torch_loggers() -> None:
-    """Let pytest capture them at the root. It would attach to each of fifty, six times per test."""
+    """Spare pytest attaching its handlers to fifty loggers of torch, six times per test."""
     for name, logger in list(logging.root.manager.loggerDict.items()):
         if name.startswith("torch.") and isinstance(logger, logging.Logger):
             logger.propagate = True

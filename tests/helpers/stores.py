@@ -1,4 +1,4 @@
-"""Tiny stores, and a file server with range requests, for the tests of packing and reading."""
+"""Tiny stores, on disk and over HTTP, for the tests of packing and reading."""
 
 from collections.abc import Iterator
 from contextlib import contextmanager
