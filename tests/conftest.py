@@ -72,5 +72,9 @@ def pytest_configure(config: pytest.Config) -> None:
         )
     if sys.platform == "linux" and config.getoption("markexpr").startswith("not slow"):
         move_temporary_files_to_memory()
-    if hasattr(config, "workerinput") or not config.getoption("numprocesses", None):
+    is_worker = hasattr(config, "workerinput")
+    if is_worker:
+        config.pluginmanager.import_plugin("helpers.collection")
+    if is_worker or not config.getoption("numprocesses", None):
+        config.pluginmanager.import_plugin("helpers.isolation")
         config.pluginmanager.import_plugin("helpers.fixtures")

@@ -1,23 +1,15 @@
 """Fixtures of all tests: tiny clips, data roots, manifests. They need no network and no GPU."""
 
-import logging
-import os
 import re
 import shutil
-import signal
 import sys
 from collections.abc import Callable, Generator, Iterator
-from functools import cache
-from importlib.metadata import entry_points
 from itertools import count
 from pathlib import Path
 from typing import Any
 
 import pytest
 import torch
-import typer.main
-from fsspec.implementations.memory import MemoryFileSystem
-from hypothesis import settings
 
 from helpers import require_sample, write_video
 from helpers.s3 import S3Server, serve_bucket
@@ -33,46 +25,11 @@ from vsodpipe.manifest.schema import Manifest, Source, read_manifest
 from vsodpipe.models import checkpoint, recipe
 from vsodpipe.pack import job as pack_job
 from vsodpipe.resolve.dataset import Dataset
-from vsodpipe.runtime import devices, hints, plugins
 from vsodpipe.runtime.devices import ACCELERATORS, count_devices
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.store import hdf5_format
 from vsodpipe.store import schema as store_schema
-from vsodpipe.store.filesystem import StoreFiles
 from vsodpipe.store.settings import PackSettings
-from vsodpipe.stream import video_loader
-
-# The same examples in every run, without a time limit.
-# `--hypothesis-profile default` looks for new ones.
-settings.register_profile("same", derandomize=True, deadline=None)
-settings.load_profile("same")
-
-
-@pytest.fixture(scope="session", autouse=True)
-def one_thread() -> None:
-    """Tiny tensors gain nothing from threads and lose much when tests share the cores."""
-    torch.set_num_threads(1)
-    devices._THREADS = 1  # the number that training and prediction use for larger steps
-    os.environ["OMP_NUM_THREADS"] = "1"  # for child processes of tests
-
-
-@pytest.fixture(scope="session", autouse=True)
-def no_hint_at_workers() -> None:
-    """Whether a loader warns of a slow transform would depend on the speed of the machine."""
-    video_loader.HINT_SECONDS = float("inf")
-
-
-@pytest.fixture(scope="session", autouse=True)
-def propagating_torch_loggers() -> None:
-    """Spare pytest attaching its handlers to fifty loggers of torch, six times per test."""
-    for name, logger in list(logging.root.manager.loggerDict.items()):
-        if name.startswith("torch.") and isinstance(logger, logging.Logger):
-            logger.propagate = True
-
-
-HAS_GPU = any(map(count_devices, ACCELERATORS))
-if not HAS_GPU:  # as in a CPU build of torch; see `pytest_unconfigure` in conftest.py
-    sys.modules.setdefault("triton", None)
 
 _folder_numbers = count()
 _OWN_FOLDER = pytest.StashKey[Path]()
@@ -102,15 +59,6 @@ def pytest_runtest_makereport(item: pytest.Item) -> Generator[None, Any, pytest.
     return report
 
 
-@pytest.fixture(autouse=True)
-def same_numbers() -> None:
-    """Random numbers do not depend on earlier tests."""
-    if HAS_GPU:
-        torch.manual_seed(0)
-    else:  # which takes no time
-        torch.default_generator.manual_seed(0)
-
-
 @pytest.fixture
 def two_threads() -> Iterator[None]:
     torch.set_num_threads(2)
@@ -118,69 +66,11 @@ def two_threads() -> Iterator[None]:
     torch.set_num_threads(1)
 
 
-@pytest.fixture(scope="session", autouse=True)
-def cache_folder(tmp_path_factory: pytest.TempPathFactory) -> Iterator[None]:
-    """Keep the digests of test files out of the user's cache."""
-    with pytest.MonkeyPatch.context() as patch:
-        patch.setenv("XDG_CACHE_HOME", str(tmp_path_factory.mktemp("cache")))
-        yield
-
-
-@pytest.fixture(scope="module", autouse=True)
-def own_networks() -> Iterator[None]:
-    """Remove networks that the tests of a file registered."""
-    before = dict(models._registered)
-    yield
-    models._registered.clear()
-    models._registered.update(before)
-
-
-@pytest.fixture(autouse=True)
-def empty_memory_file_system() -> Iterator[None]:
-    """Remove the `memory://` files of a test, which the whole process would see."""
-    yield
-    MemoryFileSystem.store.clear()
-    MemoryFileSystem.pseudo_dirs[:] = [""]
-
-
 @pytest.fixture
 def s3_server() -> Iterator[S3Server]:
     """An S3 server on loopback, which has nothing but the empty `s3://bucket`."""
     with serve_bucket("bucket") as server:
         yield server
-
-
-@pytest.fixture(scope="session", autouse=True)
-def interruptible() -> None:
-    """Handle Ctrl-C in child processes, even if the tests run as a background job of a shell."""
-    signal.signal(signal.SIGINT, signal.default_int_handler)
-
-
-@pytest.fixture(scope="session", autouse=True)
-def commands() -> Iterator[None]:
-    """Build the commands of `vsodpipe` once, instead of for every call."""
-    with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(typer.main, "get_command", cache(typer.main.get_command))
-        yield
-
-
-@pytest.fixture(scope="session", autouse=True)
-def installed_plugins() -> Iterator[None]:
-    """Read the entry points of all packages once for each `sys.path`, instead of for every call."""
-    read_once = cache(lambda group, *folders: entry_points(group=group))
-    with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(plugins, "entry_points", lambda group: read_once(group, *sys.path))
-        yield
-
-
-@pytest.fixture(scope="session", autouse=True)
-def built_in_networks() -> Iterator[None]:
-    """List the files of networks once for each search path, instead of for every call."""
-    list_files = models.list_built_in
-    list_once = cache(lambda *folders: list_files())
-    with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(models, "list_built_in", lambda: list_once(*models.networks.__path__))
-        yield
 
 
 @pytest.fixture(scope="session")
@@ -198,14 +88,6 @@ def device(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> s
     monkeypatch.setattr(torch.backends.cudnn, "allow_tf32", False)
     name: str = request.param
     return name
-
-
-@pytest.fixture(autouse=True)
-def auto_device(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Let `--device auto` be the test's `device`, or else the CPU, whose results repeat exactly."""
-    own = request.getfixturevalue("device") if "device" in request.fixturenames else "cpu"
-    monkeypatch.setattr(devices, "find_best_device", lambda: own)
-    monkeypatch.setattr(hints, "has_gpu", lambda: True)  # proposes the same everywhere
 
 
 @pytest.fixture
@@ -343,11 +225,3 @@ def one_store(tmp_path_factory: pytest.TempPathFactory) -> Path:
 def packed(one_store: Path, tmp_path: Path) -> Path:
     """A copy of that store, to be damaged."""
     return Path(shutil.copytree(one_store / "TINY_train.zarr", tmp_path / "t.zarr"))
-
-
-@pytest.fixture(autouse=True)
-def _refuse_stored_frames_as_files(monkeypatch):
-    """Only users' programs may read a store through its file system, which encodes each frame."""
-    monkeypatch.setattr(
-        StoreFiles, "cat_file", lambda _, path, *a, **k: pytest.fail(f"{path} is read as a file")
-    )

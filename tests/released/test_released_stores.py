@@ -79,7 +79,7 @@ def test_a_store_is_current_and_grows(pack, monkeypatch, words, url):
     assert cache_features(url, monkeypatch) == [8, 12]
 
 
-def test_other_stores_are_accepted(pack, monkeypatch):
+def test_other_stores_are_accepted(pack, monkeypatch, trusted_hdf5):
     assert pack("OLD_train", "--engine", "engine.py", "--out", "computed.zarr")["computed"] == 0
     assert cache_features("outgrown.zarr", monkeypatch) == [4, 8]
 
