@@ -30,12 +30,13 @@ def refuse_urls(command: Any, values: Mapping[str, Any]) -> None:
     """Raise UsageError if the parsed `values` of `command` have a URL in place of a local path."""
     types = help_page.read_types(command)
     for parameter in command.params:
+        if not (given := values.get(parameter.name)):
+            continue
         is_path = Path in help_page.walk_type(types.get(parameter.name))
         if not is_path and parameter.name not in LOCAL_TEXTS:
             continue
         is_option = parameter.param_type_name == "option"
         name = parameter.opts[0] if is_option else parameter.name.upper()
-        given = values.get(parameter.name)
         for word in given if isinstance(given, (list, tuple)) else [given]:
             if isinstance(word, str):
                 errors.check_local(name, word, _REMEDIES.get(parameter.name, errors.DOWNLOAD_FIRST))

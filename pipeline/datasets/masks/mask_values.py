@@ -10,6 +10,7 @@ from __future__ import annotations
 import math
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
+from functools import reduce
 from pathlib import Path
 from typing import Any, NamedTuple
 
@@ -41,6 +42,7 @@ MIN_EQUAL_OBJECT_SHARE = 0.6
 """Fraction of the object's pixels in a cut-out that must equal the frame."""
 MIN_STEP_SHARE = 0.1
 """Fraction of the edge pixels that must be next to 0 for `has_steps`."""
+_NEIGHBOURHOOD = np.ones((3, 3), np.uint8)
 
 
 class Histogram(NamedTuple):
@@ -61,6 +63,8 @@ class Histogram(NamedTuple):
 
     def regroup(self, codes: NDArray[Any]) -> Histogram:
         """Return a histogram in which value i becomes `codes[i]`; counts of equal values add up."""
+        if (codes[:-1] < codes[1:]).all():
+            return self._replace(codes=codes)
         unique, inverse = np.unique(codes, return_inverse=True)
         counts = (
             np.bincount(inverse, column, len(unique))
@@ -203,15 +207,14 @@ def _index_values(
 def _has_steps(index_image: NDArray[Any], interior: NDArray[np.bool_]) -> bool:
     """Return whether many edge pixels jump from 0 to 2 or more; see `MaskStats.has_steps`."""
     edge = (index_image > 1) & ~interior
-    is_next_to_zero = cv2.erode(index_image, np.ones((3, 3), np.uint8)) == 0
-    return bool((edge & is_next_to_zero).sum() > MIN_STEP_SHARE * edge.sum())
+    is_next_to_zero = cv2.erode(index_image, _NEIGHBOURHOOD) == 0
+    return bool(np.count_nonzero(edge & is_next_to_zero) > MIN_STEP_SHARE * np.count_nonzero(edge))
 
 
 def _find_interior(image: NDArray[Any], noise: int) -> NDArray[np.bool_]:
     """Return where pixels differ from their neighbours by at most `noise`, bool (H, W)."""
-    kernel = np.ones((3, 3), np.uint8)
-    spread = np.atleast_3d(cv2.dilate(image, kernel) - cv2.erode(image, kernel))
-    interior: NDArray[np.bool_] = spread.max(axis=2) <= noise
+    spread = cv2.morphologyEx(image, cv2.MORPH_GRADIENT, _NEIGHBOURHOOD)
+    interior: NDArray[np.bool_] = reduce(np.maximum, cv2.split(spread)) <= noise
     return interior
 
 
@@ -226,8 +229,7 @@ def _build_histogram(
     counts = [np.bincount(part, minlength=len(codes)).astype(np.float64) for part in parts]
     is_used = counts[0] > 0
     histogram = Histogram(codes[is_used].astype(np.int64), *(column[is_used] for column in counts))
-    is_ascending = (histogram.codes[:-1] < histogram.codes[1:]).all()  # not in every palette
-    return histogram if is_ascending else histogram.regroup(histogram.codes)
+    return histogram.regroup(histogram.codes)  # a palette may have any order
 
 
 def merge_histograms(histograms: Sequence[Histogram]) -> Histogram:
