@@ -158,7 +158,8 @@ SOURCE_LIST = "sources/zarr.json"
 
 Writer: `pack.sources.decoded`.
 Reader: `provenance.records.source_list`.
-If deleted: changed sources go unnoticed, and an update needs `--force`.
+If deleted: changed sources go unnoticed. An update restores it from the spare copy, or else needs
+`--force`.
 """
 
 SPARE_METADATA = "video_offset/metadata.zip"

@@ -42,7 +42,7 @@ def assemble(target: Path, attributes: dict[str, Any], tables: schema.Tables, fo
     # programs with HDF5 1.14 can read it, too
     with h5py.File(target, "w", libver=("v110", "v114")) as file:
         file.attrs["vsodpipe"] = json.dumps(attributes)
-        for name in schema.table_names(about):
+        for name in schema.compute_table_shapes(about):
             dataset = file.create_dataset(name, data=tables[name], track_times=False)
             _label_dimensions(dataset, schema.table_kind(name)[1])
         for group in about.groups:
@@ -142,14 +142,14 @@ def _read_metadata(files: Files) -> schema.Parts:
             raise schema.corrupt(files.url, "its attributes are not JSON") from error
         about = schema.check_attributes(attributes, files.url)
         tables = {}
-        for name in schema.table_names(about):
+        for name, shape in schema.compute_table_shapes(about).items():
             table = _get_dataset(file, name, files.url)
             if table.dtype != np.dtype(schema.table_kind(name)[0]):
                 raise schema.corrupt(files.url, f"type of {name}")
             if table.chunks is not None or table.id.get_storage_size() != table.nbytes:
                 raise schema.corrupt(files.url, f"unexpected layout of {name}")
             try:
-                tables[name] = about.table(name, np.asarray(table[()]))
+                tables[name] = np.asarray(table[()]).reshape(shape)
             except ValueError as error:
                 raise schema.corrupt(files.url, f"shape of {name}") from error
         pixels = {

@@ -145,19 +145,6 @@ class Attributes(_ExtensibleModel):
         has_only_vectors = "flow" in self.arrays and "flow_picture" not in self.arrays
         return has_only_vectors and is_same_flow(self.flow, self.flow_vectors.record)
 
-    def table(self, name: str, values: NDArray[Any]) -> NDArray[Any]:
-        """Return the `values` of a table in its shape. Raises ValueError if they do not fit."""
-        orders = {group.named("order"): group.frames for group in self.groups if group.path}
-        lengths = {
-            "video_edge": len(self.videos) + 1,
-            "video": len(self.videos),
-            "axis": 2,
-            "frame": orders.get(name, self.frames),
-            "character": -1,  # as the longest name
-            "array": len(self.arrays),
-        }
-        return values.reshape([lengths[dimension] for dimension in table_kind(name)[1]])
-
 
 def check_attributes(values: Any, where: str) -> Attributes:
     """Validate the attributes `values` of the store at `where`. Raises DataError."""
@@ -242,11 +229,20 @@ def table_kind(name: str) -> tuple[str, list[str]]:
     return ("bool", ["frame"]) if name.startswith("has_") else TABLES[name]
 
 
-def table_names(about: Attributes) -> list[str]:
-    """Return the names of the tables of a store with the attributes `about`."""
-    has = [f"has_{array}" for array in about.arrays if array != "img"]
-    usual = [name for name in TABLES if name != "cut" or about.has_cuts]
-    return [*usual, *has, *(group.named("order") for group in about.groups if group.path)]
+def compute_table_shapes(about: Attributes) -> dict[str, list[int]]:
+    """Return the shape of each table of a store with the attributes `about`, by name."""
+    lengths = {
+        "video_edge": len(about.videos) + 1,
+        "video": len(about.videos),
+        "axis": 2,
+        "frame": about.frames,
+        "character": -1,  # as the longest name
+        "array": len(about.arrays),
+    }
+    names = [name for name in TABLES if name != "cut" or about.has_cuts]
+    names += (f"has_{array}" for array in about.arrays if array != "img")
+    shapes = {name: [lengths[dimension] for dimension in table_kind(name)[1]] for name in names}
+    return shapes | {group.named("order"): [group.frames] for group in about.groups if group.path}
 
 
 def array_attributes(array: str, attributes: dict[str, Any]) -> dict[str, Any]:

@@ -6,6 +6,7 @@ Without them no shard can be read, and the flow of all videos would have to be c
 import io
 import json
 import os
+import re
 import zipfile
 import zlib
 from collections.abc import Mapping
@@ -15,13 +16,17 @@ from vsodpipe import record_files
 from vsodpipe.errors import DataError, shell
 from vsodpipe.store import shards
 
+_FOLDER = re.compile(r"\w+(\.\w+)?")
+"""The name of a folder in a store, such as `size_480x854`, `has_gt.soft` or `0`."""
+
 
 class DamagedMetadataError(DataError):
-    """The store at `url` has a damaged `file` that its spare copy can restore."""
+    """The store at `url` has a missing or damaged `file` that its spare copy can restore."""
 
     def __init__(self, url: str, file: str) -> None:
         command = shell("vsodpipe", "store", url, "--check")
-        super().__init__(f"{url}/{file}: corrupt, but the store has a spare copy. Run: {command}")
+        state = "corrupt" if Path(url, file).exists() else "missing"
+        super().__init__(f"{url}/{file}: {state}, but the store has a spare copy. Run: {command}")
         self.url = url
         self.file = file
 
@@ -45,11 +50,12 @@ def check_metadata(url: str) -> None:
 
 
 def find_repairs(url: str) -> dict[str, bytes]:
-    """Return the right content of each damaged file of a local store.
+    """Return the right content of each missing or damaged file of a local store.
 
     That is nothing if the copy is missing, damaged, or of another state of the store.
     """
     repairs = {}
+    missing = []
     spare = Path(url, record_files.SPARE_METADATA)
     try:
         with zipfile.ZipFile(spare) as archive:
@@ -60,22 +66,43 @@ def find_repairs(url: str) -> dict[str, bytes]:
                 name = entry.filename
                 if not _is_inside(name) or entry.compress_type != zipfile.ZIP_STORED:
                     return {}
-                data = Path(url, name).read_bytes()
+                try:
+                    data = Path(url, name).read_bytes()
+                except FileNotFoundError:
+                    missing.append(name)
+                    continue
                 if (len(data), zlib.crc32(data)) == (entry.file_size, entry.CRC):
                     continue
                 if not _is_valid(name, data):
                     repairs[name] = archive.read(entry)
                 elif name != "zarr.json":  # the root also lists the features that were added
                     return {}
+            if missing and not _may_create_files(Path(url), missing, archive):
+                return {}
+            return repairs | {name: archive.read(name) for name in missing}
     except (OSError, ValueError, EOFError, RuntimeError, zipfile.BadZipFile):
         return {}
-    return repairs
+
+
+def _may_create_files(store: Path, names: list[str], archive: zipfile.ZipFile) -> bool:
+    """Return whether the root confirms that `archive` is current, and no link leaves the store.
+
+    An update may have deleted files that an outdated copy has.
+    """
+    try:
+        actual = json.loads((store / "zarr.json").read_bytes())["attributes"]
+        spare = json.loads(archive.read("zarr.json"))["attributes"]
+        is_current = all(actual[key] == spare[key] for key in ("fingerprint", "packed_from"))
+    except (KeyError, TypeError):
+        return False
+    folder = store.resolve()
+    return is_current and all((folder / name).resolve().is_relative_to(folder) for name in names)
 
 
 def _is_inside(name: str) -> bool:
     """Return whether a name, which may be from a foreign store, is one of metadata or a table."""
     *folders, last = PurePosixPath(name).parts or ("",)
-    return last in ("zarr.json", "0") and all(p.isidentifier() or p == "0" for p in folders)
+    return last in ("zarr.json", "0") and all(map(_FOLDER.fullmatch, folders))
 
 
 def _is_valid(name: str, data: bytes) -> bool:

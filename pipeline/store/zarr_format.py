@@ -54,7 +54,7 @@ def encode_metadata_files(
                 dimension_names=("frame", *role.dimensions),
                 attributes=schema.array_attributes(array, attributes["flow_vectors"]),
             )
-    for name in schema.table_names(about):
+    for name in schema.compute_table_shapes(about):
         files[f"{name}/{METADATA_FILE}"] = _encode_json(_describe_table(name, tables[name]))
         files[_name_table_file(name)] = _encode_table(tables[name])
     files[METADATA_FILE] = _encode_json(_describe_group(attributes, _consolidate_metadata(files)))
@@ -205,17 +205,17 @@ def _index_pixels(
 
 def _read_tables(files: Files, about: schema.Attributes) -> schema.Tables:
     """Return the tables; each is one chunk with a checksum at its end."""
-    names = schema.table_names(about)
-    chunks = [_name_table_file(name) for name in names]
+    shapes = schema.compute_table_shapes(about)
+    chunks = [_name_table_file(name) for name in shapes]
     tables = {}
-    for name, chunk, data in zip(names, chunks, files.read_whole(chunks), strict=True):
+    for name, chunk, data in zip(shapes, chunks, files.read_whole(chunks), strict=True):
         body = data[: -shards.CRC_BYTES]
         crc = data[-shards.CRC_BYTES :]
         if shards.crc32c(body) != int.from_bytes(crc, "little"):
             raise shards.corruption_error(files.path(chunk), "checksum mismatch")
         dtype = np.dtype(schema.table_kind(name)[0]).newbyteorder("<")
         try:
-            tables[name] = about.table(name, np.frombuffer(body, dtype))
+            tables[name] = np.frombuffer(body, dtype).reshape(shapes[name])
         except ValueError as error:
             raise shards.corruption_error(files.path(chunk), f"got {len(data)} bytes") from error
     return tables

@@ -12,6 +12,7 @@ from sequences.shell import TRAIN, refuse, succeed
 import vsodpipe as vp
 from helpers import write_video
 from helpers.videos import read_store, render_shot, write_file, write_masks
+from vsodpipe import record_files
 
 PACK = "pack card --size 16 --out lab_train.zarr"
 IMPORT = "import --own lab_train card"
@@ -205,6 +206,7 @@ def test_a_damaged_store_is_not_rebuilt_from_other_frames():
     write_video(Path("datasets/lab_train/a"), 1, 2)
     store = Path(succeed("pack lab_train --size 16").value["path"])
     shutil.rmtree(store / "frame_name/c")
+    (store / record_files.SPARE_METADATA).unlink()
     before = read_folder(store / "img")
     write_video(Path("datasets/lab_train/a"), 2, 2)
     assert "cannot be set aside" in refuse("pack lab_train").error

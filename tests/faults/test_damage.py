@@ -9,12 +9,13 @@ from pathlib import Path
 
 import cv2
 import fsspec
+import numpy as np
 import pytest
 import torch
 
 from faults.world import tree
 from helpers.videos import read_store, render_shot, write_file, write_masks
-from vsodpipe import record_files
+from vsodpipe import record_files, write_store
 from vsodpipe.errors import DataError, VsodpipeError, WeightsError
 from vsodpipe.io.files import write_bytes
 from vsodpipe.models import checkpoint
@@ -125,6 +126,29 @@ def test_metadata_is_restored_without_computing(vsodpipe, store, monkeypatch, na
     monkeypatch.delattr(ShardWriter, "write_files")
     code, _, err = vsodpipe(*words)
     assert code == 0 and f"restored {name}" in err and tree(store) == expected
+
+
+@pytest.mark.parametrize("name", ["video_offset/c/0", "height.float/zarr.json"])
+def test_missing_metadata_is_restored(vsodpipe, name):
+    store = Path("m.zarr")
+    video = {"img": np.zeros((1, 8, 8, 3), np.uint8), "height:float": np.ones((1, 8, 8))}
+    write_store(store, {"a": video}, size="native", quiet=True)
+    expected = tree(store)
+    (store / name).unlink()
+    code, _, err = vsodpipe("store", store, "--check")
+    assert code == 0 and f"restored {name}" in err and tree(store) == expected
+
+
+def test_no_file_is_created_behind_a_link_or_for_another_root(packed, tmp_path):
+    shutil.rmtree(packed / "has_gt/c")
+    (packed / "has_gt/c").symlink_to(tmp_path)
+    assert spare_metadata.find_repairs(str(packed)) == {}
+    (packed / "has_gt/c").unlink()
+    assert list(spare_metadata.find_repairs(str(packed))) == ["has_gt/c/0"]
+    root = json.loads((packed / "zarr.json").read_text())
+    root["attributes"]["fingerprint"] = "of a later update"
+    (packed / "zarr.json").write_text(json.dumps(root))
+    assert spare_metadata.find_repairs(str(packed)) == {}
 
 
 @pytest.mark.slow

@@ -135,6 +135,18 @@ def test_zarr_reads_the_tables_and_the_consolidated_metadata(tmp_path, sizes):
         assert [*listed[name].metadata.dimension_names] == store_schema.table_kind(name)[1]
 
 
+def test_an_update_keeps_the_attributes_of_users_and_the_files_of_other_sizes(tmp_path):
+    path = tmp_path / "t.zarr"
+    write_sizes(path, 3)
+    zarr.open_group(path, mode="r+").attrs.update(licence="CC0", has_lossy_source=False)
+    untouched = {file: file.stat().st_ino for file in (path / "size_8x8").rglob("*")}
+    vp.write_store(path, {}, remove=[vp.Store(str(path)).videos[1]], quiet=True)
+    root = zarr.open_group(path, mode="r")
+    assert root.attrs["licence"] == "CC0" and "has_lossy_source" not in root.attrs
+    assert root["size_8x10/order"][:].tolist() == [2, 3]
+    assert untouched and untouched == {file: file.stat().st_ino for file in untouched}
+
+
 def test_more_sizes_do_not_parse_the_root_more_often(tmp_path):
     """The root grows with the videos, so the time would be quadratic."""
     counts = []

@@ -17,6 +17,7 @@ from vsodpipe.provenance.records import stored_maps
 from vsodpipe.runtime.background import map_in_threads
 from vsodpipe.runtime.cores import THREAD_BYTES_PER_PIXEL, choose_threads
 from vsodpipe.runtime.progress import Reporter
+from vsodpipe.store import spare_metadata
 from vsodpipe.store.reader import Store
 
 FRAMES_PER_TASK = 32
@@ -38,6 +39,13 @@ class _TaskResult(CheckResult):
     frames: int = 0
     damaged: set[str] = field(default_factory=set)
     """The files of damaged shards."""
+
+
+def open_checked(url: str) -> Store:
+    """Open a store, and check the metadata that only other programs read, too."""
+    store = Store(url)
+    spare_metadata.check_metadata(url)
+    return store
 
 
 def check_store(store: Store, root: Path, reporter: Reporter) -> tuple[CheckResult, str]:

@@ -30,6 +30,7 @@ from vsodpipe.datasets.naming import frame_names
 from vsodpipe.errors import VsodpipeError
 from vsodpipe.flows.output import raw as flow_raw
 from vsodpipe.io.files import is_leftover, move_into_place
+from vsodpipe.io.output import OutputFolder
 from vsodpipe.manifest import inheritance
 from vsodpipe.pack.features import outgrown_features
 from vsodpipe.pack.source import PackVideo, Provenance
@@ -46,6 +47,11 @@ _STORE_FOLDER_PREFIXES = ("has_", "size_", features.PREFIX)
 """Prefixes of the folders of a store that the schema does not list."""
 NOT_CONTENT = ("packed_from", "created_with")
 """Attributes that the fingerprint leaves out: it covers the content, not where that came from."""
+_OPTIONAL_ATTRIBUTES = (
+    *("has_cuts", "keeps_soft_masks", "has_lossy_source", "skipped"),
+    inheritance.ATTRIBUTE,
+)
+"""Attributes that `_build_attributes` may leave out. Any other that it lacks is the user's."""
 
 
 @dataclass(frozen=True)
@@ -59,6 +65,8 @@ class Commit:
     stored: StoredState[Any]
     is_resumed: bool
     """Whether an earlier job has left a journal, and so perhaps other files."""
+    old_attributes: Mapping[str, Any]
+    """Empty for a new store."""
 
 
 def commit_store(commit: Commit) -> None:
@@ -75,6 +83,9 @@ def commit_store(commit: Commit) -> None:
         stored_rows = _read_unchanged_tables(old_store, stored.layout, layout)
     notes = _collect_notes(commit.journal, layout, stored, old_store)
     attributes, tables = _describe_store(layout, commit.provenance, notes, stored_rows)
+    for key, value in commit.old_attributes.items():
+        if key not in _OPTIONAL_ATTRIBUTES:
+            attributes.setdefault(key, value)
     if layout.settings.container == "hdf5":
         _commit_hdf5(commit, attributes, tables)
     else:
@@ -116,11 +127,11 @@ def _commit_zarr(
     if old_store is not None and SOFT_MASKS in old_store.arrays:  # old shards have their file
         shards_to_fill = [shard for shard in layout.shards if shard.key not in stored.shards]
     new_files.update(_build_empty_files(attributes, shards_to_fill))
-    for name, data in new_files.items():
-        commit.journal.staging.write(name, data)
 
     # The staged files are listed, because an abandoned plan may have staged other shards.
-    staged_files = list(new_files)
+    staged_files = _list_changed_files(output, new_files, attributes, old_store)
+    for name in staged_files:
+        commit.journal.staging.write(name, new_files[name])
     kept_files.update(new_files)
     for shard in layout.shards:
         shard_files = shard.name_files(attributes["arrays"])
@@ -132,6 +143,23 @@ def _commit_zarr(
     ]
     output.write(COMMIT, json.dumps({"keep": staged_files, "delete": obsolete_files}).encode())
     finish_commit(commit.journal)
+
+
+def _list_changed_files(
+    output: OutputFolder,
+    files: Mapping[str, bytes],
+    attributes: Mapping[str, Any],
+    old_store: Store | None,
+) -> list[str]:
+    """Return the names of `files`, except those that an unchanged group of one size has already.
+
+    A dataset of images may have hundreds of such groups, of which an update touches few.
+    """
+    old_groups = {g["path"]: g for g in old_store.attributes["groups"]} if old_store else {}
+    same_groups = {g["path"] for g in attributes["groups"] if g == old_groups.get(g["path"])}
+    candidates = [name for name in files if name.partition("/")[0] in same_groups]
+    old_files = dict(zip(candidates, output.read_many(candidates), strict=True))
+    return [name for name, data in files.items() if old_files.get(name) != data]
 
 
 def finish_commit(journal: PackJournal) -> None:

@@ -298,7 +298,9 @@ class _StoreUpdate(Generic[V]):
                     is_zarr = self._settings.container == "zarr"
                     commit.abandon_work(journal, self.attributes if is_zarr else {})
             raise
-        pending_commit = commit.Commit(journal, layout, provenance, stored, is_resumed)
+        pending_commit = commit.Commit(
+            journal, layout, provenance, stored, is_resumed, self.attributes
+        )
         if layout.offsets[-1] > MAX_CLIENT_FRAMES:
             list(self._cluster.map_unordered(commit.commit_store, [pending_commit]))
         else:
