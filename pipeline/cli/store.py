@@ -230,7 +230,7 @@ def store(
     """Show the contents of a store, or verify its checksums."""
     from vsodpipe.datasets import catalogue
     from vsodpipe.pack.maintenance import inspect as store_inspect
-    from vsodpipe.pack.maintenance.check import check_store, open_checked
+    from vsodpipe.pack.maintenance.check import check_store, open_checked_store
     from vsodpipe.pack.transaction.interrupted import open_after_finishing
     from vsodpipe.resolve.names import locate_store
     from vsodpipe.store import reader
@@ -239,7 +239,7 @@ def store(
         check_suffix("--preview", preview, store_inspect.SUFFIXES)
     url = locate_store(url, data)
     if check:
-        opened = open_after_finishing(lambda: open_checked(url), reporter.say)
+        opened = open_after_finishing(lambda: open_checked_store(url), reporter.say)
     else:
         opened = reader.Store(url)
     about = store_inspect.describe(opened)

@@ -41,7 +41,7 @@ class _TaskResult(CheckResult):
     """The files of damaged shards."""
 
 
-def open_checked(url: str) -> Store:
+def open_checked_store(url: str) -> Store:
     """Open a store, and check the metadata that only other programs read, too."""
     store = Store(url)
     spare_metadata.check_metadata(url)

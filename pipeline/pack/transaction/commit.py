@@ -51,7 +51,8 @@ _OPTIONAL_ATTRIBUTES = (
     *("has_cuts", "keeps_soft_masks", "has_lossy_source", "skipped"),
     inheritance.ATTRIBUTE,
 )
-"""Attributes that `_build_attributes` may leave out. Any other that it lacks is the user's."""
+"""Attributes that `_build_attributes` may leave out. An update keeps all other old attributes that
+it does not write, as the user has added them."""
 
 
 @dataclass(frozen=True)
