@@ -14,7 +14,7 @@ from vsodpipe.io.files import write_bytes
 from vsodpipe.io.images import encode_png
 from vsodpipe.manifest.schema import Frame, Video
 from vsodpipe.models.recipe import Data
-from vsodpipe.resolve import stores
+from vsodpipe.resolve import source_files, stores
 from vsodpipe.resolve.choice import choose_store, derive_requirements
 from vsodpipe.resolve.dataset import Dataset, list_datasets
 from vsodpipe.resolve.differences import (
@@ -90,6 +90,13 @@ def test_a_store_is_compared_with_the_dataset(store, dataset):
     assert compare(videos=(cube, relabelled)) == [(Kind.OTHER_MASKS, ())], "as many masks as before"
     assert compare(dataset="other") == [(Kind.FEWER_FRAMES, ())]
     assert compare(flow={**dataset.split.flow, "fingerprint": "0"}) == [(Kind.OTHER_FLOW, ())]
+
+
+def test_the_files_of_a_later_video_are_compared_without_the_first(store, dataset):
+    part = dataset.select_videos(dataset.videos[1:])
+    files = source_files.list_files(part)
+    packed, current = source_files.fingerprint_files(store, files, part.split, part.root)
+    assert packed == current and {key.partition("/")[0] for key in current} == {"dice"}
 
 
 def test_changed_inputs_are_grouped_by_how_serious_they_are():
@@ -179,6 +186,8 @@ def test_a_stage_requires_only_flow_that_can_exist(frame_count, has_flow_images,
     need = derive_requirements(split, data)
     assert (need.arrays, need.size) == (expected, (16, 24))
     assert derive_requirements(split, replace(data, inputs=("img",))).arrays == []
+    both_ways = replace(data, inputs=("img", "flow", "flow_backward"), flow="vectors")
+    assert "flow_backward" in derive_requirements(split, both_ways).arrays
     for unlike_packing in ({"resize": "bicubic"}, {"masks": "soft"}):
         exact = derive_requirements(split, replace(data, **unlike_packing))
         assert (exact.arrays, exact.size, exact.accepts) == (expected, None, frozenset())

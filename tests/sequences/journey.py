@@ -809,6 +809,7 @@ class Journey:
                 ids = frame.arrays["object_ids"][..., 0].astype(np.uint8)
                 predicted = np.roll(np.uint8([0, 3, 1])[ids] if is_assigned else ids, 1, axis=1)
                 predicted[-3:, :12] = 2  # a false alarm, partly in the void
+                predicted[-1, :3] = 1  # a proposal that counts reaches into the void, too
                 files.save_labels(
                     Path(f"{protocol}/{title}/{frame.number:05d}.png"), predicted, "palette"
                 )

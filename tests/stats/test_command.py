@@ -237,6 +237,17 @@ def read_split(file):
     return read_manifest(file).manifest.datasets[0]
 
 
+def test_where_keeps_the_listed_cuts_and_the_choice_of_videos(vsodpipe, tmp_path):
+    for name in "abc":
+        write(tmp_path / "datasets/clips" / name, render(1, pan=2)[0][:, :48, :64])
+    assert vsodpipe("manifest", "clips", "--where", "frame != 2", "--name", "first")[0] == 0
+    options = ("--video", "a", "--video", "c", "--where", "frame != 5", "--name", "second")
+    code, _, err = vsodpipe("manifest", "manifests/first.json", *options)
+    assert code == 0, err
+    cuts = {video.name: video.cuts for video in read_split("manifests/second.json").videos}
+    assert cuts == {"a": (2, 4), "c": (2, 4)}
+
+
 @pytest.mark.slow
 def test_where_selects_videos_and_reports_each_term(clips, vsodpipe):
     text = "video.object_motion > 0.3 and not duplicate"

@@ -30,6 +30,10 @@ def table():
     return FrameTable(pairs, np.array([0, 3, 6]), columns, originals, (), 0)
 
 
+def test_a_video_is_named_with_its_dataset_except_within_that_dataset(table):
+    assert (table.name_video(0), table.name_video(0, seen_from=1)) == ("clips/bär", "bär")
+
+
 def evaluate(text, table):
     return list(where.evaluate_terms(where.parse_expression(text), table))
 

@@ -120,6 +120,16 @@ def test_the_loss_knows_probabilities_from_logits(batch, are_probabilities):
     assert loss.allclose(F.binary_cross_entropy(saliency, batch["gt"]), atol=1e-4)
 
 
+def test_a_frozen_encoder_keeps_its_weights_and_statistics(batch, monkeypatch):
+    monkeypatch.setattr(Noisy, "frozen_encoder", "encoder", raising=False)
+    monkeypatch.setattr(Noisy, "encoder", property(lambda self: self.body[0]), raising=False)
+    state = make_state()
+    before = deepcopy(state.network)
+    step.train_step(JOB, state, batch, Position())
+    assert_same_weights(state.network.encoder, before.encoder)
+    assert not state.network.body[2].weight.equal(before.body[2].weight)
+
+
 def test_the_loss_takes_the_augmented_batch(batch):
     inverted = {**batch, "gt": 1 - batch["gt"]}
     expected = step.train_step(JOB, make_state(), inverted, Position())
