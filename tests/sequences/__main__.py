@@ -40,7 +40,7 @@ def main() -> int:
     parser.add_argument(
         "--pairs",
         action="store_true",
-        help="only choose the combinations of the default tests again, after a change of table.py",
+        help="only choose the combinations of known pixels again, after a change of table.py",
     )
     asked = parser.parse_args()
     if asked.pairs:

@@ -17,11 +17,14 @@ from vsodpipe.io.files import write_bytes
 from vsodpipe.score.metrics.table import METRICS
 
 COMBINATIONS = read_combinations()
-DEFAULT_COUNT = 45
-"""So many combinations run in the default tests; the others add pairs, but reach no more code."""
+DEFAULT_NUMBERS = (0, 1, 4, 6, 9, 10, 11, 12, 13, 15, 16, 19, 27, 33, 37, 39)
+"""The combinations of the default tests, chosen for their branch coverage.
+
+They have every value, but only about half of the pairs; the slow tests have the other pairs.
+"""
 
 
-@pytest.mark.parametrize("number", slow_except(range(DEFAULT_COUNT), range(len(COMBINATIONS))))
+@pytest.mark.parametrize("number", slow_except(DEFAULT_NUMBERS, range(len(COMBINATIONS))))
 def test_from_files_to_metrics(number):
     travel(COMBINATIONS[number])
 
@@ -99,11 +102,11 @@ def list_pairs(rows):
 
 def test_the_combinations_have_every_value_and_every_pair():
     remedy = "table.py has changed. Run: python -m tests.sequences --pairs"
-    default_rows = COMBINATIONS[:DEFAULT_COUNT]
-    assert {value for row in default_rows for value in row.items()} == set(TABLE.values), remedy
     possible = list_pairs(map(TABLE.name_values, TABLE.cover_pairs()))
     assert list_pairs(COMBINATIONS) == possible, remedy
     assert list_pairs(map(TABLE.sample, range(30))) <= possible
+    values = {value for number in DEFAULT_NUMBERS for value in COMBINATIONS[number].items()}
+    assert values == set(TABLE.values), "add rows with the missing values to DEFAULT_NUMBERS"
 
 
 def test_pairs_are_covered_unless_a_third_choice_rules_them_out():
