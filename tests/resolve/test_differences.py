@@ -7,7 +7,7 @@ from pathlib import Path
 import numpy as np
 import pytest
 
-from helpers.stores import make_dataset
+from helpers.stores import add_vectors, make_dataset
 from vsodpipe import commands
 from vsodpipe.errors import DataError
 from vsodpipe.io.files import write_bytes
@@ -90,6 +90,21 @@ def test_a_store_is_compared_with_the_dataset(store, dataset):
     assert compare(videos=(cube, relabelled)) == [(Kind.OTHER_MASKS, ())], "as many masks as before"
     assert compare(dataset="other") == [(Kind.FEWER_FRAMES, ())]
     assert compare(flow={**dataset.split.flow, "fingerprint": "0"}) == [(Kind.OTHER_FLOW, ())]
+
+
+def test_stored_vectors_replace_only_flow_images_that_show_them(with_flow):
+    add_vectors(with_flow)
+    commands.pack(NAME, size=16, flow="raw", data=with_flow, quiet=True)
+    store = Store(str(with_flow / f"{NAME}.zarr"))
+    (dataset,) = list_datasets(open_source(NAME, data=with_flow))
+
+    def has_other_flow(**settings):
+        split = dataset.split.model_copy(update={"flow": dataset.split.flow | settings})
+        return (Kind.OTHER_FLOW, ()) in list_differences(store, split)
+
+    assert not has_other_flow()
+    assert has_other_flow(gap=2)
+    assert has_other_flow(colour="video")
 
 
 def test_the_files_of_a_later_video_are_compared_without_the_first(store, dataset):

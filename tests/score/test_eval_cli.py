@@ -174,12 +174,14 @@ def test_copies_of_the_ground_truth(vsodpipe: Run, made: Source, tmp_path: Path)
     assert vsodpipe(*call)[0] == 2
 
 
+@pytest.mark.parametrize("options", [(), ("--protocol", "davis17")])
 def test_the_ground_truth_is_refused_before_other_methods_are_scored(
-    vsodpipe: Run, made: Source, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    write_maps(tmp_path / "all" / "truth" / "DAVIS", {v: [5] * 5 for v in GOOD})
+    vsodpipe, tmp_path, monkeypatch, options
+):
+    made = make_source(tmp_path / "data", {"DAVIS_test": {"camel": [5, None, 5, 5]}})
+    write_maps(tmp_path / "all" / "truth" / "DAVIS", {"camel": [5, 0, 5, 5]})
     monkeypatch.setattr(score_frames, "run", lambda *_: pytest.fail("scored"))
-    code, _, err = vsodpipe("eval", "all", "--manifest", made.file)
+    code, _, err = vsodpipe("eval", "all", "--manifest", made.file, *options)
     assert code == 2 and "all/truth/DAVIS: all maps equal their masks" in err
 
 

@@ -43,3 +43,17 @@ def test_motion_is_a_share_of_the_diagonal_in_a_panorama_too(vector):
     values = measure.measure_video(dataset, video, lambda: None, has_vectors=True)
     expected = pytest.approx(100 * np.hypot(*vector) / np.hypot(*size), rel=0.01)
     assert values["motion"][0] == expected and values["camera_motion"][0] == expected
+
+
+def test_the_last_pixels_of_an_object_are_a_small_jump():
+    size = (48, 100)
+    widths = [40, 40, 40, 5, 0, 0, 0]
+    dataset = SimpleNamespace(
+        read_image=lambda *_, **__: np.full((*size, 1), 128, np.uint8),
+        read_mask=lambda frame, **_: np.indices(size)[1] < widths[int(frame.name)],
+        read_vectors=lambda *_: np.zeros((*size, 2), np.float32),
+    )
+    frames = tuple(Frame(name=str(n), img="-", gt="-") for n in range(len(widths)))
+    video = Video(name="a", size=size, frames=frames)
+    jumps = measure.measure_video(dataset, video, lambda: None, has_vectors=True)["mask_jump"]
+    assert jumps[:4] == pytest.approx([0, 0, 35 / 40, 5 / 20], abs=0.01)
