@@ -179,6 +179,7 @@ def test_the_ground_truth_is_refused_before_other_methods_are_scored(
     vsodpipe, tmp_path, monkeypatch, options
 ):
     made = make_source(tmp_path / "data", {"DAVIS_test": {"camel": [5, None, 5, 5]}})
+    write_maps(tmp_path / "all" / "earlier" / "DAVIS", {"camel": [4, 0, 3, 4]})
     write_maps(tmp_path / "all" / "truth" / "DAVIS", {"camel": [5, 0, 5, 5]})
     monkeypatch.setattr(score_frames, "run", lambda *_: pytest.fail("scored"))
     code, _, err = vsodpipe("eval", "all", "--manifest", made.file, *options)

@@ -46,6 +46,7 @@ def test_motion_is_a_share_of_the_diagonal_in_a_panorama_too(vector):
 
 
 def test_the_last_pixels_of_an_object_are_a_small_jump():
+    """The union of two masks counts as at least half the median mask, here 20 columns."""
     size = (48, 100)
     widths = [40, 40, 40, 5, 0, 0, 0]
     dataset = SimpleNamespace(
