@@ -20,7 +20,7 @@ import numpy as np
 import torch
 
 from vsodpipe import flows
-from vsodpipe.flows.engines.resized import Resized
+from vsodpipe.flows.engines.resized import downscale_frame
 from vsodpipe.flows.foreign.vector_files import read_with_validity
 from vsodpipe.io.images import read_image
 
@@ -81,7 +81,7 @@ def main() -> None:
             for max_side in MAX_SIDES:
                 row = rows[f"{name} --max-side {max_side}"]
                 started = time.process_time()
-                (flow,) = engine.clip(Resized(engine, max_side).downscale_frames(frames))
+                (flow,) = engine.clip(downscale_frame(frame, max_side) for frame in frames)
                 row["seconds"].append(time.process_time() - started)
                 errors = np.linalg.norm(shrink_flow(flow, chosen.size) - truth, axis=2)
                 for column in (benchmark, "all"):

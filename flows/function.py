@@ -8,14 +8,16 @@
 
 import hashlib
 import inspect
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Generator, Iterator
+from functools import partial
 from pathlib import Path
 from typing import Any
 
 import numpy as np
 
 from vsodpipe.errors import DataError, UsageError
-from vsodpipe.flows.interface import Engine, Flow, Image, MemoryPlan, check_clip, pairwise, silent
+from vsodpipe.flows.interface import Engine, Flow, Image, MemoryPlan, check_clip, crop_flow, silent
+from vsodpipe.flows.pipeline import PendingPair, StagedEngine, Stages, pair_frames
 from vsodpipe.runtime import own_code
 
 DEFAULT_FUNCTION = "flow"
@@ -24,7 +26,7 @@ DEFAULT_FUNCTION = "flow"
 Function = Callable[[Image, Image], Any]
 
 
-class FunctionEngine:
+class FunctionEngine(StagedEngine):
     """Flow by a function of two frames; its source code is part of the fingerprint."""
 
     def __init__(self, function: Function, name: str, source: bytes) -> None:
@@ -40,11 +42,18 @@ class FunctionEngine:
         bytes_per_pixel = 3 * (gap + 1) + 8  # gap + 1 RGB frames, and one float32 flow field
         return MemoryPlan(batch=1, volume="none", bytes=height * width * bytes_per_pixel)
 
-    def clip(
-        self, frames: Iterable[Image], direction: str = "forward", gap: int = 1
-    ) -> Iterator[Any]:
-        """See `vsodpipe.flows.Engine.clip`."""
-        return pairwise(self._compute_flow, frames, direction, gap, least=1)
+    def make_stages(self, direction: str, gap: int, in_parallel: bool) -> Stages:
+        """See `StagedEngine`. The function gets copies of the frames, which it may change."""
+        return Stages(np.ndarray.copy, partial(self._compute_pairs, direction, gap))
+
+    def _compute_pairs(
+        self, direction: str, gap: int, frames: Iterator[Image]
+    ) -> Generator[PendingPair, None, None]:
+        whole_frame = (slice(None), slice(None))
+        for pair in pair_frames(frames, gap):
+            orders = {"forward": [pair], "backward": [pair[::-1]], "both": [pair, pair[::-1]]}
+            flows = [self._compute_flow(*order) for order in orders[direction]]
+            yield tuple(partial(crop_flow, flow, whole_frame) for flow in flows)
 
     def _compute_flow(self, frame: Image, following: Image) -> Flow:
         flow = self._function(frame, following)

@@ -1,15 +1,17 @@
 """The flow of any video, frame by frame."""
 
+import os
 import warnings
 from collections.abc import Callable, Iterator
 from functools import wraps
-from typing import Any, ParamSpec, TypeVar
+from typing import Any, ParamSpec, TypeVar, cast
 
 from PIL.Image import Image as PilImage
 
 from vsodpipe import flows
 from vsodpipe.datasets.video_frames import Video, read_frames
 from vsodpipe.errors import UsageError
+from vsodpipe.flows import pipeline
 from vsodpipe.flows.function import Function
 from vsodpipe.runtime.python_call import name_keywords
 
@@ -81,4 +83,15 @@ def optical_flow(
             "Pass the options to vsodpipe.flows.create, or pass the engine's name.",
             stacklevel=3,
         )
-    return engine.clip(read_frames(video), direction, gap)
+    frames = read_frames(video)
+    if not isinstance(video, str | os.PathLike):  # the caller's frames may be live
+        return engine.clip(frames, direction, gap)
+    flows.check_clip(direction, gap)
+    return _compute_recorded(cast(flows.Engine, engine), frames, direction, gap)
+
+
+def _compute_recorded(
+    engine: flows.Engine, frames: Iterator[flows.Image], direction: str, gap: int
+) -> Iterator[flows.Flow]:
+    with pipeline.decode_ahead(frames) as decoded:
+        yield from pipeline.compute_flows(engine, decoded, direction, gap)

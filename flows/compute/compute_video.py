@@ -4,21 +4,26 @@ There is an output folder per file format and direction (`way`), with an *entry*
 Each folder is written as a temporary *draft*, and appears only when complete. A journal in the
 draft has checkpoints, at which an interrupted run resumes. The *tail rule* decides the flow of
 frames without a target frame, such as the last frame.
+
+The calling thread only runs the engine. A thread for each video has the flow written, saves the
+checkpoints and publishes the folders, so the engine can go on to the next video meanwhile.
 """
 
 import math
 import os
-from collections.abc import Callable, Mapping, Sequence
-from contextlib import AbstractContextManager, ExitStack
+from collections.abc import Callable, Generator, Iterator, Mapping, Sequence
+from concurrent.futures import Future
+from contextlib import AbstractContextManager, ExitStack, closing
 from dataclasses import dataclass, field, replace
 from functools import partial
 from itertools import chain, groupby
 from pathlib import Path
+from typing import Any
 
 from vsodpipe import record_files
 from vsodpipe.datasets.catalogue import VideoFiles
 from vsodpipe.errors import VsodpipeError
-from vsodpipe.flows import Engine, IterationTally, shots
+from vsodpipe.flows import Engine, Image, IterationTally, shots
 from vsodpipe.flows.colour import measure_largest_motion
 from vsodpipe.flows.compute import pairs as flow_pairs
 from vsodpipe.flows.compute.video_plan import (
@@ -49,6 +54,7 @@ from vsodpipe.flows.output.writers import (
     MotionLimiter,
     SpoolingWriter,
 )
+from vsodpipe.flows.pipeline import decode_ahead
 from vsodpipe.flows.records.journal import Checkpoint, Journal
 from vsodpipe.flows.records.record import get_details, make_derived_record
 from vsodpipe.flows.still_frames import MIN_MOTION
@@ -57,13 +63,12 @@ from vsodpipe.io.files import get_partial_path, lock_path, shorten_path
 from vsodpipe.io.fingerprints import read_fingerprint
 from vsodpipe.io.images import MAX_PIXELS
 from vsodpipe.io.video.thumbnails import Change
-from vsodpipe.runtime.background import Submit, read_ahead, run_behind
+from vsodpipe.runtime.background import Consumer, Submit, check_cancelled, run_behind
 from vsodpipe.runtime.cores import THREAD_BYTES_PER_PIXEL, choose_threads
 
-MIN_QUEUED_FLOWS = 8
-"""Flow fields that may wait for the writing threads, at least: a GPU delivers a batch at once."""
-PREFETCHED_FRAMES = 4
-"""Frames decoded in advance."""
+QUEUED_FLOWS = 8
+"""Flow fields that may wait for the writing threads: a GPU delivers a batch at once, and goes on
+during a checkpoint."""
 CHECKPOINT_PAIRS = 24
 """Frame pairs between checkpoints. Usual batch sizes divide it, so that an engine that starts at a
 checkpoint forms the same batches, and rounds alike."""
@@ -114,6 +119,32 @@ class OpenOutput:
         return is_new and result.way == self.output.way
 
 
+class VideoReader:
+    """A thread that hashes the sources of a video, and then decodes its frames, until `close`."""
+
+    def __init__(self, video: VideoFiles) -> None:
+        self.damage: list[str] = []
+        self.changes: list[Change] = []
+        """These two lists grow with the frames."""
+        self._thread = ExitStack()
+        self._items = self._thread.enter_context(decode_ahead(self._read_items(video)))
+
+    def _read_items(self, video: VideoFiles) -> Iterator[Any]:
+        yield hash_sources(video)  # first, so that any later change of a frame is noticed
+        yield from shots.record_changes(video.images(self.damage.append), self.changes)
+
+    def start_frames(self) -> tuple[dict[str, str], Iterator[Image]]:
+        """Return the result of `hash_sources`, and the frames. Call this once."""
+        return next(self._items), self._items
+
+    def close(self) -> None:
+        self._thread.close()
+
+
+VideoWriter = Consumer[flow_pairs.FrameFlow, WrittenFlow]
+"""The thread that writes and publishes the flow of a video. It holds the locks and the drafts."""
+
+
 def compute_video_flow(
     engine: Engine,
     options: FlowOptions,
@@ -122,11 +153,12 @@ def compute_video_flow(
     advance: Callable[[], None],
     *,
     wait: bool = True,
+    takes_over: bool = True,
 ) -> WrittenFlow:
     """Compute the flow of a video once, and write it to all its unfinished folders.
 
     The folders appear when all are complete. A folder that another process is writing is awaited
-    and kept. Decoding, colouring and writing run in separate threads. `advance` counts a frame.
+    and kept. `advance` counts a frame. With `takes_over`, existing drafts are continued.
 
     Raises:
         BusyError: Without `wait`, if another process is writing a folder.
@@ -134,24 +166,25 @@ def compute_video_flow(
             The drafts are then deleted; after other errors, the next call resumes them.
         VsodpipeError: If entries are missing at the end.
     """
-    with ExitStack() as locks:
-        # in the same order in all processes, or they could deadlock
-        for target in sorted({output.target for output in task.pending_outputs}):
-            if os.path.abspath(target) == os.getcwd():
-                raise derived.refuse_working_folder(shorten_path(target))
-            locks.enter_context(lock_path(target, say, wait=wait))
-        for attempt in range(MAX_ATTEMPTS):
-            try:  # If jobs took their drafts back from each other, none would finish.
-                return _write_video(engine, options, say, task, advance, takes_over=attempt == 0)
-            except DraftLostError as error:
-                if attempt == 0:
-                    say(
-                        f"note: another job has taken over {error}, so work may be repeated. The "
-                        "file system seems to have no locks across nodes."
-                    )
+    for _ in range(MAX_ATTEMPTS):
+        try:
+            return launch_video_flow(
+                engine, options, say, task, advance, wait=wait, takes_over=takes_over
+            ).wait()
+        except DraftLostError as error:
+            if takes_over:
+                say(explain_lost_draft(error))
+            takes_over = False  # If jobs took their drafts back from each other, none would finish.
     raise VsodpipeError(
         f"video {task.video.name}: its unfinished flow keeps disappearing. Stop the other programs "
         "that change its folder, and run again."
+    )
+
+
+def explain_lost_draft(error: DraftLostError) -> str:
+    return (
+        f"note: another job has taken over {error}, so work may be repeated. The file system seems "
+        "to have no locks across nodes."
     )
 
 
@@ -160,39 +193,51 @@ def keep_video_flow(task: FlowTask) -> WrittenFlow:
     return WrittenFlow(task.entry_count, largest_motion=0.0, still_count=0, was_up_to_date=True)
 
 
-def _write_video(
+def launch_video_flow(
     engine: Engine,
     options: FlowOptions,
     say: Callable[[str], None],
     task: FlowTask,
     advance: Callable[[], None],
     *,
+    wait: bool,
     takes_over: bool,
-) -> WrittenFlow:
-    """Open, fill and publish the drafts. With `takes_over`, existing drafts are continued."""
-    with ExitStack() as stack:
-        open_outputs = _open_drafts(engine, task, options, stack, say, takes_over)
-        if not open_outputs:
-            return keep_video_flow(task)
-        unfinished_outputs = [folder for folder in open_outputs if folder.start.entries is None]
-        if unfinished_outputs:
-            written_flow = _fill_outputs(
-                engine, options, task.video, unfinished_outputs, say, advance
+    reader: VideoReader | None = None,
+) -> VideoWriter:
+    """Make one attempt at `compute_video_flow`, and return as soon as the engine is free.
+
+    `reader` has begun the video in advance. This function or the writer raises as
+    `compute_video_flow` does, or else DraftLostError.
+    """
+
+    def write_video(results: Iterator[flow_pairs.FrameFlow]) -> WrittenFlow:
+        with locks_and_drafts:
+            return work.write_folders(results)
+
+    with ExitStack() as reading:
+        with ExitStack() as stack:
+            # in the same order in all processes, or they could deadlock
+            for target in sorted({output.target for output in task.pending_outputs}):
+                if os.path.abspath(target) == os.getcwd():
+                    raise derived.refuse_working_folder(shorten_path(target))
+                stack.enter_context(lock_path(target, say, wait=wait))
+            reader = reader or reading.enter_context(closing(VideoReader(task.video)))
+            digests, images = reader.start_frames()
+            open_outputs = _open_drafts(engine, task, digests, options, stack, say, takes_over)
+            work = _VideoWork(task, options, open_outputs, reader)
+            writer = Consumer(write_video, QUEUED_FLOWS)
+            results = reading.enter_context(
+                closing(work.launch_flows(engine, images, say, advance))
             )
-        else:  # an interrupted run has written all entries, but has not published the folders
-            written_flow = _summarise_finished_draft(task.video, open_outputs[0].start)
-            for _ in range(written_flow.entry_count):
-                advance()
-        for folder in open_outputs:
-            _complete_record(folder, task.video, written_flow)
-        for folder in reversed(open_outputs):  # flow images last, as they stand for the video
-            _publish_draft(folder, task)
-    return written_flow
+            locks_and_drafts = stack.pop_all()
+        writer.feed(results)
+    return writer
 
 
 def _open_drafts(
     engine: Engine,
     task: FlowTask,
+    source_digests: dict[str, str],
     options: FlowOptions,
     stack: ExitStack,
     say: Callable[[str], None],
@@ -200,7 +245,6 @@ def _open_drafts(
 ) -> list[OpenOutput]:
     """Open a draft of each folder still to be written. The drafts end with `stack`."""
     video = task.video
-    source_digests = hash_sources(video)
     open_outputs = []
     for output in sorted(task.pending_outputs, key=lambda output: output.folder):
         # Another job may have written the folder since `plan_tasks` has checked it.
@@ -292,80 +336,124 @@ def find_video_cuts(video: VideoFiles) -> list[str]:
     """Read all frames of a video, and return the names of those that begin a new shot."""
     changes: list[Change] = []
     for _ in shots.record_changes(video.images(lambda _: None), changes):
-        pass
+        check_cancelled()
     return [_get_frame_name(video, frame) for frame in shots.find_cuts(changes)]
 
 
-def _fill_outputs(
-    engine: Engine,
-    options: FlowOptions,
-    video: VideoFiles,
-    open_outputs: Sequence[OpenOutput],
-    say: Callable[[str], None],
-    advance: Callable[[], None],
-) -> WrittenFlow:
-    """Compute and write the missing entries of the folders, with regular checkpoints."""
-    needed_ways = {folder.output.way for folder in open_outputs}
-    ways = tuple(way for way in options.directions if way in needed_ways)
-    counted_way = ways[0]  # progress and statistics count each frame in one direction only
-    # the flow of a stateful engine depends on earlier pairs, so a run cannot resume
-    has_checkpoints = not getattr(unwrap_engine(engine), "stateful", False)
-    first_pair = min(folder.start.pairs for folder in open_outputs)
-    writer = _EntryWriter(video, options, open_outputs, counted_way)
-    damage: list[str] = []
-    changes: list[Change] = []
-    frame_count = 0
-    pixel_count = 0
+class _VideoWork:
+    """The two halves of the work on a video, which run in two threads.
 
-    def check_frame_count(count: int) -> None:
-        nonlocal frame_count
-        frame_count = count
-        check_length(video, count, options)
+    `write_folders` reads what `launch_flows` has found out only after the last flow.
+    """
 
-    if first_pair:
-        say(f"video {video.name}: continuing after {first_pair} frames of an interrupted run")
-        for _ in range(first_pair):
-            advance()
-    _take_iterations(engine)  # reset the count
-    frames = shots.record_changes(video.images(damage.append), changes)
-    with read_ahead(frames, PREFETCHED_FRAMES) as images:
+    def __init__(
+        self,
+        task: FlowTask,
+        options: FlowOptions,
+        open_outputs: Sequence[OpenOutput],
+        reader: VideoReader,
+    ) -> None:
+        self._task = task
+        self._reader = reader
+        self._options = options
+        self._open_outputs = open_outputs
+        self._unfinished = [folder for folder in open_outputs if folder.start.entries is None]
+        needed_ways = {folder.output.way for folder in self._unfinished}
+        self._ways = tuple(way for way in options.directions if way in needed_ways)
+        """Progress and statistics count each frame only in the first of these directions."""
+        self._has_checkpoints = True
+        self._frame_count = 0
+        self._iterations = (0, 0)
+
+    def launch_flows(
+        self,
+        engine: Engine,
+        images: Iterator[Image],
+        say: Callable[[str], None],
+        advance: Callable[[], None],
+    ) -> Generator[flow_pairs.FrameFlow, None, None]:
+        """Yield the flow of the missing entries."""
+        video = self._task.video
+        options = self._options
+        if not self._unfinished:
+            for _ in range(self._task.entry_count if self._open_outputs else 0):
+                advance()
+            return
+        # the flow of a stateful engine depends on earlier pairs, so a run cannot resume
+        self._has_checkpoints = not getattr(unwrap_engine(engine), "stateful", False)
+        first_pair = min(folder.start.pairs for folder in self._unfinished)
+        if first_pair:
+            say(f"video {video.name}: continuing after {first_pair} frames of an interrupted run")
+            for _ in range(first_pair):
+                advance()
+        _take_iterations(engine)  # reset the count
         results = flow_pairs.compute_frame_flows(
             engine,
             images,
-            ways,
+            self._ways,
             options.gap,
             options.tail,
-            check_frame_count,
-            with_reverse=any(folder.output.format_name == OCCLUSION for folder in open_outputs),
+            self._check_frame_count,
+            with_reverse=any(folder.output.format_name == OCCLUSION for folder in self._unfinished),
             first_pair=first_pair,
         )
+        with closing(results):
+            for result in results:
+                yield result
+                if result.way == self._ways[0]:
+                    advance()
+        self._iterations = _take_iterations(engine)
+
+    def _check_frame_count(self, count: int) -> None:
+        self._frame_count = count
+        check_length(self._task.video, count, self._options)
+
+    def write_folders(self, results: Iterator[flow_pairs.FrameFlow]) -> WrittenFlow:
+        """Fill the drafts with the `results` of `launch_flows`, and publish them."""
+        video = self._task.video
+        if not self._open_outputs:
+            return keep_video_flow(self._task)
+        if self._unfinished:
+            written_flow = self._fill_drafts(results)
+        else:  # an interrupted run has written all entries, but has not published the folders
+            written_flow = _summarise_finished_draft(video, self._open_outputs[0].start)
+        for folder in self._open_outputs:
+            _complete_record(folder, video, written_flow)
+        for folder in reversed(self._open_outputs):  # flow images last, as they stand for the video
+            _publish_draft(folder, self._task)
+        return written_flow
+
+    def _fill_drafts(self, results: Iterator[flow_pairs.FrameFlow]) -> WrittenFlow:
+        """Write the missing entries of the folders, with regular checkpoints."""
+        video = self._task.video
+        writer = _EntryWriter(video, self._options, self._unfinished, counted_way=self._ways[0])
+        pixel_count = 0
         # A section is the flow between two checkpoints. Its writing threads finish before the next
         # checkpoint is saved.
         for pairs_done, section in groupby(results, _find_last_checkpoint):
             # No checkpoint after the last pair: a resumed run needs its flow for tail `repeat`.
-            if has_checkpoints and pairs_done is not None:
-                _save_checkpoints(open_outputs, pairs_done)
+            if self._has_checkpoints and pairs_done is not None:
+                _save_checkpoints(self._unfinished, pairs_done)
             first_result = next(section)
-            pixel_count = math.prod(first_result.flow.shape[:2])
+            pixel_count = pixel_count or math.prod(first_result.flow.shape[:2])
             with _start_writers(pixel_count) as submit:
                 for result in chain([first_result], section):  # noqa: B031
                     submit(partial(writer.write, result))
-                    if result.way == counted_way:
-                        advance()
-    entry_count = count_entries(frame_count, options)
-    _finish_outputs(open_outputs, entry_count, " ".join(damage), pixel_count)
-    writer.limiter.warn("save it with --format flo")
-    motions = writer.list_measured_motions(frame_count)
-    cuts = [_get_frame_name(video, frame) for frame in shots.find_cuts(changes)]
-    return WrittenFlow(
-        entry_count,
-        largest_motion=max(motions, default=0.0),
-        still_count=sum(motion < MIN_MOTION for motion in motions),
-        damage=" ".join(damage),
-        resumed_count=entry_count - len(writer.motions),
-        cuts={video.name: cuts} if cuts else {},
-        iterations=_take_iterations(engine),
-    )
+        entry_count = count_entries(self._frame_count, self._options)
+        damage = " ".join(self._reader.damage)
+        _finish_outputs(self._unfinished, entry_count, damage, pixel_count)
+        writer.limiter.warn("save it with --format flo")
+        motions = writer.list_measured_motions(self._frame_count)
+        cuts = [_get_frame_name(video, frame) for frame in shots.find_cuts(self._reader.changes)]
+        return WrittenFlow(
+            entry_count,
+            largest_motion=max(motions, default=0.0),
+            still_count=sum(motion < MIN_MOTION for motion in motions),
+            damage=damage,
+            resumed_count=entry_count - len(writer.motions),
+            cuts={video.name: cuts} if cuts else {},
+            iterations=self._iterations,
+        )
 
 
 class _EntryWriter:
@@ -444,7 +532,7 @@ def _save_checkpoints(open_outputs: Sequence[OpenOutput], pairs_done: int) -> No
 def _start_writers(pixel_count: int) -> AbstractContextManager[Submit]:
     """Start the writing threads. `pixel_count` is the size of a flow field, or 0 if unknown."""
     threads = choose_threads(THREAD_BYTES_PER_PIXEL * (pixel_count or MAX_PIXELS))
-    return run_behind(threads, max(MIN_QUEUED_FLOWS, 2 * threads))
+    return run_behind(threads, threads + 1)
 
 
 def _finish_outputs(
@@ -452,8 +540,13 @@ def _finish_outputs(
 ) -> None:
     """Write the rest and mark the folders complete. Raises VsodpipeError for missing entries."""
     with _start_writers(pixel_count) as submit:
+
+        def submit_unless_cancelled(task: Callable[[], Any]) -> Future[Any]:
+            check_cancelled()
+            return submit(task)
+
         for folder in open_outputs:
-            folder.writer.finish(submit)
+            folder.writer.finish(submit_unless_cancelled)
     for folder in open_outputs:
         if (count := folder.writer.count()) != entry_count:
             raise VsodpipeError(

@@ -5,7 +5,9 @@
 The flow has the size and pixel units of the original frames.
 """
 
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Generator, Iterable, Iterator
+from contextlib import closing
+from functools import partial
 from typing import Any
 
 import cv2
@@ -13,18 +15,29 @@ import numpy as np
 
 from vsodpipe.errors import check_whole
 from vsodpipe.flows.interface import Engine, Flow, Image, MemoryPlan, validate_frames
+from vsodpipe.flows.pipeline import (
+    PendingFlow,
+    PendingPair,
+    StagedEngine,
+    Stages,
+    split_into_stages,
+)
 
 MIN_SIDE = 32
 """Minimum of `max_side` in pixels; engines fail on smaller frames."""
 
 
-class Resized:
-    """Wraps an engine and shrinks frames with a side above `max_side`."""
+class Resized(StagedEngine):
+    """Wraps an engine and shrinks frames with a side above `max_side`.
 
-    def __init__(self, engine: Engine, max_side: int) -> None:
+    Without `upscales`, the flow keeps the size and the pixel units of the shrunk frames.
+    """
+
+    def __init__(self, engine: Engine, max_side: int, *, upscales: bool = True) -> None:
         check_whole("flow max_side", max_side, MIN_SIDE)
         self.engine = engine
         self.max_side = max_side
+        self.upscales = upscales
         self.fingerprint: dict[str, object] = {**engine.fingerprint, "max_side": max_side}
 
     @property
@@ -40,28 +53,31 @@ class Resized:
         """See `vsodpipe.flows.Engine.plan`."""
         return self.engine.plan(*fit_size(height, width, self.max_side), direction, gap)
 
-    def clip(
-        self, frames: Iterable[Image], direction: str = "forward", gap: int = 1
-    ) -> Iterator[Any]:
-        """See `vsodpipe.flows.Engine.clip`."""
+    @property
+    def reads_ahead(self) -> bool:
+        """The inner engine's."""
+        return isinstance(self.engine, StagedEngine) and self.engine.reads_ahead
+
+    def make_stages(self, direction: str, gap: int, in_parallel: bool) -> Stages:
+        """See `StagedEngine`."""
+        inner = split_into_stages(self.engine, direction, gap, in_parallel)
         size = (0, 0)
 
-        def note_size() -> Iterator[Image]:
+        def prepare(frame: Image) -> Any:
             nonlocal size
-            for frame in frames:
-                size = np.shape(frame)[:2]
-                yield frame
+            size = frame.shape[0], frame.shape[1]  # the same for all frames
+            small = downscale_frame(frame, self.max_side)
+            return inner.prepare(small) if inner.prepare else small
 
-        flows = self.engine.clip(self.downscale_frames(note_size()), direction, gap)
-        if direction == "both":
-            return (tuple(upscale_flow(flow, size) for flow in pair) for pair in flows)
-        return (upscale_flow(flow, size) for flow in flows)
+        def finish(pending: PendingFlow) -> Flow:
+            return upscale_flow(pending(), size)
 
-    def downscale_frames(self, frames: Iterable[Image]) -> Iterator[Image]:
-        """Yield the frames as `engine` gets them."""
-        for frame in validate_frames(frames):
-            height, width = frame.shape[:2]
-            yield _resize(frame, fit_size(height, width, self.max_side), cv2.INTER_AREA)
+        def launch(frames: Iterator[Any]) -> Generator[PendingPair, None, None]:
+            with closing(inner.launch(frames)) as pairs:
+                for pair in pairs:
+                    yield tuple(partial(finish, pending) for pending in pair)
+
+        return Stages(prepare, launch if self.upscales else inner.launch)
 
 
 def unwrap_engine(engine: Engine) -> Engine:
@@ -72,8 +88,22 @@ def unwrap_engine(engine: Engine) -> Engine:
 def bypass_upscaling(engine: Engine, frames: Iterable[Image]) -> tuple[Engine, Iterable[Image]]:
     """Return the engine that does the work, and its frames; their flow is in their own pixels."""
     if isinstance(engine, Resized):
-        return engine.engine, engine.downscale_frames(frames)
+        return engine.engine, (downscale_frame(f, engine.max_side) for f in validate_frames(frames))
     return engine, frames
+
+
+def skip_upscaling(engine: Engine) -> Engine:
+    """Return an engine whose flow keeps the size and the pixel units of the shrunk frames."""
+    if isinstance(engine, Resized):
+        return Resized(engine.engine, engine.max_side, upscales=False)
+    return engine
+
+
+def get_flow_size(engine: Engine, height: int, width: int) -> tuple[int, int]:
+    """Return the size of the flow that `engine` gives for frames of this size."""
+    if isinstance(engine, Resized) and not engine.upscales:
+        return fit_size(height, width, engine.max_side)
+    return height, width
 
 
 def fit_size(height: int, width: int, max_side: int) -> tuple[int, int]:
@@ -85,12 +115,23 @@ def fit_size(height: int, width: int, max_side: int) -> tuple[int, int]:
     return (max_side, shorter) if height == longer else (shorter, max_side)
 
 
+def downscale_frame(frame: Image, max_side: int) -> Image:
+    """Return `frame` as an engine with this `max_side` gets it."""
+    height, width = frame.shape[:2]
+    small: Image = _resize(frame, fit_size(height, width, max_side), cv2.INTER_AREA)
+    return small
+
+
 def upscale_flow(flow: Flow, size: tuple[int, int]) -> Flow:
     """Return `flow`, (h, w, 2), resized and rescaled to `size` (H, W)."""
     if flow.shape[:2] == size:
         return flow
     ratios = np.array([size[1] / flow.shape[1], size[0] / flow.shape[0]], np.float32)
-    return _resize(flow, size, cv2.INTER_LINEAR) * ratios
+    large: Flow = _resize(flow, size, cv2.INTER_LINEAR)
+    # a row at a time: broadcasting over the last axis of two is several times slower
+    rows = large.reshape(size[0], -1)
+    rows *= np.tile(ratios, size[1])
+    return large
 
 
 def _resize(array: Any, size: tuple[int, int], interpolation: int) -> Any:

@@ -13,8 +13,8 @@ from itertools import islice
 import numpy as np
 
 from vsodpipe.flows import Engine, Flow, Image
-from vsodpipe.flows.compute.pairs import run_engine
 from vsodpipe.flows.engines.resized import unwrap_engine
+from vsodpipe.flows.pipeline import compute_flows
 from vsodpipe.runtime.cores import choose_threads
 
 MAX_CLIPS = 3
@@ -107,8 +107,8 @@ def measure_engine(engine: Engine, clips: Sequence[list[Image]], work: Workload)
     seconds = []
     for clip in clips:
         started = time.perf_counter()
-        results = run_engine(engine, clip, work.direction, work.gap, in_parallel=True)
-        flows.extend(flow for flow, _reverse in results)
+        results = compute_flows(engine, clip, work.direction, work.gap, in_parallel=True)
+        flows.extend(result[0] if work.direction == "both" else result for result in results)
         seconds.append(time.perf_counter() - started)
     warm_up_count = 1 if len(clips) > 1 else 0
     timed_pairs = sum(len(clip) - work.gap for clip in clips[warm_up_count:])
@@ -120,5 +120,6 @@ def is_unstable(engine: Engine, pair: Sequence[Image], flow: Flow, direction: st
     generator = np.random.default_rng(0)
     noisy = [frame + generator.integers(-1, 2, frame.shape, np.int16) for frame in pair]
     frames = [frame.clip(0, 255).astype(np.uint8) for frame in noisy]
-    ((noisy_flow, _reverse),) = run_engine(engine, frames, direction, gap=1)
+    (result,) = compute_flows(engine, frames, direction, gap=1)
+    noisy_flow = result[0] if direction == "both" else result
     return bool(np.linalg.norm(noisy_flow - flow, axis=2).mean() > MAX_NOISE_EFFECT)

@@ -9,8 +9,9 @@ from collections import deque
 from collections.abc import Callable, Generator, Iterable, Iterator
 from concurrent.futures import CancelledError, Executor, Future, ThreadPoolExecutor
 from contextlib import closing, contextmanager
-from itertools import repeat, takewhile
-from typing import Any, TypeVar
+from contextvars import copy_context
+from queue import SimpleQueue
+from typing import Any, Generic, TypeVar
 
 T = TypeVar("T")
 R = TypeVar("R")
@@ -19,16 +20,28 @@ Submit = Callable[[Callable[[], Any]], Future[Any]]
 _END: Any = object()
 
 _running_task = threading.local()
-"""In a thread of `map_in_threads`: the event `ended`, which is set when its block ends."""
+"""In a thread of `map_in_threads` or of a `Consumer`: the event `ended`, which cancels it."""
 
 
 def map_ahead(
     function: Callable[[T], R], items: Iterable[T], pool: Executor, depth: int
 ) -> Generator[R, None, None]:
-    """Yield `function(item)` in the order of `items`, computed in `pool` up to `depth` ahead."""
+    """Yield `function(item)` in the order of `items`, computed in `pool` up to `depth` ahead.
+
+    An error of `items` comes after the results of the items before it.
+    """
     pending: deque[Future[R]] = deque()
+    iterator = iter(items)
     try:
-        for item in items:
+        while True:
+            try:
+                item = next(iterator, _END)
+            except Exception:
+                while pending:
+                    yield pending.popleft().result()
+                raise
+            if item is _END:
+                break
             pending.append(pool.submit(function, item))
             if len(pending) > depth:
                 yield pending.popleft().result()
@@ -37,6 +50,28 @@ def map_ahead(
     finally:
         for future in pending:
             future.cancel()
+
+
+def map_lazily(
+    function: Callable[[T], R], items: Iterable[T], threads: int, depth: int, name: str
+) -> Generator[R, None, None]:
+    """Do `map_ahead` in `threads` of its own, called `name`; with 0, in the caller's thread."""
+    if threads == 0:
+        yield from map(function, items)
+        return
+    with _open_pool(threads, name) as pool:
+        yield from map_ahead(function, items, pool, depth)
+
+
+@contextmanager
+def _open_pool(threads: int, name: str) -> Iterator[ThreadPoolExecutor]:
+    """Yield a pool for a generator, which the garbage collector may close in any thread."""
+    members: set[int] = set()
+    pool = ThreadPoolExecutor(threads, name, lambda: members.add(threading.get_ident()))
+    try:
+        yield pool
+    finally:
+        pool.shutdown(wait=threading.get_ident() not in members, cancel_futures=True)
 
 
 @contextmanager
@@ -57,7 +92,7 @@ def map_in_threads(
 
 
 def check_cancelled() -> None:
-    """In a thread of `map_in_threads`, raise CancelledError if nobody waits for its result."""
+    """In a thread of `map_in_threads` or a `Consumer`, raise CancelledError if it is to stop."""
     ended = getattr(_running_task, "ended", None)
     if ended is not None and ended.is_set():
         raise CancelledError
@@ -65,12 +100,19 @@ def check_cancelled() -> None:
 
 @contextmanager
 def read_ahead(items: Iterable[T], depth: int) -> Iterator[Iterator[T]]:
-    """Yield an iterator over `items` that a thread reads up to `depth` items ahead."""
+    """Yield an iterator over `items` that a thread reads up to `depth` items ahead, from now on."""
     iterator = iter(items)
-    with ThreadPoolExecutor(1, "read-ahead") as pool:
-        ahead = map_ahead(lambda _: next(iterator, _END), repeat(None), pool, depth)
-        with closing(ahead):
-            yield takewhile(lambda item: item is not _END, ahead)
+
+    def take_items() -> Generator[T, None, None]:
+        while True:
+            pending.append(pool.submit(next, iterator, _END))
+            if (item := pending.popleft().result()) is _END:
+                return
+            yield item
+
+    with _open_pool(1, "read-ahead") as pool, closing(take_items()) as taken:
+        pending = deque(pool.submit(next, iterator, _END) for _ in range(depth))
+        yield taken
 
 
 @contextmanager
@@ -95,6 +137,82 @@ def run_behind(threads: int, depth: int) -> Iterator[Submit]:
             pending.popleft().result()
     finally:
         pool.shutdown(cancel_futures=True)
+
+
+class Consumer(Generic[T, R]):
+    """A thread that calls `consume` with the items of `feed`, and goes on after these have ended.
+
+    At most `depth` items wait for it. The caller ends with `wait` or `cancel`.
+    """
+
+    def __init__(self, consume: Callable[[Iterator[T]], R], depth: int) -> None:
+        self._consume = consume
+        self._items: SimpleQueue[T] = SimpleQueue()
+        self._room = threading.Semaphore(depth)
+        self._cancelled = threading.Event()
+        self._feeding_error: BaseException | None = None
+        self._outcome: Future[R] = Future()
+        # a daemon, so that it cannot outlast a caller that is interrupted before the last item
+        self._thread = threading.Thread(
+            target=copy_context().run, args=[self._run], name="consume", daemon=True
+        )
+
+    def feed(self, items: Iterable[T]) -> None:
+        """Start the thread, and pass it `items`, which are read in the calling thread.
+
+        An error of `items` is raised in `consume` too, after the items before it. This method
+        raises what `consume` then raises, or has raised meanwhile, but never hides Ctrl-C.
+        """
+        self._thread.start()
+        try:
+            for item in items:
+                self._room.acquire()
+                if self._outcome.done():
+                    break
+                self._items.put(item)
+            else:
+                self._items.put(_END)
+                return
+        except BaseException as error:
+            self._feeding_error = error
+            self._items.put(_END)
+            if not isinstance(error, Exception):
+                self.cancel()
+                raise
+        self.wait()
+
+    @property
+    def error(self) -> BaseException | None:
+        """What `consume` has raised so far."""
+        return self._outcome.exception() if self._outcome.done() else None
+
+    def wait(self) -> R:
+        """Return the result of `consume`. Ctrl-C cancels it."""
+        try:
+            return self._outcome.result()
+        finally:
+            self.cancel()
+
+    def cancel(self) -> None:
+        """Wait until `consume` has ended, or has reached its next `check_cancelled`."""
+        self._cancelled.set()
+        self._outcome.exception()  # Ctrl-C would confuse `join` in Python 3.11
+        self._thread.join()
+
+    def _run(self) -> None:
+        _running_task.ended = self._cancelled
+        try:
+            self._outcome.set_result(self._consume(self._take_items()))
+        except BaseException as error:
+            self._outcome.set_exception(error)
+        self._room.release()
+
+    def _take_items(self) -> Iterator[T]:
+        while (item := self._items.get()) is not _END:
+            self._room.release()
+            yield item
+        if self._feeding_error is not None:
+            raise self._feeding_error
 
 
 @contextmanager

@@ -12,6 +12,7 @@ from functools import cache
 from typing import Any, TypeVar
 
 import torch
+from numpy.typing import NDArray
 
 from vsodpipe.errors import UsageError, format_notes
 from vsodpipe.runtime import cuda
@@ -106,18 +107,32 @@ def copy_to_device(tensor: torch.Tensor, device: torch.device | str) -> torch.Te
     return tensor.pin_memory().to(device, non_blocking=True)
 
 
+def pin_array(array: NDArray[Any], device: torch.device | str) -> torch.Tensor:
+    """Return `array` as a tensor that `copy_to_device` takes as it is; for CUDA, a pinned copy."""
+    tensor = torch.from_numpy(array)
+    if torch.device(device).type != "cuda":
+        return tensor
+    pinned = torch.empty(tensor.shape, dtype=tensor.dtype, device="cpu", pin_memory=True)
+    pinned.numpy()[...] = array  # unlike torch, NumPy starts no threads for this
+    return pinned
+
+
 def start_copy_to_host(tensor: torch.Tensor) -> Callable[[], torch.Tensor]:
     """Queue a copy of `tensor` to the host; return a function that waits for it, and returns it.
 
-    On CUDA, that function does not wait for work that is queued later, as `tensor.cpu()` would.
+    On CUDA, that function does not wait for work that is queued later, as `tensor.cpu()` would, and
+    any thread may call it.
     """
     if not tensor.is_cuda:
         return tensor.cpu
+    device = tensor.device
     copy = tensor.to("cpu", non_blocking=True)  # into pinned memory
-    event = torch.cuda.current_stream(tensor.device).record_event()
+    event = torch.cuda.Event(blocking=True)  # else a waiting thread would keep a core busy
+    event.record(torch.cuda.current_stream(device))
 
     def wait_for_copy() -> torch.Tensor:
-        event.synchronize()
+        with torch.cuda.device(device):  # a new thread begins on the first GPU
+            event.synchronize()
         return copy
 
     return wait_for_copy

@@ -22,7 +22,11 @@ WINGS = (
 )
 """Sub-packages in order of the data flow; each only imports from those before it."""
 PLUG_INS = {
-    "vsodpipe.flows.engines": ("vsodpipe.flows", "vsodpipe.flows.interface"),
+    "vsodpipe.flows.engines": (
+        "vsodpipe.flows",
+        "vsodpipe.flows.interface",
+        "vsodpipe.flows.pipeline",
+    ),
     "vsodpipe.models.networks": (
         *("vsodpipe.models", "vsodpipe.models.recipe"),
         *("vsodpipe.flows", "vsodpipe.flows.shots", "vsodpipe.synthetic"),

@@ -18,6 +18,7 @@ from helpers import guides, write_video
 from helpers.videos import render_shot, write_file, write_masks
 from vsodpipe import VideoDataset, commands
 from vsodpipe.flows.compute.compute_video import CHECKPOINT_PAIRS
+from vsodpipe.flows.output.draft import count_drafted_pairs
 from vsodpipe.models import checkpoint
 
 DATASET = "YouTubeVOS_train"
@@ -110,6 +111,9 @@ def test_three_jobs_survive_a_cancelled_task_and_a_requeue():
 
     # Every task is in the middle of a video when one is cancelled.
     wait_until(lambda: list(Counter(read_text("calls")).values()) == [PAUSED_CALL] * TASKS, flow)
+    flow_folders = [video / "FLOW" for video in Path("datasets", DATASET).iterdir()]
+    saved_pairs = CHECKPOINT_PAIRS * TASKS  # checkpoints are saved behind the engine
+    wait_until(lambda: sum(map(count_drafted_pairs, flow_folders)) == saved_pairs, flow)
     run_shell(f"scancel {flow}_1")
     wait_until(lambda: "CANCELLED" in list_states(flow), flow)
     Path("continue-flow").touch()

@@ -152,6 +152,8 @@ def computing():
             patch.setattr(torch.cuda, name, lambda *_, answer=answer, **__: answer)
         patch.setattr(torch.cuda.amp.common, "amp_definitely_not_available", lambda: False)
         patch.setattr(Tensor, "pin_memory", lambda self: self)
+        empty = torch.empty
+        patch.setattr(torch, "empty", lambda *a, pin_memory=False, **k: empty(*a, **k))
         patch.setattr(devices, "find_best_device", lambda: "cuda")
         yield gpu
 

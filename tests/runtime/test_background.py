@@ -97,3 +97,43 @@ def test_all_before_a_failure_is_written_and_nothing_after_it(failing: str) -> N
             submit(number)
         submitted.set()
     assert written == [0, 1, 2]
+
+
+def test_a_consumer_takes_the_items_before_an_error_and_then_gets_it() -> None:
+    seen = []
+
+    def numbers() -> Iterator[int]:
+        yield from range(5)
+        raise OSError("broken")
+
+    def consume(items: Iterator[int]) -> None:
+        try:
+            seen.extend(items)
+        except OSError as error:
+            raise ValueError("explained") from error
+
+    with pytest.raises(ValueError, match="explained"):
+        background.Consumer(consume, 2).feed(numbers())
+    assert seen == [0, 1, 2, 3, 4]
+
+
+def test_a_failed_consumer_stops_the_feeding() -> None:
+    numbers = iter(range(1000))
+    with pytest.raises(ZeroDivisionError):
+        background.Consumer(lambda items: 1 / next(items), 2).feed(numbers)
+    assert next(numbers) <= 5
+
+
+def test_ctrl_c_cancels_a_consumer_and_is_not_hidden_by_its_error() -> None:
+    def interrupt() -> Iterator[int]:
+        yield 0
+        raise KeyboardInterrupt
+
+    def work_forever(items: Iterator[int]) -> None:
+        while True:
+            background.check_cancelled()
+
+    before = set(threading.enumerate())
+    with pytest.raises(KeyboardInterrupt):
+        background.Consumer(work_forever, 2).feed(interrupt())
+    assert set(threading.enumerate()) <= before

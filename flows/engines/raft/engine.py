@@ -8,7 +8,7 @@ network up to rounding; see `stream` for the optimisations and `memory` for larg
 """
 
 from collections import deque
-from collections.abc import Callable, Generator, Iterable, Iterator, Sequence
+from collections.abc import Callable, Generator, Iterator, Sequence
 from contextlib import closing
 from copy import copy
 from functools import partial
@@ -21,14 +21,21 @@ import torch
 from torch import Tensor
 
 from vsodpipe.errors import UsageError, check_whole, unknown
-from vsodpipe.flows import Image, IterationTally, MemoryPlan, check_clip, pad_frame, validate_frames
+from vsodpipe.flows import Image, IterationTally, MemoryPlan, check_clip, pad_frame
 from vsodpipe.flows.engines.raft.clip import Frames, PairProcessor, process_clips
 from vsodpipe.flows.engines.raft.plan import MemoryPlanner, PlanRequest
 from vsodpipe.flows.engines.raft.stream import SCALE, StreamingRaft
-from vsodpipe.flows.engines.raft.transfer import ArrayTransfer, TensorTransfer, Transfer
+from vsodpipe.flows.engines.raft.transfer import ArrayTransfer, TensorTransfer, Transfer, Window
 from vsodpipe.flows.engines.raft.weights import RANDOM_SOURCE, Weights, build_network, load_weights
 from vsodpipe.flows.interface import locate_in_padding
-from vsodpipe.runtime.devices import has_cpu_bf16, has_tf32, uses_tf32, warn_of_emulated_bf16
+from vsodpipe.flows.pipeline import PendingPair, StagedEngine, Stages
+from vsodpipe.runtime.devices import (
+    has_cpu_bf16,
+    has_tf32,
+    pin_array,
+    uses_tf32,
+    warn_of_emulated_bf16,
+)
 
 ENGINES = ("raft_large", "raft_small")
 
@@ -44,7 +51,7 @@ PRECISIONS = {
 }
 
 
-class Raft:
+class Raft(StagedEngine):
     """raft_large or raft_small for whole clips.
 
     Args:
@@ -91,6 +98,7 @@ class Raft:
         self._build_network = partial(build_network, name, state, source)
         self._make_planner = partial(MemoryPlanner, name, batch=batch, memory=memory)
         self._set_up_network(precision, compile)
+        self._batch = batch
         self._iterations = updates
         self._tolerance = None if tolerance is None else float(tolerance)
         self.tally = IterationTally()
@@ -169,12 +177,14 @@ class Raft:
     def say(self, say: Callable[[str], None]) -> None:
         self._planner.say = say
 
-    def clip(
-        self, frames: Iterable[Image], direction: str = "forward", gap: int = 1
-    ) -> Iterator[Any]:
-        """See `vsodpipe.flows.Engine.clip`. Reads some frames in advance."""
-        check_clip(direction, gap)
-        return self._compute_arrays(frames, direction, gap)
+    @property
+    def reads_ahead(self) -> bool:
+        """See `StagedEngine`."""
+        return torch.device(self.device).type == "cuda" and self._batch != 1
+
+    def make_stages(self, direction: str, gap: int, in_parallel: bool) -> Stages:
+        """See `StagedEngine`."""
+        return Stages(self._prepare_frame, partial(self._launch_pairs, direction, gap))
 
     def clip_tensors(
         self,
@@ -195,22 +205,26 @@ class Raft:
         request = PlanRequest(padded_size, pairs=pairs, clips=len(clips))
         return self._compute_flows(images, transfer, request, direction)
 
-    def _compute_arrays(self, frames: Iterable[Image], direction: str, gap: int) -> Iterator[Any]:
-        source = (pad_frame(frame, MIN_SIDE, SCALE) for frame in validate_frames(frames))
-        head = next(source, None)
+    def _prepare_frame(self, frame: Image) -> tuple[Tensor, Window]:
+        padded, window = pad_frame(frame, MIN_SIDE, SCALE)
+        return pin_array(padded, self.device), window
+
+    def _launch_pairs(
+        self, direction: str, gap: int, frames: Iterator[tuple[Tensor, Window]]
+    ) -> Generator[PendingPair, None, None]:
+        head = next(frames, None)
         if head is None:
             return
         first, window = head
         request = PlanRequest((first.shape[0], first.shape[1]), gap)
-        images = chain([first], (image for image, _ in source))
+        images = chain([first], (image for image, _ in frames))
         results = self._compute_flows(images, ArrayTransfer(window), request, direction)
-        is_asynchronous = torch.device(self.device).type == "cuda"
-        if is_asynchronous and (batch := self._planner.choose_plan(request).batch) > 1:
-            # The GPU computes the next batch while the caller writes flow and decodes frames.
-            results = _delay_items(results, batch)
-        with closing(results):  # which ends the threads, also after NaN
-            for fetch in results:
-                yield (fetch[0](), fetch[1]()) if direction == "both" else fetch()
+        if self.reads_ahead:
+            # The next batch is queued before anything can wait for this one.
+            results = _delay_items(results, self._planner.choose_plan(request).batch)
+        with closing(results):
+            for result in results:
+                yield result if direction == "both" else (result,)
 
     def _compute_flows(
         self, images: Frames, transfer: Transfer, request: PlanRequest, direction: str

@@ -2,15 +2,14 @@
 
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
-from functools import cache, partial
+from functools import partial
 from typing import Any, Protocol
 
-import numpy as np
 import torch
 import torch.nn.functional as F
 from torch import Tensor
 
-from vsodpipe.flows import Flow, Image, crop_flow
+from vsodpipe.flows import Flow, crop_flow
 from vsodpipe.flows.engines.raft.refinement import concatenate
 from vsodpipe.runtime.devices import copy_to_device, start_copy_to_host
 
@@ -35,18 +34,20 @@ class Transfer(Protocol):
 
 @dataclass(frozen=True)
 class ArrayTransfer:
-    """For `Raft.clip`: frames that are already padded, and flow, as arrays (H, W, C)."""
+    """For `Raft.clip`: takes padded frames (H, W, 3) from `pin_array`, and gives flow as arrays."""
 
     window: Window
 
-    def load_images(self, images: Sequence[Image], device: str) -> Tensor:
+    def load_images(self, images: Sequence[Tensor], device: str) -> Tensor:
         """See `Transfer`."""
-        return copy_to_device(torch.from_numpy(np.stack(images)), device).permute(0, 3, 1, 2)
+        return torch.stack([copy_to_device(image, device) for image in images]).permute(0, 3, 1, 2)
 
     def deliver_flows(self, flows: Tensor) -> list[Callable[[], Flow]]:
         """Start to copy `flows` to the host; return a function for each that waits for it."""
         # reordered on the device, which would idle while the host does that
-        wait_for_copy = cache(start_copy_to_host(flows.permute(0, 2, 3, 1).contiguous()))
+        flows = flows.permute(0, 2, 3, 1).contiguous()
+        # Only a copy from CUDA can be awaited in another thread.
+        wait_for_copy = start_copy_to_host(flows if flows.is_cuda else flows.cpu())
 
         def fetch_flow(number: int) -> Flow:
             flow = crop_flow(wait_for_copy().numpy()[number], self.window)

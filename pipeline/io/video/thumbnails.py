@@ -30,7 +30,8 @@ class Change(NamedTuple):
 
 def make_thumbnail(image: Image, size: tuple[int, int]) -> Thumbnail:
     """Return the thumbnail of an RGB `image`; `size` is (height, width)."""
-    grey = cv2.cvtColor(np.ascontiguousarray(image[::4, ::4]), cv2.COLOR_RGB2GRAY)
+    # columns are skipped last: copying every fourth RGB pixel takes longer than converting all
+    grey = np.ascontiguousarray(cv2.cvtColor(image[::4], cv2.COLOR_RGB2GRAY)[:, ::4])
     return np.asarray(cv2.resize(grey, size[::-1], interpolation=cv2.INTER_AREA), np.uint8)
 
 

@@ -173,13 +173,19 @@ def test_without_locks_another_job_may_run_before_any_rename(
 
     def rename_after_other_job(source, target):
         nonlocal remaining
-        if threading.current_thread() is threading.main_thread():
+        if threading.current_thread().name in ("MainThread", "consume"):
             remaining -= 1
             if remaining == 0:
                 Job().run(dataset, force=True, formats=formats)
         rename(source, target)
 
+    def launch_and_wait(*arguments, **options):  # so that the renames have one order
+        writer = compute_video.launch_video_flow(*arguments, **options)
+        writer.wait()
+        return writer
+
     monkeypatch.setattr(os, "replace", rename_after_other_job)
+    monkeypatch.setattr(sharing, "launch_video_flow", launch_and_wait)
     for moment in count(1):
         dataset = write_dataset(tmp_path, layout, lengths)
         Job().run(dataset, formats=formats, tail="zero")

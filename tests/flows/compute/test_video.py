@@ -387,7 +387,6 @@ def test_an_error_ends_all_threads_and_leaves_no_files(
         read = images.read_image
         monkeypatch.setattr(images, "read_image", lambda path: (step(), read(path))[1])
     elif place == "engine":
-        monkeypatch.setattr(compute_video, "PREFETCHED_FRAMES", 1)
         whole = engine.clip
         monkeypatch.setattr(
             engine, "clip", lambda *a: ((step(), flow)[1] for flow in whole(*a)), raising=False

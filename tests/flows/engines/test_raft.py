@@ -95,12 +95,12 @@ def test_the_batched_encoders_of_a_gpu_equal_torchvision(name, networks, states,
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(("batch", "started_pairs"), [(1, 1), (2, 4)])
+@pytest.mark.parametrize(("batch", "started_pairs"), [(1, 1), (4, 8)])
 def test_a_gpu_starts_the_next_batch_before_it_delivers_one(states, batch, started_pairs):
     options = {"weights": states["raft_small"], "updates": 1, "batch": batch, "device": "cuda"}
     with fake_gpu.computing():
         engine = flows.create("raft_small", **options)
-        flow = next(engine.clip(made_clip(1, 7, 128, 128)))
+        flow = next(engine.clip(made_clip(1, 14, 128, 128)))
     assert engine.tally.take()[0] == started_pairs and flow.flags.owndata
 
 
