@@ -15,7 +15,7 @@ class Launch:
     """The place of this process among those that were started with it."""
 
     launcher: Literal["torchrun", "srun"] | None = None
-    """Any program that sets RANK and WORLD_SIZE counts as torchrun."""
+    """A program that sets RANK counts as torchrun, unless it only numbers the tasks of srun."""
     rank: int = 0
     world_size: int = 1
     """The ranks that train together; 1 for an independent process."""
@@ -26,26 +26,32 @@ class Launch:
     """The tasks of srun, if they are no ranks."""
     unused_world_size: int = 1
     """The value of WORLD_SIZE, if this process is no rank."""
+    node_gpus: int = 0
+    """For a rank of srun, the GPUs of all tasks of its node; 0 if Slurm does not say."""
 
 
 def read_launch() -> Launch:
     """Return what the environment says. Missing and malformed variables are no error."""
     world_size = _read_number("WORLD_SIZE")
     local_task = _read_number("SLURM_LOCALID")
-    if 0 <= (rank := _read_number("RANK", default=-1)) < world_size:
-        local_rank = _read_number("LOCAL_RANK", default=local_task)
-        local_ranks = _read_number("LOCAL_WORLD_SIZE") or 1
-        return Launch("torchrun", rank, world_size, local_rank, local_ranks)
-
     # SLURM_NTASKS would not do: the job script has it too, and is a single process.
     tasks = _read_number("SLURM_STEP_NUM_TASKS")
-    if tasks <= 1:
-        return Launch(unused_world_size=world_size or 1)
     local_tasks = _count_node_tasks(
         os.environ.get("SLURM_STEP_TASKS_PER_NODE", ""), _read_number("SLURM_NODEID")
     )
+    node_gpus = _read_number("SLURM_GPUS_ON_NODE")
+    if 0 <= (rank := _read_number("RANK", default=-1)) < world_size:
+        local_rank = _read_number("LOCAL_RANK", default=local_task)
+        local_ranks = _read_number("LOCAL_WORLD_SIZE")
+        if 1 < tasks == world_size and not local_ranks:  # a wrapper has copied SLURM_PROCID
+            return Launch("srun", rank, tasks, local_rank, local_tasks, node_gpus=node_gpus)
+        return Launch("torchrun", rank, world_size, local_rank, local_ranks or 1)
+
+    if tasks <= 1:
+        return Launch(unused_world_size=world_size or 1)
     if tasks == world_size and os.environ.get("MASTER_ADDR") and os.environ.get("MASTER_PORT"):
-        return Launch("srun", _read_number("SLURM_PROCID"), tasks, local_task, local_tasks)
+        rank = _read_number("SLURM_PROCID")
+        return Launch("srun", rank, tasks, local_task, local_tasks, node_gpus=node_gpus)
     return Launch(
         "srun",
         local_rank=local_task,

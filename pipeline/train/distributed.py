@@ -122,7 +122,9 @@ def assign_device(device: str) -> str:
     if ":" in device:
         raise UsageError(f"device {device}: {launch.launcher} assigns the GPUs. Use --device cuda.")
     count = torch.cuda.device_count()
-    if launch.launcher == "srun" and count == 1:  # with --gpus-per-task, a task sees only its own
+    # With --gpus-per-task, a task sees only its own GPU. With --gres=gpu:1, all see the same one.
+    has_too_few_gpus = 0 < launch.node_gpus < launch.local_processes
+    if launch.launcher == "srun" and count == 1 and not has_too_few_gpus:
         return "cuda:0"
     if launch.local_rank >= count:
         option = "--ntasks-per-node" if launch.launcher == "srun" else "--nproc-per-node"

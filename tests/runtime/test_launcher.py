@@ -35,6 +35,8 @@ def export(monkeypatch):
         (f"{ADDRESS} WORLD_SIZE=2 SLURM_NTASKS=2 SLURM_PROCID=0", Launch(unused_world_size=2)),
         (f"{SRUN} {TORCHRUN}", Launch("torchrun", 6, 8, 2, 4)),
         (SRUN_RANK, Launch("srun", 9, 11, 1, 3)),
+        (f"{SRUN_RANK} RANK=9 SLURM_GPUS_ON_NODE=4", Launch("srun", 9, 11, 1, 3, node_gpus=4)),
+        (f"{SRUN_RANK} RANK=9 LOCAL_RANK=0 LOCAL_WORLD_SIZE=1", Launch("torchrun", 9, 11, 0, 1)),
         (f"{SRUN} {ADDRESS}", Launch("srun", 0, 1, 1, 3, 11)),
         (f"{SRUN} WORLD_SIZE=11", Launch("srun", 0, 1, 1, 3, 11, 11)),
         (f"{SRUN} {ADDRESS} WORLD_SIZE=5", Launch("srun", 0, 1, 1, 3, 11, 5)),
@@ -73,6 +75,16 @@ def test_a_rank_of_srun_finds_its_gpu(export, monkeypatch, gpus, expected):
     export(SRUN_RANK)
     monkeypatch.setattr(torch.cuda, "device_count", lambda: gpus)
     assert distributed.assign_device("cuda") == expected
+
+
+@pytest.mark.parametrize("wrapper", ["", "RANK=9"])
+def test_ranks_of_srun_that_see_one_gpu_must_not_share_it(export, monkeypatch, wrapper):
+    monkeypatch.setattr(torch.cuda, "device_count", lambda: 1)
+    export(f"{SRUN_RANK} {wrapper} SLURM_GPUS_ON_NODE=3")
+    assert distributed.assign_device("cuda") == "cuda:0"
+    export("SLURM_GPUS_ON_NODE=1")
+    with pytest.raises(UsageError, match="more processes than there are GPUs.*--ntasks-per-node"):
+        distributed.assign_device("cuda")
 
 
 @pytest.mark.parametrize("variables", [SRUN, "WORLD_SIZE=11"])
