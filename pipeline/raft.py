@@ -38,9 +38,11 @@ class RAFT(optical_flow.RAFT):
     - The call is compiled, exported, traced, scripted, or transformed by `torch.func`.
     - A part has a hook, was replaced, or has other settings or patched methods. This includes the
       replicas that `DataParallel` makes for several GPUs.
-    - Frames or weights are not plain float32 tensors, autocast is on, or a CPU is set to multiply
-      float32 matrices in bf16.
+    - Frames or weights are not plain float32 tensors, or autocast is on.
     - torchvision refuses the arguments, or there is no pair or no iteration.
+
+    In eval mode, a warning in the log names the reason once, unless a frame needs a gradient or the
+    call is compiled or transformed.
 
     Build a model with `raft_large` or `raft_small`. The constructor is torchvision's, and takes the
     parts of the network as modules. The engine does not fill `corr_block.corr_pyramid`.

@@ -9,6 +9,7 @@ from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager, suppress
 from functools import cache
+from inspect import signature
 from typing import Any, TypeVar
 
 import torch
@@ -243,6 +244,22 @@ def has_cpu_bf16() -> bool:
     return torch.cpu._is_avx512_bf16_supported()  # a CPU with AMX has these too
 
 
+def rounds_cpu_products() -> bool:
+    """Return whether torch's settings let this CPU round the factors of float32 matrix products.
+
+    `torch.set_float32_matmul_precision` does that, but leaves convolutions exact.
+    """
+    matmul = getattr(torch.backends.mkldnn, "matmul", None)
+    if matmul is None:  # before torch 2.9
+        return torch.get_float32_matmul_precision() == "medium" and has_cpu_bf16()
+    precision = matmul.fp32_precision
+    if precision != "tf32":
+        return precision == "bf16" and has_cpu_bf16()
+    if hasattr(torch.cpu, "get_capabilities"):
+        return bool(torch.cpu.get_capabilities().get("amx_fp16"))
+    return torch.cpu._is_amx_fp16_supported()
+
+
 def has_fast_cpu_bf16() -> bool:
     """Return whether bf16 is usually faster than fp32. On Arm, that depends on torch's build."""
     return has_cpu_bf16() and not _is_arm()
@@ -325,16 +342,25 @@ def _set_cudnn_tf32(tf32: bool) -> Iterator[None]:
         for switch in switches:
             stack.callback(_restore_precision, switch, switch.fp32_precision)
         with suppress(RuntimeError):  # the program has set the new switches
-            stack.callback(setattr, cudnn, "allow_tf32", cudnn.allow_tf32)
-            cudnn.allow_tf32 = tf32
+            if switches and cudnn.fp32_precision == "none":
+                # Only `flags` can return to torch's initial state, in which convolutions have TF32
+                # but follow a later setting of `torch.backends.fp32_precision`.
+                names = (name for name in signature(cudnn.flags).parameters if hasattr(cudnn, name))
+                flags = {name: getattr(cudnn, name) for name in names}
+                stack.enter_context(cudnn.flags(**flags | {"allow_tf32": tf32}))
+            else:
+                stack.callback(setattr, cudnn, "allow_tf32", cudnn.allow_tf32)
+                cudnn.allow_tf32 = tf32
         for switch in switches:
             switch.fp32_precision = "tf32" if tf32 else "ieee"
         yield
 
 
 def _restore_precision(switch: Any, precision: str) -> None:
-    switch.fp32_precision = "none"  # that of torch.backends, unless it had one of its own
-    if switch.fp32_precision != precision:
+    cudnn: Any = torch.backends.cudnn
+    if precision == cudnn.fp32_precision:
+        switch.fp32_precision = "none"  # it follows the general setting again
+    elif switch.fp32_precision != precision:
         switch.fp32_precision = precision
 
 

@@ -17,7 +17,7 @@ from torchvision.models import optical_flow
 from helpers.raft_clips import NAMES, made_clip
 from vsodpipe import raft
 from vsodpipe.errors import WeightsError
-from vsodpipe.flows.engines.raft import adapter, equivalence, plan, stream
+from vsodpipe.flows.engines.raft import adapter, clip, equivalence, plan, stream, winograd
 
 HAS_TORCHSCRIPT = hasattr(torch.jit, "script")
 
@@ -168,6 +168,56 @@ def test_a_changed_model_is_left_to_torchvision(model, change):
     assert equivalence.can_use_engine(model, *make_pairs(), 1)
     CHANGES[change](model)
     assert not equivalence.can_use_engine(model, *make_pairs(), 1)
+
+
+def test_a_call_that_gains_nothing_says_why_once(model, caplog):
+    equivalence._warn_once.cache_clear()
+    first, second = make_pairs()
+    model.requires_grad_()
+    equivalence.can_use_engine(model, first, second.clone().requires_grad_(), 1)
+    equivalence.can_use_engine(model.train(), first, second, 1)
+    assert not caplog.messages, "these calls are meant to have gradients"
+    for _ in range(2):
+        equivalence.can_use_engine(model.eval(), first, second, 1)
+        with torch.no_grad(), torch.autocast("cpu"):
+            equivalence.can_use_engine(model, first, second, 1)
+    about_gradients, about_autocast = caplog.messages
+    assert "torch.no_grad()" in about_gradients and "autocast is on" in about_autocast
+
+
+def test_running_out_of_memory_has_the_words_of_torch(model, monkeypatch):
+    monkeypatch.setattr(plan, "get_memory_budget", lambda *_: 1)
+    with pytest.raises(torch.OutOfMemoryError, match="CPUAllocator: can't allocate.*smaller batch"):
+        model(*make_pairs(2))
+    error = adapter._make_memory_error(torch.device("cuda:1"), make_pairs()[0], None)
+    assert str(error).startswith("CUDA out of memory.") and "batch" not in str(error)
+    monkeypatch.undo()
+    monkeypatch.setattr(stream, "_run_encoder", mock.Mock(side_effect=MemoryError("its words")))
+    monkeypatch.setattr(clip.gc, "collect", lambda: 0)
+    with pytest.raises(torch.OutOfMemoryError, match="^its words. RAFT"):
+        model(*make_pairs())
+
+
+@pytest.mark.parametrize("setting", [pytest.param("high", marks=pytest.mark.slow), "medium"])
+def test_convolutions_are_no_matrix_products_while_a_cpu_rounds_these(model, monkeypatch, setting):
+    if setting == "high" and not hasattr(torch.cpu, "get_capabilities"):
+        pytest.skip("this torch cannot be told of AMX")
+    expected = infer(model)
+    capabilities = {"amx_bf16": True, "amx_fp16": True}
+    monkeypatch.setattr(torch.cpu, "get_capabilities", lambda: capabilities, raising=False)
+    monkeypatch.setattr(winograd, "_ColumnConvolution", None)  # the network is not built again
+    products = mock.Mock(wraps=torch.bmm)
+    monkeypatch.setattr(torch, "bmm", products)
+    matmul = getattr(torch.backends.mkldnn, "matmul", None)
+    if matmul is None:
+        monkeypatch.setattr(torch, "get_float32_matmul_precision", lambda: setting)
+    else:  # a stand-in, so that this CPU rounds nothing
+        precision = {"high": "tf32", "medium": "bf16"}[setting]
+        monkeypatch.setattr(
+            type(torch.backends.mkldnn), "matmul", mock.Mock(fp32_precision=precision)
+        )
+    torch.testing.assert_close(infer(model), expected, rtol=0, atol=1e-3)
+    assert not products.called
 
 
 def test_other_modes_of_torch_are_left_to_torchvision(model):

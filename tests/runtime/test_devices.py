@@ -1,5 +1,7 @@
 """Names of devices, on machines with other devices than this one."""
 
+import subprocess
+import sys
 import threading
 from concurrent.futures import ThreadPoolExecutor
 
@@ -117,3 +119,23 @@ def test_a_network_can_use_the_old_switch(tf32):
             pass
         assert cudnn.allow_tf32 == uses_tf32() == tf32
     assert cudnn.allow_tf32 == default
+
+
+@pytest.mark.slow
+def test_convolutions_still_follow_the_general_switch_of_a_new_process():
+    if not hasattr(torch.backends, "fp32_precision"):
+        pytest.skip("torch before 2.9")
+    program = """
+import torch
+from vsodpipe.runtime.devices import convolution_precision
+
+for tf32 in (None, False, True):
+    with convolution_precision("cuda", tf32):
+        pass
+    initial = torch.backends.cudnn.conv.fp32_precision
+    torch.backends.fp32_precision = "ieee"
+    print(initial, torch.backends.cudnn.conv.fp32_precision)
+    torch.backends.fp32_precision = "none"
+"""
+    untouched, *later = subprocess.check_output([sys.executable, "-c", program]).splitlines()
+    assert later == [untouched] * 2

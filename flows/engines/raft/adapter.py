@@ -12,7 +12,7 @@ import torch
 from torch import Tensor
 from torchvision.models.optical_flow import RAFT
 
-from vsodpipe.errors import VsodpipeError
+from vsodpipe.errors import VsodpipeError, counted
 from vsodpipe.flows.engines.raft import equivalence
 from vsodpipe.flows.engines.raft.clip import PairProcessor, process_clips
 from vsodpipe.flows.engines.raft.plan import MemoryPlanner, PlanRequest
@@ -62,13 +62,30 @@ def compute_flows(model: RAFT, first: Tensor, second: Tensor, iterations: int) -
     try:
         flows_by_pair = process_clips(processor, snapshot.planner, request, images)
         flows_by_iteration = list(zip(*flows_by_pair, strict=True))
-    except VsodpipeError as error:  # no plan fits, and programs catch torch's error for that
-        raise torch.OutOfMemoryError(
-            f"RAFT is out of memory on {snapshot.device} for frames of {width}x{height}. Use "
-            "smaller frames, or free some memory."
-        ) from error
+    except VsodpipeError as error:  # no plan fits
+        raise _make_memory_error(snapshot.device, first, error.__cause__) from error
     # Stacking makes ordinary tensors of the engine's inference tensors, which are freed in turn.
     return [torch.stack(flows_by_iteration.pop(0)) for _ in range(iterations)]
+
+
+def _make_memory_error(
+    device: torch.device, frames: Tensor, failure: BaseException | None
+) -> torch.OutOfMemoryError:
+    """Return torch's error, with the words by which programs know to try a smaller batch.
+
+    `failure` is the last allocation that failed; None if the estimate has ruled out every plan.
+    """
+    words = f"{device.type.upper()} out of memory"
+    if failure is not None:
+        words = str(failure).rstrip(".")
+    elif device.type == "cpu":
+        words = "DefaultCPUAllocator: can't allocate memory"
+    pairs, _, height, width = frames.shape
+    remedy = "a smaller batch or smaller frames" if pairs > 1 else "smaller frames"
+    return torch.OutOfMemoryError(
+        f"{words}. RAFT does not fit on {device} with {counted(pairs, 'pair')} of "
+        f"{width}x{height}. Use {remedy}, or free some memory."
+    )
 
 
 def release_if_moved(model: RAFT) -> None:

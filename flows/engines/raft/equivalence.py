@@ -4,11 +4,11 @@
 of a new `raft_large` or `raft_small`. The docstring of `vsodpipe.raft.RAFT` lists the other cases.
 """
 
+import logging
 from collections.abc import Iterator
 from functools import cache
 from inspect import isfunction
 from numbers import Integral
-from operator import attrgetter
 from typing import Any
 
 import torch
@@ -21,25 +21,52 @@ from torchvision.tv_tensors import Image, Video
 from vsodpipe.flows.engines.raft.engine import MIN_SIDE
 from vsodpipe.flows.engines.raft.stream import SCALE
 from vsodpipe.flows.engines.raft.weights import NETWORKS
-from vsodpipe.runtime.devices import ACCELERATORS, has_cpu_bf16
+from vsodpipe.runtime.devices import ACCELERATORS
+
+log = logging.getLogger(__name__)
 
 _PARTS = ("feature_encoder", "context_encoder", "corr_block", "update_block", "mask_predictor")
 _PLAIN_TENSORS = (Tensor, nn.Parameter, Image, Video)
 
 
 def can_use_engine(model: RAFT, first: Any, second: Any, iterations: Any) -> bool:
-    """Return whether the engine can stand in for `model(first, second, iterations)`."""
+    """Return whether the engine can stand in for `model(first, second, iterations)`.
+
+    If it cannot although the call looks like plain inference, each reason is logged once.
+    """
     if model.training or _is_transformed() or not _are_valid(first, second, iterations):
         return False
-    if _has_lower_precision(first.device) or _is_patched():
+    if torch.is_grad_enabled() and (first.requires_grad or second.requires_grad):
         return False
-    template = get_template(name_network(model))
-    if not all(_is_like(getattr(model, part), getattr(template, part)) for part in _PARTS):
-        return False
-    tensors = [first, second, *list_weights(model)]
-    if torch.is_grad_enabled() and any(tensor.requires_grad for tensor in tensors):
-        return False
-    return all(_is_plain(tensor, first.device) for tensor in tensors)
+    if obstacle := _find_obstacle(model, first, second):
+        _warn_once(obstacle)
+    return not obstacle
+
+
+def _find_obstacle(model: RAFT, first: Tensor, second: Tensor) -> str:
+    """Return why the engine cannot be used, with a remedy if there is one; empty if it can."""
+    device = first.device
+    if torch.is_autocast_enabled(device.type):
+        return (
+            "autocast is on. Call the model outside of autocast, or use vsodpipe.FlowEstimator "
+            "with precision='fp16' or 'bf16'"
+        )
+    if _is_patched():
+        return "the program has a global forward hook, or has patched functions that RAFT calls"
+    for part, layout in _get_layouts(name_network(model)).items():
+        if not layout.matches(getattr(model, part)):
+            return f"its {part} has a hook, is in training mode, or was changed or replicated"
+    weights = list_weights(model)
+    if torch.is_grad_enabled() and any(weight.requires_grad for weight in weights):
+        return "its weights need gradients. For inference, call the model under torch.no_grad()"
+    if not all(_is_plain(tensor, device) for tensor in (first, second, *weights)):
+        return "its frames and weights are not all plain float32 tensors on one device"
+    return ""
+
+
+@cache
+def _warn_once(obstacle: str) -> None:
+    log.warning("vsodpipe.raft runs torchvision's code, and is no faster, because %s.", obstacle)
 
 
 def name_network(model: RAFT) -> str:
@@ -60,15 +87,11 @@ def get_template(name: str) -> RAFT:
 
 
 def list_weights(model: RAFT) -> list[Tensor]:
-    """Return the parameters and running statistics, in the order of `list_weight_names`."""
-    return [attrgetter(key)(model) for key in list_weight_names(name_network(model))]
-
-
-@cache
-def list_weight_names(name: str) -> list[str]:
-    """Return the keys of the state dict that the flow depends on."""
-    state = get_template(name).state_dict()
-    return [key for key, tensor in state.items() if tensor.is_floating_point()]
+    """Return the parameters and running statistics that the flow depends on, in a fixed order."""
+    weights: list[Tensor] = []
+    for part, layout in _get_layouts(name_network(model)).items():
+        layout.collect_weights(getattr(model, part), weights)
+    return weights
 
 
 def _is_transformed() -> bool:
@@ -89,17 +112,6 @@ def _are_valid(first: Any, second: Any, iterations: Any) -> bool:
     return (
         pairs > 0 and channels == 3 and int(iterations) > 0 and has_valid_size and is_known_device
     )
-
-
-def _has_lower_precision(device: torch.device) -> bool:
-    if torch.is_autocast_enabled(device.type):
-        return True
-    if device.type != "cpu" or not has_cpu_bf16():
-        return False
-    # Winograd's convolutions are matrix products, unlike those of torchvision.
-    if matmul := getattr(torch.backends.mkldnn, "matmul", None):  # since torch 2.9
-        return bool(matmul.fp32_precision == "bf16")
-    return torch.get_float32_matmul_precision() == "medium"
 
 
 def _list_functions() -> Iterator[tuple[Any, str, Any]]:
@@ -133,28 +145,70 @@ def _is_patched() -> bool:
     )
 
 
-def _is_like(value: Any, original: Any) -> bool:
-    """Return whether a part, or an attribute of a part, differs at most in its weights' values."""
-    if isinstance(original, Tensor):
-        return isinstance(value, Tensor) and value.shape == original.shape
-    if type(value) is not type(original):
-        return False
-    if not isinstance(original, nn.Module):
-        return bool(value == original)
-    if value._forward_hooks or value._forward_pre_hooks:
-        return False
-    found, expected = _collect_attributes(value), _collect_attributes(original)
-    return found.keys() == expected.keys() and all(_is_like(found[k], expected[k]) for k in found)
+class _Layout:
+    """All that a module of a new network has, but the values of its weights.
+
+    Each call of a model is compared with it, so it reads the dicts of a module, and not its slow
+    attributes.
+    """
+
+    def __init__(self, module: nn.Module) -> None:
+        attributes = vars(module)
+        self._type = type(module)
+        self._names = {*attributes, "corr_pyramid"}
+        self._settings = [
+            (name, value)
+            for name, value in attributes.items()
+            if name[0] != "_" and name != "corr_pyramid"
+        ]
+        tensors = _get_tensors(module)
+        self._shapes = _get_shapes(tensors)
+        self._weight_names = [
+            name
+            for name, tensor in tensors.items()
+            if tensor is not None and tensor.is_floating_point()
+        ]
+        self._children = {name: _Layout(child) for name, child in module.named_children()}
+
+    def matches(self, module: Any) -> bool:
+        """Return whether `module` differs at most in the values of its weights."""
+        if type(module) is not self._type or module._forward_hooks or module._forward_pre_hooks:
+            return False
+        attributes = vars(module)
+        for name in attributes.keys() - self._names:  # a setting, or a method of the instance
+            if name[0] != "_" or callable(attributes[name]) or name == "_is_replica":
+                return False
+        for name, expected in self._settings:
+            value = attributes.get(name, self)
+            if type(value) is not type(expected) or value != expected:
+                return False
+        children = module._modules
+        return (
+            _get_shapes(_get_tensors(module)) == self._shapes
+            and list(children) == list(self._children)
+            and all(map(_Layout.matches, self._children.values(), children.values()))
+        )
+
+    def collect_weights(self, module: Any, weights: list[Tensor]) -> None:
+        """Append the weights of a `module` that matches, and of its children."""
+        if self._weight_names:
+            weights += map(_get_tensors(module).__getitem__, self._weight_names)
+        for name, child in self._children.items():
+            child.collect_weights(module._modules[name], weights)
 
 
-def _collect_attributes(module: nn.Module) -> dict[str, Any]:
-    """Return the weights, children and settings of a module, and the methods of the instance."""
-    settings = {
-        key: value
-        for key, value in vars(module).items()
-        if key != "corr_pyramid" and (key[0] != "_" or callable(value) or key == "_is_replica")
-    }
-    return settings | module._parameters | module._buffers | module._modules
+@cache
+def _get_layouts(name: str) -> dict[str, _Layout]:
+    parts = get_parts(get_template(name))
+    return {part: _Layout(module) for part, module in parts.items() if module is not None}
+
+
+def _get_tensors(module: nn.Module) -> dict[str, Any]:
+    return module._parameters | module._buffers
+
+
+def _get_shapes(tensors: dict[str, Any]) -> dict[str, torch.Size | None]:
+    return {name: getattr(tensor, "shape", None) for name, tensor in tensors.items()}
 
 
 def _is_plain(tensor: Tensor, device: torch.device) -> bool:

@@ -34,6 +34,7 @@ from vsodpipe.flows.engines.raft.refinement import PairBatch, Refinement, concat
 from vsodpipe.flows.engines.raft.thin_convolutions import replace_thin_convolutions
 from vsodpipe.flows.engines.raft.volume import CorrelationVolume, create_volume
 from vsodpipe.flows.engines.raft.winograd import Convolution, replace_convolutions
+from vsodpipe.runtime.devices import rounds_cpu_products
 
 SCALE = 8
 """Image pixels per feature pixel."""
@@ -240,9 +241,9 @@ def _combine_neighbours(flow: Tensor, mask: Tensor) -> Tensor:
     weights = mask.permute(0, 2, 3, 1).reshape(-1, 9, SCALE * SCALE).softmax(1)
     windows = F.pad(flow, (1, 1, 1, 1)).unfold(2, 3, 1).unfold(3, 3, 1)
     neighbours = windows.permute(0, 2, 3, 1, 4, 5).reshape(-1, 2, 9)
-    if flow.device.type == "cpu":
+    if flow.device.type == "cpu" and not rounds_cpu_products():
         fine = torch.bmm(neighbours, weights)
-    else:  # where a matrix product may round the flow to TF32
+    else:  # where a matrix product may round the flow
         fine = torch.stack([(weights * part[..., None]).sum(1) for part in neighbours.unbind(1)], 1)
     fine = fine.view(batch, h, w, 2, SCALE, SCALE)
     return fine.permute(0, 3, 1, 4, 2, 5).reshape(batch, 2, h * SCALE, w * SCALE)

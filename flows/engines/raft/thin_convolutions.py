@@ -5,6 +5,8 @@ import torch.nn.functional as F
 from torch import Tensor, nn
 from torchvision.models.optical_flow import RAFT
 
+from vsodpipe.runtime.devices import rounds_cpu_products
+
 
 def replace_thin_convolutions(network: RAFT) -> None:
     """Replace the last convolution of the flow head, and on x86 those with a 1x1 kernel."""
@@ -28,11 +30,15 @@ class _FoldedConvolution(nn.Module):
     def __init__(self, weight: Tensor, bias: Tensor) -> None:
         super().__init__()
         self._taps = weight.flip(2, 3).permute(0, 2, 3, 1).flatten(0, 2)
-        self._bias = bias[:, None, None]
+        self._weight = weight
+        self._bias = bias
 
     def forward(self, x: Tensor) -> Tensor:
+        if rounds_cpu_products():
+            return F.conv2d(x, self._weight, self._bias, padding=1)
         contributions = torch.bmm(self._taps.expand(len(x), -1, -1), x.flatten(2))
-        return F.fold(contributions, (x.shape[2], x.shape[3]), 3, padding=1).add_(self._bias)
+        sums = F.fold(contributions, (x.shape[2], x.shape[3]), 3, padding=1)
+        return sums.add_(self._bias[:, None, None])
 
 
 class _PointwiseConvolution(nn.Module):

@@ -125,15 +125,15 @@ class FullVolume(_StoredVolume):
             # a view of (B * n, 2, k * k) as (B * n, k, k, 2), without copying
             grid = grid.unflatten(2, (self._window, self._window)).permute(0, 2, 3, 1)
             planes = level[first_pair : first_pair + batch].view(-1, 1, *self._sizes[number])
-            parts = zip(
-                planes.split(_MAX_GRID_SAMPLE_BATCH),
-                grid.split(_MAX_GRID_SAMPLE_BATCH),
-                strict=True,
-            )
-            windows = [F.grid_sample(*part, align_corners=True) for part in parts]
-            joined = windows[0] if len(windows) == 1 else torch.cat(windows)
-            levels.append(joined.view(batch, h, w, -1))
+            levels.append(_sample_planes(planes, grid).view(batch, h, w, -1))
         return torch.cat(levels, -1).permute(0, 3, 1, 2)
+
+
+def _sample_planes(planes: Tensor, grid: Tensor) -> Tensor:
+    if len(planes) <= _MAX_GRID_SAMPLE_BATCH:
+        return F.grid_sample(planes, grid, align_corners=True)
+    parts = (tensor.split(_MAX_GRID_SAMPLE_BATCH) for tensor in (planes, grid))
+    return torch.cat([_sample_planes(*part) for part in zip(*parts, strict=True)])
 
 
 class CachedVolume(_StoredVolume):

@@ -4,10 +4,15 @@ Winograd's minimal filtering (Lavin & Gray, "Fast algorithms for convolutional n
 CVPR 2016): a 3x3 kernel needs 64 products for 36 outputs instead of 324, a 1x5 or 5x1 kernel 8 for
 4 instead of 20. All steps are matrix products. Equal to the direct convolution up to rounding:
 about 6e-5 (3x3) and 1e-5 (1x5) for outputs near 1. Tensors are (B, C, H, W) in channels_last.
+
+While torch is set to round matrix products, the direct convolution is used, which stays exact.
 """
 
 import torch
+import torch.nn.functional as F
 from torch import Tensor, nn
+
+from vsodpipe.runtime.devices import rounds_cpu_products
 
 _POINTS = (0.0, 1.0, -1.0, 2.0, -2.0, 0.5, -0.5)
 """Interpolation points of the polynomials, besides infinity."""
@@ -40,7 +45,8 @@ class Convolution(nn.Module):
 
     def __init__(self, weight: Tensor, bias: Tensor | None) -> None:
         super().__init__()
-        self._bias = weight.new_zeros(()) if bias is None else bias
+        self._weight = weight
+        self._bias = weight.new_zeros(len(weight)) if bias is None else bias
         self._out_channels = len(weight)
         self._is_square = weight.shape[2] == weight.shape[3]
         self._is_horizontal = weight.shape[2] == 1
@@ -49,6 +55,8 @@ class Convolution(nn.Module):
 
     def forward(self, *parts: Tensor) -> Tensor:
         """Return the convolution of `parts`, concatenated along their channels."""
+        if rounds_cpu_products():
+            return F.conv2d(torch.cat(parts, 1), self._weight, self._bias, padding="same")
         batch, _, height, width = parts[0].shape
         out = parts[0].new_empty(batch, height, width, self._out_channels).permute(0, 3, 1, 2)
         # rows first, unless the kernel is horizontal
