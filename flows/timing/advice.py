@@ -120,8 +120,8 @@ def estimate_and_advise(
 
 
 def propose_max_side(engine: Engine, work: Workload) -> SizeProposal | None:
-    """Return a `--max-side` if RAFT would compute far more vectors than a store keeps."""
-    if work.stored_side is None or not is_raft(engine) or "max_side" in engine.fingerprint:
+    """Return a `--max-side` if `engine` would compute far more vectors than a store keeps."""
+    if work.stored_side is None or "max_side" in engine.fingerprint:
         return None
     max_side = max(MIN_PROPOSED_SIDE, 8 * math.ceil(OVERSAMPLING * work.stored_side / 8))
     frame_counts = work.pending_counts.items()

@@ -75,15 +75,15 @@ class SizeProposal:
 
     max_side: int
     saving: float
-    """The share of pixels that RAFT is spared. Its work falls at least as much."""
+    """The share of pixels that the engine is spared. Its work falls at least as much."""
     seconds: float | None = None
     """The estimated duration of the flow with this `max_side`; None if it was not measured."""
 
     def format_line(self) -> str:
         """Return the proposal as a line of the plan."""
         line = (
-            f"plan: RAFT computes far more vectors than the store keeps. --max-side "
-            f"{self.max_side} suits it, and saves {100 * self.saving:.0f} % or more of RAFT's work"
+            "plan: the flow engine computes far more vectors than the store keeps. --max-side "
+            f"{self.max_side} suits it, and saves {100 * self.saving:.0f} % or more of that work"
         )
         if self.seconds is None:
             return line

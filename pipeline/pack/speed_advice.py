@@ -1,7 +1,7 @@
 """Telling the user of `pack` how long the flow will take, and which options would be faster.
 
 `job` calls `propose_max_side` first, and then `summarize_dry_run` or `announce_duration`. Only RAFT
-gets advice; `flows.timing.advice` does the measurements.
+is timed; `flows.timing.advice` does the measurements.
 """
 
 from collections.abc import Sequence
@@ -26,15 +26,16 @@ def propose_max_side(
 ) -> advice_text.SizeProposal | None:
     """Print and return a `--max-side` that suits the stored size; None if there is no advice.
 
-    `with_timing` computes a little flow, to measure the gain.
+    `with_timing` computes a little flow, to measure the gain of RAFT.
     """
     if not plan.is_engine_new:  # the options have to match the existing flow
         return None
-    engine = workload.get_raft(source)
-    if engine is None:
+    engine = workload.get_engine(source)
+    if engine is None or "max_side" in engine.fingerprint:
         return None
+    with_timing = with_timing and advice.is_raft(engine)
     try:
-        work = workload.describe_source(source)
+        work = workload.describe_source(source, workload.SAMPLED_FRAMES if with_timing else 1)
     except DataError:
         return None  # packing reports the video, with its remedy
     proposal = advice.propose_max_side(engine, work)

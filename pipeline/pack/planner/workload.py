@@ -26,15 +26,23 @@ SAMPLED_FRAMES = 64
 """Frames of a video from which a dry run may take its clips."""
 
 
+def get_engine(source: PackSource[Any]) -> Engine | None:
+    """Return the flow engine of `source`; None if it computes no flow."""
+    return source.engine if isinstance(source, (DecodedSource, MemorySource)) else None
+
+
 def get_raft(source: PackSource[Any]) -> Engine | None:
     """Return the flow engine of `source` if it is RAFT; else None."""
-    engine = source.engine if isinstance(source, (DecodedSource, MemorySource)) else None
+    engine = get_engine(source)
     return engine if engine is not None and advice.is_raft(engine) else None
 
 
-def describe_source(source: PackSource[Any]) -> Workload:
-    """Return the workload of packing all of `source`, estimated from a sample. Raises DataError."""
-    sample = source.take_sample(SAMPLED_FRAMES)
+def describe_source(source: PackSource[Any], frames: int = SAMPLED_FRAMES) -> Workload:
+    """Return the workload of packing all of `source`, estimated from a sample. Raises DataError.
+
+    The sample has so many `frames` of a video, on which an engine can be timed.
+    """
+    sample = source.take_sample(frames)
     shots = [reader.decode_frames for reader in sample.readers if isinstance(reader, ComputedRows)]
     return _make_workload(source.context.settings, sample.frame_counts, {}, sample.size, shots)
 

@@ -1,4 +1,4 @@
-"""`pack` proposes a `--max-side` where the store keeps few of RAFT's vectors."""
+"""`pack` proposes a `--max-side` where the store keeps few of the engine's vectors."""
 
 import numpy as np
 import pytest
@@ -50,8 +50,13 @@ def test_a_dry_run_times_the_proposal(widths, size, max_side):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(
-    "options", [{"size": "native"}, {"max_side": 1920}, {"engine": "dis", "weights": None}]
-)
+@pytest.mark.parametrize("options", [{"size": "native"}, {"max_side": 1920}])
 def test_nothing_is_proposed_without_a_gain_or_against_a_choice(widths, options):
     assert "proposal" not in pack(dry_run=True, **options)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("dry_run", [False, True])
+def test_every_engine_gets_the_proposal(widths, dry_run):
+    proposal = pack(engine="dis", weights=None, dry_run=dry_run)["proposal"]
+    assert proposal == {"max_side": 960, "saving": 0.75, "seconds": None}
