@@ -11,6 +11,9 @@ with vsodpipe and the downloads of `objects`; all other weights are random.
 The engine is measured in each precision that the GPU has. torchvision's loop always runs under
 PyTorch's defaults, which since Ampere compute convolutions in TF32. So do all variants in the table
 of batches, whose frames and flow stay on the device.
+
+The table of jobs runs whole commands on a video file. It has the CPU time of the thread that
+launches the kernels, beside its floor: that of `FlowEstimator` on frames that are on the device.
 """
 
 from __future__ import annotations
@@ -23,7 +26,9 @@ import statistics
 import sys
 import tempfile
 import time
+from collections import deque
 from collections.abc import Callable
+from contextlib import chdir
 from dataclasses import replace
 from functools import partial
 from itertools import product
@@ -31,10 +36,11 @@ from pathlib import Path
 
 import numpy as np
 import torch
+from feeding import write_video
 from flow import build_untrained_raft, compute_reference_flow, is_same_flow, make_frames
 
 from timing import measure_variants
-from vsodpipe import FlowEstimator, flows, models, raft, synthetic
+from vsodpipe import FlowEstimator, commands, flows, models, optical_flow, raft, synthetic
 from vsodpipe.datasets import catalogue
 from vsodpipe.flows import job as flow_job
 from vsodpipe.flows.engines.raft.engine import ENGINES
@@ -84,6 +90,8 @@ def main() -> None:
     print(f"{name}, {platform.machine()}, {cores.count_cores()} cores, torch {torch.__version__}\n")
     print_flow_table(device, chosen.small)
     print_batch_table(device, chosen.small)
+    with tempfile.TemporaryDirectory() as folder:
+        print_job_table(Path(folder), device, chosen.small)
     print_inference_table(device, chosen.small)
     with tempfile.TemporaryDirectory() as folder:
         source = write_dataset(Path(folder), chosen.small)
@@ -205,6 +213,42 @@ def build_batch_variants(
 
     by_title = {"torchvision": network, "FlowEstimator": estimate, "vsodpipe.raft": replacement}
     return {title: partial(run, model) for title, model in by_title.items()}
+
+
+def print_job_table(folder: Path, device: str, small: bool) -> None:
+    """Run RAFT as users do, with decoding and writing, and see whether the device has to wait."""
+    name, updates = ("raft_small", 1) if small else ("raft_large", 20)
+    length, max_side, rounds = (3, 136, 1) if small else (240, 960, 3)
+    video = folder / "video.mp4"
+    frames = synthetic.make_clip(0, length, size=(64, 68) if small else (270, 480)).img
+    width, height = (272, 256) if small else (1920, 1080)
+    write_video(video, frames, (width, height))
+    torch.save(build_untrained_raft(name).state_dict(), folder / "raft.pth")
+    engine = {"engine": name, "weights": folder / "raft.pth", "updates": updates, "device": device}
+
+    def run_command(command: Callable, out: str) -> None:
+        with tempfile.TemporaryDirectory(dir=folder) as new_folder, chdir(new_folder):
+            command(video, out=out, max_side=max_side, quiet=True, **engine)
+
+    estimate = FlowEstimator(**engine)
+    clip = torch.zeros(min(length, 33), 3, height // 2, width // 2, dtype=torch.uint8).to(device)
+    launch_only = {"floor": partial(estimate, clip)}
+    floor = measure_variants(launch_only, rounds, clock=time.thread_time)["floor"] / (len(clip) - 1)
+    jobs = {
+        "flow": partial(run_command, commands.flow, "flow"),
+        "pack": partial(run_command, commands.pack, "clips.zarr"),
+        "optical_flow": lambda: deque(optical_flow(video, max_side=max_side, **engine), 0),
+    }
+    print(f"\n| {name}, {height}p at {max_side} px | pairs/s | idle | launching thread, x floor |")
+    print("| --- | ---: | ---: | ---: |")
+    for title, job in jobs.items():
+        start = time.thread_time()
+        seconds = measure_variants({title: job}, rounds)[title]
+        launching = (time.thread_time() - start) / (rounds + 1) / length
+        idle = measure_idle_share(job, device)
+        print(
+            f"| {title} | {length / seconds:.3g} | {idle} | {launching / floor:.1f} |", flush=True
+        )
 
 
 def print_inference_table(device: str, small: bool) -> None:
