@@ -9,6 +9,7 @@ from typing import Any, ParamSpec, TypeVar, cast
 from PIL.Image import Image as PilImage
 
 from vsodpipe import flows
+from vsodpipe.datasets.given_flow import PairFlows
 from vsodpipe.datasets.video_frames import Video, read_frames
 from vsodpipe.errors import UsageError
 from vsodpipe.flows import pipeline
@@ -85,9 +86,9 @@ def optical_flow(
         )
     frames = read_frames(video)
     if not isinstance(video, str | os.PathLike):  # the caller's frames may be live
-        return engine.clip(frames, direction, gap)
+        return PairFlows(engine.clip(frames, direction, gap))
     flows.check_clip(direction, gap)
-    return _compute_recorded(cast(flows.Engine, engine), frames, direction, gap)
+    return PairFlows(_compute_recorded(cast(flows.Engine, engine), frames, direction, gap))
 
 
 def _compute_recorded(

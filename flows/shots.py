@@ -6,6 +6,8 @@ and neither is a flash or a dissolve. In dark footage and between black bars, no
 such a *faint* cut is recognised by the low correlation of the thumbnails.
 """
 
+from bisect import bisect_left
+from collections import deque
 from collections.abc import Iterable, Iterator, Sequence
 
 from vsodpipe.io.image_arrays import Image
@@ -21,6 +23,8 @@ MAX_FAINT_CUT_SIMILARITY = 0.5
 """Correlation below which thumbnails are dissimilar."""
 MIN_CUT_RATIO = 3
 """Minimum ratio of the difference to each of the two before it and the two after it."""
+CUT_CONTEXT = 3
+"""Frames on either side of a change that decide whether it is a cut."""
 
 
 def find_cuts(changes: Sequence[Change | float]) -> list[int]:
@@ -41,6 +45,36 @@ def find_cuts(changes: Sequence[Change | float]) -> list[int]:
         if stands_out and (levels[t] > MIN_CUT_CHANGE or is_faint_cut):
             cuts.append(t + 1)
     return cuts
+
+
+def move_cuts(cuts: Iterable[int], numbers: Sequence[int]) -> tuple[int, ...]:
+    """Return the `cuts` of a video as positions among its kept frames, which have these `numbers`.
+
+    Each cut moves to the next kept frame, and counts only if it lies between two kept frames.
+    """
+    return tuple(sorted({bisect_left(numbers, cut) for cut in cuts} - {0, len(numbers)}))
+
+
+def number_shots(images: Iterable[Image]) -> Iterator[tuple[int, Image]]:
+    """Yield each image with the number of its shot, as soon as the images after it tell that."""
+    changes: list[Change] = []
+    waiting: deque[Image] = deque()
+    shot = 0
+
+    def release_image() -> tuple[int, Image]:
+        nonlocal shot
+        position = len(changes) + 1 - len(waiting)
+        shot += position in find_cuts(changes)
+        if position >= CUT_CONTEXT:
+            del changes[0]
+        return shot, waiting.popleft()
+
+    for image in record_changes(images, changes):
+        waiting.append(image)
+        if len(waiting) == CUT_CONTEXT:
+            yield release_image()
+    while waiting:
+        yield release_image()
 
 
 def _is_dissimilar(change: Change) -> bool:

@@ -3,9 +3,10 @@
 Files with `build` define everything themselves, see `vsodpipe.models`. In others, these parts are
 used:
 
-    forward           its argument names select the inputs: img, flow, depth, thermal; without
-                      a default also ref_img and ref_flow (B, data.references, 3, H, W), object_ids,
-                      ignore, or a map of your own. A single argument with another name gets img
+    forward           its argument names select the inputs: img, flow, depth, thermal, and the flags
+                      flow_valid and flow_backward_valid (B,); without a default also ref_img and
+                      ref_flow (B, data.references, 3, H, W), object_ids, ignore, or a map of your
+                      own. A single argument with another name gets img
     frames_per_clip   class attribute for clips (B, T, 3, H, W) instead of frames (B, 3, H, W)
     clip_sampler, sample_transform   class attributes, or names in the same file, that choose and
                       transform the frames of training samples; see `vsodpipe.models.data_hooks`
@@ -42,7 +43,7 @@ from vsodpipe import arrays
 from vsodpipe.errors import UsageError, unknown
 from vsodpipe.models import data_hooks, outputs
 from vsodpipe.models.networks._losses import average_over_annotated, bce
-from vsodpipe.models.recipe import FLOW_KEYS, Data, Stage
+from vsodpipe.models.recipe import FLOW_FLAGS, FLOW_KEYS, Data, Stage
 
 if TYPE_CHECKING:
     from vsodpipe.models import Model, Sampling
@@ -126,7 +127,8 @@ class ModuleModel:
             clip=self._frames_per_clip or 1,
             references=1 if any(key in REFERENCE_KEYS for key in inputs) else 0,
         )
-        named = (key.removeprefix("has_") for key in (*self._loss_keys, *self._objective_keys))
+        loss_keys = (*self._loss_keys, *self._objective_keys)
+        named = (FLOW_FLAGS.get(key, key.removeprefix("has_")) for key in loss_keys)
         aux_inputs = dict.fromkeys(key for key in named if key not in (*inputs, "img", "gt"))
         data = replace(data, aux_inputs=tuple(aux_inputs))
         if isinstance(getattr(self.network, "frozen_encoder", None), str):
@@ -347,8 +349,13 @@ def _find_inputs(network: type[nn.Module]) -> tuple[str, ...]:
         return ("img",)
     maps = [name for name in needed if inputs and arrays.is_sparse_key(name)]
     references = [name for name in needed if name in REFERENCE_KEYS]
-    inputs = tuple(p.name for p in named if p.name in (*inputs, *maps, *references))
+    flags = [p.name for p in named if FLOW_FLAGS.get(p.name) in inputs]
+    inputs = tuple(p.name for p in named if p.name in (*inputs, *maps, *references, *flags))
     for name in needed:
+        if name in FLOW_FLAGS and name not in inputs:
+            raise UsageError(
+                f"{network.__name__}.forward: {name} marks {FLOW_FLAGS[name]}. Take that too."
+            )
         if name not in inputs:
             raise UsageError(
                 f"{network.__name__}.forward: unknown input {name!r}. Name the arguments after "

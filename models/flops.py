@@ -21,7 +21,7 @@ from torch.overrides import TorchFunctionMode
 from vsodpipe import arrays, models
 from vsodpipe.errors import counted
 from vsodpipe.models.layout import make_contiguous
-from vsodpipe.models.recipe import FLOW_KEYS, Data, Stage, without_backbone_weights
+from vsodpipe.models.recipe import FLOW_FLAGS, FLOW_KEYS, Data, Stage, without_backbone_weights
 from vsodpipe.runtime.devices import use_meta_device
 
 CONVENTION = "a multiply-add counts as two; with attention, without computing the flow"
@@ -117,6 +117,8 @@ def make_input(key: str, data: Data, frames: int | None, example: Mapping[str, T
     """Return a batch of one sample for an input: (1, C, H, W), or (1, T, C, H, W)."""
     name = key.removeprefix("ref_")
     length = data.references if key.startswith("ref_") else frames
+    if key in FLOW_FLAGS:
+        return torch.ones((1, length) if length else (1,), dtype=torch.bool)
     if name in example:
         return make_contiguous(
             example[name].repeat(1, length, 1, 1, 1) if length else example[name]

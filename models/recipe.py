@@ -26,6 +26,8 @@ from vsodpipe.models.recipe_toml import update as update
 
 FLOW_KEYS = arrays.VECTOR_ARRAYS
 """The keys of a sample with the flow to the next frame, and to the previous one."""
+FLOW_FLAGS = {f"{key}_valid": key for key in FLOW_KEYS}
+"""The keys that say which frames have measured flow, each with the key of that flow."""
 
 
 def is_size(value: object) -> bool:
@@ -108,6 +110,12 @@ class Data:
         return any(key.removeprefix("ref_") in FLOW_KEYS for key in self.inputs)
 
     @property
+    def input_arrays(self) -> tuple[str, ...]:
+        """The arrays that are read for the inputs; references and flags need no others."""
+        keys = (key.removeprefix("ref_") for key in self.inputs if key not in FLOW_FLAGS)
+        return tuple(dict.fromkeys(keys))
+
+    @property
     def takes_backward_flow(self) -> bool:
         """Whether the network uses the flow to the previous frame."""
         return "flow_backward" in self.inputs
@@ -131,6 +139,9 @@ class Data:
                     f"recipe key aux_inputs: expected flow, {', '.join(arrays.MAP_KINDS)} or a map "
                     f"of your own, and no network input, got {key}."
                 )
+        for flag, key in FLOW_FLAGS.items():
+            if flag in self.inputs and key not in self.inputs:
+                raise UsageError(f"recipe key inputs: {flag} marks {key}. Take {key} too.")
         if not self.references and any(key.startswith("ref_") for key in self.inputs):
             raise UsageError(
                 "recipe key references: expected at least 1, because the inputs use references."

@@ -18,7 +18,7 @@ from typing import Any, TypeVar
 
 from vsodpipe import record_files
 from vsodpipe.datasets.catalogue import DatasetFolder, VideoFiles
-from vsodpipe.datasets.given_flow import detect_format
+from vsodpipe.datasets.given_flow import detect_format, fill_end
 from vsodpipe.datasets.importing import import_record
 from vsodpipe.datasets.naming import flat, folders, frame_pairing
 from vsodpipe.errors import DataError, counted, few
@@ -221,13 +221,8 @@ def fill_end_frame(names: Sequence[str], flows: Mapping[str, T]) -> dict[str, T]
 
     `names` are the frames in order. If more flows are missing, nothing is filled in.
     """
-    filled = dict(flows)
-    missing = [name for name in names if name not in filled]
-    if len(names) > 1 and missing == [names[-1]]:
-        filled[names[-1]] = filled[names[-2]]
-    elif len(names) > 1 and missing == [names[0]]:
-        filled[names[0]] = filled[names[1]]
-    return filled
+    is_backward = bool(names) and names[0] not in flows
+    return fill_end("flow_backward" if is_backward else "flow", names, flows)
 
 
 def _list_flow_files(folder: Path) -> list[Path]:

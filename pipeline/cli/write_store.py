@@ -64,9 +64,12 @@ def write_store(
             - `object_ids`: integers (H, W), with 0 as the background. If some videos have them,
               the foreground of a video with only `gt` gets the ID 1.
             - `flow`: (u, v) to the next frame in pixels, (H, W, 2), for every frame. Of N frames,
-              N - 1 flows are enough; the last frame then repeats the flow before it.
+              N - 1 flows are enough; the last frame then repeats the flow before it, and is False
+              in `flow_valid`.
             - `flow_backward`, to the previous frame, and `occlusion`, like `gt`: only with `flow`.
               With N - 1 backward flows, the first frame repeats that of the second.
+            - `time`: the seconds of each frame, ascending. They are kept as given, and not moved
+              to start at 0.
             - `depth`: uint8 (H, W). `thermal`: uint8 (H, W, 3).
             - `KEY:ROLE`, such as `edge:mask`: a map of your own. The role `image` is like `img`,
               `mask` like `gt`, `labels` like `object_ids`, `scalar` like `depth`. `float`

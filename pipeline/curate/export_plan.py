@@ -197,7 +197,9 @@ class _DatasetPlanner:
     def _add_records(self) -> None:
         """Plan the files that keep cuts and selections, and note that the loader ignores them."""
         for folder, videos in self.stems.items():
-            record = inheritance.make_folder_record(self.dataset.split, videos)
+            record = inheritance.make_folder_record(
+                self.dataset.split, videos, self.dataset.read_times
+            )
             self.plan.folder_records[f"{folder}/{record_files.INHERITED}"] = record.dump()
         if self.dataset.split.selections:
             self.plan.notes.append(

@@ -4,9 +4,9 @@ Each of the `KEYS` belongs to the frame at which its vectors start. So the last 
 file of forward flow and occlusion, and the first frame a file of backward flow.
 """
 
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Collection, Generator, Iterator, Mapping, Sequence
 from pathlib import Path
-from typing import TypeVar
+from typing import Any, TypeVar
 
 from vsodpipe.errors import DataError, UsageError
 from vsodpipe.io.files import make_read_error
@@ -24,6 +24,19 @@ SKIPS_FRAMES = (
     "frame_step and compose_flow=True; or give only the frames to keep, with the flow between them."
 )
 """Why given flow does not go with a stride."""
+
+
+class PairFlows(Generator[T, None, None]):
+    """The result of `optical_flow`, which is known to have no flow for the last frame."""
+
+    def __init__(self, flows: Iterator[T]) -> None:
+        self._flows = flows if isinstance(flows, Generator) else (flow for flow in flows)
+
+    def send(self, value: None) -> T:
+        return self._flows.send(value)
+
+    def throw(self, *error: Any) -> T:
+        return self._flows.throw(*error)
 
 
 def detect_format(file: Path) -> str:
@@ -47,16 +60,33 @@ def check_keys(keys: Collection[str], *, has_vectors: bool) -> None:
             )
 
 
+def locate_flow(key: str, frame: int, length: int) -> int:
+    """Return which of the `length` - 1 flows of a video a frame gets, counted from 0.
+
+    The frame at which no vectors start repeats those of its neighbour.
+    """
+    return max(frame - 1, 0) if key == "flow_backward" else min(frame, length - 2)
+
+
+def fill_end(key: str, names: Sequence[str], files: Mapping[str, T]) -> dict[str, T]:
+    """Return `files` by frame, completed by `locate_flow` if only the end frame has none."""
+    pair_names = names[1:] if key == "flow_backward" else names[:-1]
+    if not pair_names or [name for name in names if name in files] != list(pair_names):
+        return dict(files)
+    sources = (pair_names[locate_flow(key, frame, len(names))] for frame in range(len(names)))
+    return {**files, **{name: files[source] for name, source in zip(names, sources, strict=True)}}
+
+
 def complete_files(key: str, video: str, names: Sequence[str], files: Mapping[str, T]) -> list[T]:
     """Return the file of each of the frames `names`; the end frame may reuse its neighbour's.
 
     Raises DataError if any other frame has none.
     """
-    filled = dict(files)
-    end, *others = names if key == "flow_backward" else names[::-1]
-    if others and others[0] in files:
-        filled.setdefault(end, files[others[0]])
+    filled = fill_end(key, names, files)
     if missing := [name for name in names if name not in filled]:
+        end = names[0] if key == "flow_backward" else names[-1]
+        if files and end in missing and len(missing) > 1:  # which needs no file
+            missing.remove(end)
         remedy = "Add its files, or leave the video out with --remove."
         if files:
             remedy = (

@@ -4,6 +4,7 @@
 - cuts: the frames that begin a new shot.
 - ends: the first and last annotated frame of the whole video, which some protocols do not score.
 - extent: the recording of a segment, and its range of frames there.
+- times: the second of each frame in its recording. No manifest lists them; see `find_times`.
 
 There are three kinds of copies:
 
@@ -16,12 +17,14 @@ There are three kinds of copies:
 import os
 from collections.abc import Callable, Mapping, Sequence
 from functools import cache
-from pathlib import Path, PurePosixPath
+from pathlib import Path, PurePath, PurePosixPath
 from typing import Any, Self
+from urllib.parse import unquote
 
-from pydantic import BaseModel, ConfigDict
+from pydantic import BaseModel, ConfigDict, FiniteFloat
 
 from vsodpipe import record_files
+from vsodpipe.io import remote
 from vsodpipe.io.files import read_json
 from vsodpipe.io.validation import valid
 from vsodpipe.manifest.extent import Extent, Span, measure_span
@@ -112,6 +115,8 @@ class FolderRecord(BaseModel):
     """If several videos share the folder: the extent for each frame of a segment."""
     recording: Text | None = None
     """What earlier releases have written in place of `extent`."""
+    times: dict[str, FiniteFloat] = {}
+    """The seconds from the first frame of the recording to each frame, by its stem."""
 
     @property
     def has_extents(self) -> bool:
@@ -130,19 +135,26 @@ class FolderRecord(BaseModel):
 
 
 def make_folder_record(
-    split: Split, videos: Sequence[tuple[Video, Mapping[str, str]]]
+    split: Split,
+    videos: Sequence[tuple[Video, Mapping[str, str]]],
+    read_times: Callable[[Video], Sequence[float] | None],
 ) -> FolderRecord:
     """Return the record for a folder into which some videos of `split` are written.
 
     Args:
         split: The dataset that is copied.
         videos: Pairs of a video and frame name -> new file stem, for the frames that are written.
+        read_times: Returns the seconds of a video's frames; None if they are unknown.
     """
     cuts: list[str] = []
     ends = []
     has_ends = False
     extent_by_stem: dict[str, Extent] = {}
+    times = {}
     for video, stems in videos:
+        for name, time in zip(video.list_names(), read_times(video) or (), strict=False):
+            if name in stems:
+                times[stems[name]] = time
         if (extent := video.extent).is_segment:
             extent_by_stem |= dict.fromkeys(stems.values(), extent)
         for cut in video.cuts or ():
@@ -159,16 +171,34 @@ def make_folder_record(
         ends=tuple(ends) if has_ends else None,
         extent=next(iter(extent_by_stem.values()), None) if len(videos) == 1 else None,
         extent_by_stem=extent_by_stem if len(videos) > 1 else {},
+        times=times,
     )
 
 
-def read_folder_record(folder: Path) -> FolderRecord:
+def read_folder_record(folder: Path | str) -> FolderRecord:
     """Return the record of a folder of frames; an empty one if it has none. Raises DataError."""
-    file = folder / record_files.INHERITED
-    if not file.is_file():
+    file = f"{folder}/{record_files.INHERITED}"
+    if not (remote.is_file(file) if "://" in file else os.path.isfile(file)):
         return FolderRecord()
     with valid(f"{file}: corrupt", "Delete it."):
         return FolderRecord.model_validate(read_json(file, "Delete it."))
+
+
+def find_times(
+    images: Sequence[str], read_record: Callable[[str], FolderRecord] = read_folder_record
+) -> list[float] | None:
+    """Return the seconds of the frames of a video, given as paths or URLs; None if unknown.
+
+    They are recorded in the folder of the frames, or in the folder that they link to.
+    """
+    times = read_record(os.path.dirname(images[0])).times
+    if not times and os.path.islink(images[0]):  # as after `import`
+        if times := read_record(os.path.dirname(os.path.realpath(images[0]))).times:
+            images = [os.path.realpath(image) for image in images]
+    if not times:
+        return None
+    stems = [PurePath(unquote(image) if "://" in image else image).stem for image in images]
+    return [times[stem] for stem in stems] if times.keys() >= set(stems) else None
 
 
 def apply_records(split: Split, root: Path) -> Split:

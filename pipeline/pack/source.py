@@ -15,6 +15,7 @@ from vsodpipe.pack.writer.rows import ReadContext, RowReader
 from vsodpipe.provenance.records.removed_videos import RemovedVideo
 from vsodpipe.runtime.cluster import Cluster
 from vsodpipe.runtime.progress import Reporter
+from vsodpipe.store.frame_facts import FrameFacts
 from vsodpipe.store.settings import PackSettings, Size
 
 
@@ -36,6 +37,10 @@ class PackVideo(Protocol):
     @property
     def cuts(self) -> Sequence[int] | None:
         """The stored frames that begin a new shot; None if they were not searched for."""
+
+    @property
+    def facts(self) -> FrameFacts:
+        """The times of its stored frames, and what only the source can tell of their flow."""
 
     def hash_arrays(self, settings: PackSettings) -> Mapping[str, str]:
         """Return for each array of the video a hash of the inputs that decide its content.

@@ -158,8 +158,16 @@ class Predictor(FramePredictor):
     @cached_property
     def flow(self) -> LiveFlow | None:
         """The flow that the network takes, if any."""
-        is_adaptive = flow_settings.chooses_own_flow(self.saved)
-        return LiveFlow(self.engine, self.look, is_adaptive) if self.engine and self.look else None
+        if not (self.engine and self.look):
+            return None
+        return LiveFlow(
+            self.engine,
+            self.look,
+            is_adaptive=flow_settings.chooses_own_flow(self.saved),
+            stops_at_cuts=not self.look.is_flow_image
+            and bool(self.saved.provenance.get("flow_stops_at_cuts")),
+            has_flags=any(key in recipe.FLOW_FLAGS for key in self.stage.data.inputs),
+        )
 
     @cached_property
     def settings(self) -> MapSettings:
@@ -250,7 +258,7 @@ class Predictor(FramePredictor):
 def check_inputs(saved: checkpoint.Checkpoint) -> None:
     """Raise UsageError for a network with other inputs than frames and flow."""
     data = saved.stage.data
-    available = ("img", *recipe.FLOW_KEYS)
+    available = ("img", *recipe.FLOW_KEYS, *recipe.FLOW_FLAGS)
     missing = [key for key in data.inputs if key.removeprefix("ref_") not in available]
     if missing:
         raise UsageError(

@@ -57,7 +57,8 @@ def read_from_files(
     names_with_cuts: list[str] = []
     # Ask the record of each video. Without cuts, one is still read to learn `stops_at_cuts`.
     for video in videos_with_cuts or dataset.videos[:1]:
-        details = _read_flow_details(video, dataset.root, folders.get(video.name))
+        flow_json = read_flow_record(video, dataset.root, folders.get(video.name))
+        details = flow_json.made if flow_json else {}
         recorded = FlowAtCuts.parse(details) or FlowAtCuts()
         stops = recorded.stops_at_cuts
         if recorded.videos or details.get(CUTS):
@@ -65,8 +66,8 @@ def read_from_files(
     return FlowAtCuts(stops, tuple(names_with_cuts))
 
 
-def _read_flow_details(video: Video, root: str, folder: str | None) -> Mapping[str, Any]:
-    """Return the section `made` of a video's `flow.json`; empty if there is no such file.
+def read_flow_record(video: Video, root: str, folder: str | None) -> derived.Record | None:
+    """Return a video's `flow.json`; None if there is no such file.
 
     The file is in `folder`, or by default beside the video's flow images below `root`.
     """
@@ -74,10 +75,9 @@ def _read_flow_details(video: Video, root: str, folder: str | None) -> Mapping[s
     if flow_image and not folder:
         folder = f"{root}/{flow_image}".rpartition("/")[0]
     if not folder:
-        return {}
+        return None
     is_url = "://" in folder
     file = (
         f"{folder}/{record_files.FLOW}" if is_url else locate_flow_record(Path(folder), video.name)
     )
-    record = derived.read_record(file)
-    return record.made if record else {}
+    return derived.read_record(file)

@@ -30,10 +30,11 @@ from vsodpipe.flows.files import STEPS
 from vsodpipe.io import images
 from vsodpipe.io.files import read_bytes
 from vsodpipe.io.fingerprints import compute_fingerprints
-from vsodpipe.manifest import freshness, hashing, maps, mask_encodings, schema
+from vsodpipe.manifest import freshness, hashing, inheritance, maps, mask_encodings, schema
 from vsodpipe.manifest.schema import Frame, Source, Split, Video
 from vsodpipe.resolve import snapshot, store_inputs, store_names, stores
 from vsodpipe.runtime.progress import Reporter
+from vsodpipe.store import schema as store_schema
 from vsodpipe.store import view
 from vsodpipe.store.read_ahead import ReadAhead
 from vsodpipe.store.reader import Store
@@ -54,6 +55,7 @@ class Dataset:
     split: Split
     """The dataset's entry in the manifest. `split.split` is train, val or test."""
     _ahead: ReadAhead | None = None
+    _last_record: tuple[str, inheritance.FolderRecord] | None = None
 
     def __post_init__(self) -> None:
         self.source = self.source.of(self.split)
@@ -300,6 +302,35 @@ class Dataset:
             steps = np.dstack(tuple(self.read_stored(frame.img, "flow")))
             return np.multiply(steps, 1 / STEPS, dtype=np.float32)
         return self.vector_folders.read_flow(video, frame.name)
+
+    def read_times(self, video: Video) -> list[float] | None:
+        """Return the seconds of a video's frames in their recording; None if they are unknown."""
+        if not self.is_stored:
+            files = [self.locate_file(frame.img) for frame in video.frames]
+            return inheritance.find_times(files, self._read_folder_record)
+        times = self.store.get_table(store_schema.TIME, view.locate_video(self.store, video.name))
+        if times is None or np.isnan(times[0]):
+            return None
+        _, positions = view.locate_names(self.store, video.name, video.list_names())
+        return [*times.take(positions).tolist()]
+
+    def require_times(self, video: Video) -> NDArray[np.float64]:
+        """Return the result of `read_times`. Raises DataError if it has none."""
+        if self.is_stored:
+            self.store.require_times(view.locate_video(self.store, video.name))
+        if (times := self.read_times(video)) is None:
+            raise DataError(
+                f"{self.name}: {video.name} has no times. If it comes from a video file, repeat "
+                f"its vsodpipe import, which keeps frames and flow. {store_schema.GIVE_TIMES}"
+            )
+        return np.array(times, np.float64)
+
+    def _read_folder_record(self, folder: str) -> inheritance.FolderRecord:
+        """Return the record of a folder of frames, which consecutive videos may share."""
+        last = self._last_record
+        if last is None or last[0] != folder:
+            last = self._last_record = folder, inheritance.read_folder_record(folder)
+        return last[1]
 
     def locate_rows(self, video: Video) -> NDArray[np.int64]:
         """Return the indices of a video's frames in `store`. Raises DataError if one is missing."""

@@ -213,11 +213,12 @@ class Store(StoreTables):
         Args:
             video: The name of the video, or its position in `videos`.
             frame: The position of the frame in the video; a negative one counts from the end.
-            key: The name of an array.
+            key: The name of an array, or `time`.
 
         Returns:
-            The frame: uint8 (H, W, 3) for `img`, uint8 (H, W) for `gt`, and int16 (2, H, W) in
-            1/64 px for `flow`.
+            The frame: uint8 (H, W, 3) for `img`, uint8 (H, W) for `gt`, int16 (2, H, W) in 1/64 px
+            for `flow`, and float64 seconds for `time`. Flow is as stored, so that it may be
+            reversed at the end of a shot; `VideoDataset` corrects that.
 
         Raises:
             UsageError: If the name of the video or of the array is unknown.
@@ -244,7 +245,7 @@ class Store(StoreTables):
             video: The name of the video, or its position in `videos`.
             frames: The positions of the frames in the video, or a slice. Negative positions count
                 from the end.
-            key: The name of an array.
+            key: The name of an array, or `time`.
 
         Returns:
             The frames as `read` returns them, stacked along a new first axis.
@@ -264,6 +265,8 @@ class Store(StoreTables):
         video = self._resolve_video(video)
         indices = self.rows(video, self._resolve_frames(video, frames))
         start = int(self.offsets[video])
+        if key == schema.TIME:
+            return self.require_times(video)[indices - start]
         self.require(indices, key)
         shape, dtype = self.frame_shape(key, start)
         out = np.empty((len(indices), *shape), dtype)

@@ -34,6 +34,7 @@ WITH_FLOW = "force=True, and the key flow or an engine"
 WITH_VECTORS = "flow='both' and force=True"
 WITH_BACKWARD_FLOW = "an engine, direction='both' and force=True, or with the key flow_backward"
 """The arguments of `write_store` that add flow to a store, for remedies."""
+GIVE_TIMES = f"Images have no timestamps, so pass them to {WRITE_STORE} with the key time."
 REPACK = "Re-pack it with vsodpipe pack --force, or with force=True if write_store has made it."
 """The remedy in errors about a damaged store."""
 
@@ -44,6 +45,10 @@ TABLES: dict[str, tuple[str, list[str]]] = read_toml(Path(__file__).with_name("t
     "tables"
 ]
 """Type and dimensions of the tables, the arrays that do not hold pixels."""
+TIME = "time"
+FLOW_STATUS = "flow_status"
+FACT_TABLES = {TIME: "has_times", FLOW_STATUS: "has_flow_status"}
+"""The tables of `frame_facts.py`, each with the attribute that announces it."""
 
 
 def codec(array: str, compression: str, container: str) -> Codec:
@@ -126,6 +131,8 @@ class Attributes(_ExtensibleModel):
     flow_vectors: Vectors
     has_cuts: bool = False
     """Whether shot boundaries were detected, and are in the table `cut`."""
+    has_times: bool = False
+    has_flow_status: bool = False
     keeps_soft_masks: bool = False
     """Whether every mask with grey levels is in `gt.soft`. Up to version 0.4, none was kept."""
     has_lossy_source: bool = False
@@ -235,11 +242,13 @@ def compute_table_shapes(about: Attributes) -> dict[str, list[int]]:
         "video_edge": len(about.videos) + 1,
         "video": len(about.videos),
         "axis": 2,
+        "direction": len(arrays.VECTOR_ARRAYS),
         "frame": about.frames,
         "character": -1,  # as the longest name
         "array": len(about.arrays),
     }
-    names = [name for name in TABLES if name != "cut" or about.has_cuts]
+    announced_by = {"cut": "has_cuts", **FACT_TABLES}
+    names = [n for n in TABLES if n not in announced_by or getattr(about, announced_by[n])]
     names += (f"has_{array}" for array in about.arrays if array != "img")
     shapes = {name: [lengths[dimension] for dimension in table_kind(name)[1]] for name in names}
     return shapes | {group.named("order"): [group.frames] for group in about.groups if group.path}

@@ -7,12 +7,13 @@ import hashlib
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from functools import cached_property
 from itertools import pairwise
-from typing import Self, overload
+from typing import Any, Self, overload
 
 import numpy as np
 from numpy.typing import NDArray
 
 from vsodpipe.arrays import get_array
+from vsodpipe.errors import DataError
 from vsodpipe.io.text import make_name_key
 from vsodpipe.io.validation import MAX_NAME, check_plain_text, check_single_name
 from vsodpipe.store import schema, shards
@@ -89,6 +90,7 @@ class StoreTables:
         if edges != [0, about.frames] or (np.diff(self.offsets) <= 0).any():
             raise schema.corrupt(self.url, "invalid offsets of videos")
         self._cuts = self._group_cuts(tables["cut"]) if "cut" in tables else {}
+        self._facts = {name: tables[name] for name in schema.FACT_TABLES if name in tables}
         self._sizes = tables["video_size"]
         self._numbers = tables["source_frame"]
         self._crc = tables["stored_crc32c"]
@@ -242,13 +244,31 @@ class StoreTables:
         return self._names[self.offsets[video] : self.offsets[video + 1]]
 
     def slice_tables(self, video: int) -> schema.Tables:
-        """Return the rows of a video in the tables of names, numbers, and arrays that it has."""
+        """Return the rows of a video in the tables that an update keeps for an unchanged video."""
         rows = slice(*self.offsets[video : video + 2].tolist())
         return {
             "frame_name": self._names.table[rows],
             "source_frame": self._numbers[rows],
             **{f"has_{array}": has[rows] for array, has in self._has.items()},
+            **{name: table[rows] for name, table in self._facts.items()},
         }
+
+    def get_table(self, name: str, video: int) -> NDArray[Any] | None:
+        """Return a video's rows in one of `schema.FACT_TABLES`; None without that table."""
+        table = self._facts.get(name)
+        return None if table is None else table[self.offsets[video] : self.offsets[video + 1]]
+
+    def require_times(self, video: int) -> NDArray[np.float64]:
+        """Return the seconds of a video's frames. Raises DataError if they are unknown."""
+        times = self.get_table(schema.TIME, video)
+        if times is None or np.isnan(times[0]):
+            remedy = self.choose_remedy(
+                f"If it comes from a video file, repeat the vsodpipe pack of that file, or else "
+                f"its import and then the pack; no flow is computed again. {schema.GIVE_TIMES}",
+                "the key time, which has the seconds of each frame",
+            )
+            raise DataError(f"{self.url}: {self.videos[video]} has no times. {remedy}")
+        return times
 
     def numbers(self, video: int) -> list[int]:
         """Return the frame numbers of a video, which may have gaps."""

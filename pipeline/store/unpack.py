@@ -15,10 +15,12 @@ from vsodpipe.flows.flow_options import FLOW_FORMATS
 from vsodpipe.flows.records import record as flow_record
 from vsodpipe.flows.records.record import FlowAtCuts
 from vsodpipe.io import derived
+from vsodpipe.io.files import write_bytes
 from vsodpipe.manifest import inheritance
 from vsodpipe.runtime.background import map_in_threads
 from vsodpipe.runtime.cores import THREAD_BYTES_PER_PIXEL, choose_threads
 from vsodpipe.runtime.progress import Reporter
+from vsodpipe.store.frame_facts import FrameFacts
 from vsodpipe.store.reader import Store
 from vsodpipe.store.shards import JPEG_SETTINGS
 
@@ -42,6 +44,8 @@ def unpack(
     `force` is set. The record of each video's flow gets its part of `at_cuts`.
     """
     target = out / store.dataset
+    card_match = find_card(store.dataset, catalogue.cards_root(str(out)))
+    stills = card_match is not None and card_match[0].kind == "image"
     record = derived.Record("vsodpipe unpack", {}, {"store": store.fingerprint})
     with derived.build_result(
         target / record_files.UNPACKED_STORE,
@@ -53,9 +57,9 @@ def unpack(
     ) as folder:
         if folder is None:
             reporter.say(f"{target}: already exists, from the same store")
+            if store.attributes["has_times"]:  # which it may have gained since
+                _write_records(store, target, stills)
             return target
-        card_match = find_card(store.dataset, catalogue.cards_root(str(out)))
-        stills = card_match is not None and card_match[0].kind == "image"
         rendered = ["flow_picture"] if store.name_source("flow_picture") == "flow" else []
         with_cuts = set(at_cuts.videos)
         with reporter.task(f"unpack {store.dataset}", len(store), "frame") as counter:
@@ -77,7 +81,7 @@ def _is_flow(key: str) -> bool:
 
 
 def _write_records(store: Store, folder: Path, stills: bool) -> None:
-    """Write beside the frames what they do not show: cuts, split, selections and extents."""
+    """Write beside the frames what they do not show: cuts, split, selections, extents, times."""
     part = inheritance.read_part(store.attributes, store.url)
     by_name = catalogue.get_group_and_split(catalogue.load_cards(folder.parent), store.dataset)[1]
     packed_as = store.attributes.get("split")
@@ -85,17 +89,17 @@ def _write_records(store: Store, folder: Path, stills: bool) -> None:
     for video, name in enumerate([""] if stills else store.videos):
         frames = store.frames(video)
         extent = part.find_extent(name, partial(store.frames, video))
+        times = np.frombuffer(FrameFacts.from_store(store, video).times, np.float64)
         record = inheritance.FolderRecord(
             split=side,
             selections=part.selections,
             cuts=tuple(frames[cut] for cut in store.cuts(video)),
             ends=part.ends.get(name),
             extent=extent if extent.is_segment else None,
+            times=dict(zip(frames, times.tolist(), strict=False)),
         )
         if text := record.dump():
-            (folder / name / TABLE["img"].folder / record_files.INHERITED).write_bytes(
-                text.encode()
-            )
+            write_bytes(folder / name / TABLE["img"].folder / record_files.INHERITED, text.encode())
 
 
 def _write_frames(store: Store, video: int, key: str, folder: Path, at_cuts: FlowAtCuts) -> None:

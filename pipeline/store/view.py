@@ -97,6 +97,7 @@ class StoreView(Store):
         self._sizes = whole._sizes[np.searchsorted(whole.offsets, first_frames, "right") - 1]
         self._names = FrameNames(whole._names.table[indices])
         self._has = {key: has[indices] for key, has in whole._has.items()}
+        self._facts = {name: table[indices] for name, table in whole._facts.items()}
         self._numbers = whole._numbers[indices]
         self._group = whole._group[indices]
         self._row = whole._row[indices]
@@ -120,6 +121,12 @@ class StoreView(Store):
     def cuts(self, video: int) -> list[int]:
         """Return the frames of a video that begin a new shot, as the manifest lists them."""
         return list(self.split.videos[video].cuts or ())
+
+    def locate_in_whole(self, video: int) -> tuple[int, list[int]]:
+        """Return the number of a video in `whole`, and the positions of its frames there."""
+        indices = self._indices[self.offsets[video] : self.offsets[video + 1]]
+        number = self.whole._find_video(int(indices[0]))
+        return number, (indices - self.whole.offsets[number]).tolist()
 
     def fingerprint_videos(
         self, videos: Sequence[int], arrays: Collection[str] | None = None

@@ -22,8 +22,9 @@ from vsodpipe.errors import DataError, UsageError, check_whole, few, names_of, u
 from vsodpipe.flows.records.remedy import format_flow_remedy
 from vsodpipe.manifest.maps import propose_map
 from vsodpipe.models.data_hooks import can_call
-from vsodpipe.models.recipe import FLOW_KEYS, is_size
+from vsodpipe.models.recipe import FLOW_FLAGS, FLOW_KEYS, is_size
 from vsodpipe.store import settings as store_settings
+from vsodpipe.store.schema import TIME
 from vsodpipe.store.settings import Size
 from vsodpipe.stream.reading.readers import Reader, find_sparse_maps, require_backward_flow
 
@@ -190,13 +191,13 @@ def parse_tuple(as_tuple: object, keys: Sequence[str] | None) -> tuple[str, ...]
     names = names_of("as_tuple", as_tuple, example)
     if not names:
         raise UsageError(f"as_tuple: expected at least one name, such as {example}.")
-    known_keys = (*TENSOR_KEYS, *DESCRIBING_KEYS, *FRAME_KEYS)
+    known_keys = (*TENSOR_KEYS, *FLOW_FLAGS, TIME, *DESCRIBING_KEYS, *FRAME_KEYS)
     for name in names:
         if name not in known_keys and not is_sparse_key(name.removeprefix("has_")):
             raise unknown("name in as_tuple:", name, known_keys)
-        if keys is not None and is_array_key(name):
-            if name not in names_of("keys", keys, example):
-                raise UsageError(f"as_tuple: {name} is not among keys. Add it, or remove keys.")
+        key = FLOW_FLAGS.get(name, name)
+        if keys is not None and is_array_key(key) and key not in names_of("keys", keys, example):
+            raise UsageError(f"as_tuple: {key} is not among keys. Add it, or remove keys.")
     return tuple(names)
 
 
@@ -263,9 +264,10 @@ def choose_keys(
         DataError: If a dataset lacks a requested key.
     """
     if keys is not None:
-        keys = names_of("keys", keys, '("img", "gt")')
+        keys = [FLOW_FLAGS.get(key, key) for key in names_of("keys", keys, '("img", "gt")')]
         _check_key_names(keys, readers)
-    sparse_maps = find_sparse_maps(readers, keys or ())
+    array_keys = list_array_keys(keys or (), readers)
+    sparse_maps = find_sparse_maps(readers, array_keys)
     flow_readers = [reader for reader in readers if not (zero_flow and reader.is_still)]
     if with_backward or "flow_backward" in (keys or ()):
         for reader in flow_readers:
@@ -284,7 +286,7 @@ def choose_keys(
         keys = [key for key in KEYS if key in shared_keys]
     else:
         for reader, available_keys in zip(readers, keys_by_reader, strict=True):
-            for key in keys:
+            for key in array_keys:
                 if key not in available_keys and key not in sparse_maps:
                     raise _explain_missing_key(reader, key, available_keys)
 
@@ -295,6 +297,12 @@ def choose_keys(
         for reader in flow_readers:
             reader.check_flow(flow)
     return chosen_keys
+
+
+def list_array_keys(keys: Sequence[str], readers: Sequence[Reader]) -> tuple[str, ...]:
+    """Return `keys` without `time`, unless a user has given that name to a map."""
+    is_map = TIME in keys and any(TIME in reader.maps for reader in readers)
+    return tuple(key for key in keys if key != TIME or is_map)
 
 
 def _find_available_keys(reader: Reader, zero_flow: bool) -> set[str]:
@@ -309,7 +317,7 @@ def _check_key_names(keys: Sequence[str], readers: Sequence[Reader]) -> None:
     """Raise UsageError if `keys` is empty, or a key is neither built in nor a map of a dataset."""
     if not keys:
         raise UsageError('keys: expected at least one, such as keys=("img", "gt").')
-    built_in_keys = (*KEYS, *arrays.MAP_KINDS)
+    built_in_keys = (*KEYS, *arrays.MAP_KINDS, TIME)
     for key in keys:
         if key in built_in_keys:
             continue
@@ -345,7 +353,7 @@ def list_read_keys(names: Sequence[str]) -> list[str]:
 
     For example, ("flow_vectors", "has_object_ids", "video") gives ["flow", "object_ids"].
     """
-    keys = (VECTOR_KEYS.get(name, name).removeprefix("has_") for name in names)
+    keys = ((VECTOR_KEYS | FLOW_FLAGS).get(name, name).removeprefix("has_") for name in names)
     return list(dict.fromkeys(filter(is_array_key, keys))) or ["img"]
 
 
@@ -357,6 +365,7 @@ def is_array_key(key: str) -> bool:
 def may_read_vectors(keys: Sequence[str] | None, flow: str) -> bool:
     """Return whether the arguments `keys` and `flow` may need a store with flow vectors."""
     names = ["flow"] if keys is None else names_of("keys", keys, '("img", "gt")')
+    names = [FLOW_FLAGS.get(name, name) for name in names]
     return "flow_backward" in names or (flow == "vectors" and "flow" in names)
 
 

@@ -25,7 +25,7 @@ from numpy.typing import NDArray
 from torch.utils.data import Dataset
 
 from vsodpipe.errors import UsageError, counted, few
-from vsodpipe.models.recipe import Data
+from vsodpipe.models.recipe import FLOW_FLAGS, Data
 from vsodpipe.resolve.names import NameOrPath
 from vsodpipe.runtime.python_call import name_keywords
 from vsodpipe.store.reader import Store
@@ -60,6 +60,11 @@ class VideoDataset(Dataset[Any]):
     `frames_per_clip`, there is no T. A store packed with `--occlusion` also gives `occlusion`
     (T, 1, H, W), 1 where the clip's flow cannot be trusted. Built-in clips never span a cut.
 
+    With flow comes `flow_valid` (T,), and with backward flow `flow_backward_valid`. It is True
+    where the flow was computed or supplied for that very step, and False at the end of a shot, for
+    padding and for still images. Vectors never point backwards or cross a cut: at the end of a
+    shot, they are extrapolated. Flow images stay as they are stored.
+
     A dataset of image files is read from the store beside it if the samples are exactly the same,
     as with `pack --size native`. If they are not, a warning says once how to read that store.
 
@@ -85,7 +90,8 @@ class VideoDataset(Dataset[Any]):
             in black-and-white masks), `ignore` (1 for void labels) and the maps of `--map`, as
             (T, 1 or 3, H, W). A frame without such a map has zeros, and is False in
             `has_object_ids`, and so on, (T,). Without `gt`, every frame counts as annotated, both
-            for `valid` and as the start of a clip.
+            for `valid` and as the start of a clip. `time` gives float64 (T,), the seconds since the
+            first frame of the recording; a map of that name takes its place.
         flow: "images" for the colour image, "vectors" for (T, 2, H, W), (u, v) in pixels, or "both"
             for the image, and the vectors as `flow_vectors`. Vectors need a store. "picture" and
             "raw" are older names of the first two.
@@ -96,9 +102,10 @@ class VideoDataset(Dataset[Any]):
             neighbouring frames into both parts.
         transform: A transform of `torchvision.transforms.v2`, or a function, that takes and returns
             a dict of uint8 tensors. Flow has the type `vsodpipe.Flow`. uint8 results become
-            `dtype`, and masks keep their values. If it picks frames of a clip, `valid` follows.
-            Colour transforms and `v2.Normalize` change only `img`; see `normalize_flow`. Put
-            `v2.ToDtype(torch.float32, scale=True)` before `v2.Normalize`, which needs floats.
+            `dtype`, and masks keep their values. If it picks frames of a clip, `valid`,
+            `flow_valid` and `time` follow. Colour transforms and `v2.Normalize` change only `img`;
+            see `normalize_flow`. Put `v2.ToDtype(torch.float32, scale=True)` before
+            `v2.Normalize`, which needs floats.
         dtype: torch.float32, or torch.uint8 for images in 0..255.
         turn_flow: Whether flips and rotations in `transform` adapt the colours of flow images to
             the new directions. By default they do not, and a warning says so. With True,
@@ -559,6 +566,7 @@ def _collate_visits(samples: list[Any], visits: Sequence[Visit]) -> Any:
     """Return the samples as a batch; those that only pad it are marked as not valid."""
     for visit, sample in zip(visits, samples, strict=False):
         fields = sample.fields if isinstance(sample, TupleSample) else sample
-        if visit.is_padding and isinstance(fields, Fields) and "valid" in fields:
-            fields["valid"] = torch.zeros_like(fields["valid"])
+        if visit.is_padding and isinstance(fields, Fields):
+            for key in fields.keys() & {"valid", *FLOW_FLAGS}:
+                fields[key] = torch.zeros_like(fields[key])
     return collate_samples(samples)

@@ -17,6 +17,7 @@ from vsodpipe.models.recipe import Data, Stage, override
 from vsodpipe.models.recipe_toml import list_assignments
 from vsodpipe.resolve.names import NameOrPath
 from vsodpipe.store.reader import Store
+from vsodpipe.store.schema import TIME
 from vsodpipe.store.settings import PackSettings
 from vsodpipe.stream import arguments
 from vsodpipe.stream.reading import sources
@@ -67,6 +68,11 @@ class DatasetSpec:
     warns_of_unused_videos: bool = True
     may_pin: bool = True
     """False if the batches never go to a GPU."""
+
+    @property
+    def has_times(self) -> bool:
+        """Whether samples have the times of their frames, and not a map that is named `time`."""
+        return TIME in self.keys and TIME not in self.stage.data.inputs
 
     def describe_sampling(self) -> Data:
         """Return the stage's data settings, with the user's `frame_steps` filled in."""
@@ -197,7 +203,8 @@ def specify_arguments(
             raise UsageError(f"as_tuple: {name} needs a clip_sampler. Add one, or use frame.")
 
     # Express the arguments as a recipe, in which "picture" means flow as colour images.
-    data = _create_data_settings(readers, chosen_keys, frames_per_clip, step_between_clips)
+    array_keys = arguments.list_array_keys(chosen_keys, readers)
+    data = _create_data_settings(readers, array_keys, frames_per_clip, step_between_clips)
     data = replace(data, flow=flow_form, without_flow=without_flow)
     if clip_sampler is not None:
         data = replace(data, sample="clip")
@@ -207,13 +214,16 @@ def specify_arguments(
         arguments.check_flow_images(frame_step, compose_flow)
     sizes = None if resizing is None else [_list_sizes(reader, resizing) for reader in readers]
     distinct_sizes = {size for by_video in sizes or () for size in by_video}
+    held_out = arguments.exclude_videos(readers, videos)
+    if array_keys != chosen_keys:
+        _require_times(readers, held_out)
     return DatasetSpec(
         readers=readers,
         stage=Stage(name="dataset", network=None, data=data),
         keys=chosen_keys,
         weights=[reader.weight for reader in readers] if weighted and len(readers) > 1 else None,
-        held_out=arguments.exclude_videos(readers, videos),
-        fastest_readers=[_choose_fastest(reader, chosen_keys, data) for reader in readers],
+        held_out=held_out,
+        fastest_readers=[_choose_fastest(reader, array_keys, data) for reader in readers],
         size=distinct_sizes.pop() if len(distinct_sizes) == 1 else None,
         sizes=sizes,
         frame_steps=frame_steps,
@@ -224,6 +234,14 @@ def specify_arguments(
         vector_keys=vector_keys if adds_vectors else (),
         tuple_names=tuple_names,
     )
+
+
+def _require_times(readers: Sequence[Reader], held_out: Container[tuple[str, str]]) -> None:
+    """Raise DataError for a video without times now, and not in the middle of an epoch."""
+    for reader in readers:
+        for video, name in enumerate(reader.videos):
+            if (reader.dataset, name) not in held_out:
+                reader.read_times(video)
 
 
 def _choose_fastest(reader: Reader, keys: Sequence[str], data: Data) -> Reader:

@@ -27,7 +27,7 @@ from torch.nn import functional as F
 from vsodpipe import models
 from vsodpipe.errors import UsageError, VsodpipeError, counted
 from vsodpipe.models import frozen, layout, outputs
-from vsodpipe.models.recipe import Data, Stage
+from vsodpipe.models.recipe import FLOW_FLAGS, Data, Stage
 from vsodpipe.runtime import devices
 from vsodpipe.runtime.devices import copy_to_device
 from vsodpipe.stream import loader, transforms
@@ -187,7 +187,7 @@ def resize_batch(sample: Sample, size: tuple[int, int], stage: Stage) -> Sample:
     mode = "bicubic" if stage.scale_filter == "bicubic" else "bilinear"
     is_aligned = stage.scale_filter == "aligned"
     resized_arrays = {}
-    for key in {*stage.data.inputs, *stage.data.aux_inputs, "gt"} & sample.keys():
+    for key in ({*stage.data.inputs, *stage.data.aux_inputs, "gt"} - {*FLOW_FLAGS}) & sample.keys():
         shape = sample[key].shape
         if shape[-2:] != size:
             images = sample[key].flatten(0, -4)  # (N, C, H, W)

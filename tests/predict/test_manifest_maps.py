@@ -110,8 +110,9 @@ def test_computed_flow_skips_repeats(weightless, form, request, monkeypatch, tmp
     monkeypatch.setattr(flow_settings, "choose_options", lambda *_: options)
     source = request.getfixturevalue(form)
     levels, records = predict(with_vectors(weightless), source)
-    targets = FRAMES[[1, 2, 1, 4, 5, 4, 4]]
-    assert np.abs(levels - 255 * expit(FRAMES[..., 0] / 255 + targets[..., 1] / 255)).max() < 0.51
+    motion = FRAMES[[1, 2, 1, 4, 5, 4, 4]][..., 1] / 255
+    motion[[2, 5, 6]] *= 1 if form == "stored" else -1  # the last frames, as a sample has them
+    assert np.abs(levels - 255 * expit(FRAMES[..., 0] / 255 + motion)).max() < 0.51
     assert records[0]["settings"]["engine"] == engine.fingerprint
     # Earlier versions did not look for repeats. Only the video that has one gets new maps.
     for name, record in zip(VIDEOS, records, strict=True):

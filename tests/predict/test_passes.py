@@ -41,11 +41,12 @@ def subtract(frame, target):
     return (target[..., :2].astype(np.float32) - frame[..., 1:]) / 255
 
 
-def compute_flows(frames, step):
-    """Return the flow to the frame `step` later, or as far the other way if there is none."""
+def compute_flows(frames, step, sign=-1):
+    """Return the flow to the frame `step` later, or else `sign` times that the other way."""
     numbers = range(len(frames))
     targets = [t + step if t + step in numbers else t - step for t in numbers]
-    return subtract(frames, frames[targets])
+    signs = np.float32([1 if t + step in numbers else sign for t in numbers])
+    return subtract(frames, frames[targets]) * signs[:, None, None, None]
 
 
 class Mixer(torch.nn.Module):
@@ -76,12 +77,12 @@ class RememberingMixer(Mixer):
         return self(img, flow, *memory)
 
 
-def compute_maps(inputs, clip=3, gap=1, step=1, frames=FRAMES):
+def compute_maps(inputs, clip=3, gap=1, step=1, frames=FRAMES, sign=-1):
     """Return the saliency maps of a `Mixer`; those of a frame in two clips are averaged."""
     arrays = {
         "img": frames / 255,
-        "flow": compute_flows(frames, gap),
-        "flow_backward": compute_flows(frames, -gap),
+        "flow": compute_flows(frames, gap, sign),
+        "flow_backward": compute_flows(frames, -gap, sign),
     }
     maps = [[] for _ in frames]
     for window in split_into_windows(len(frames), clip, step):
@@ -177,7 +178,7 @@ def test_slow_motion_interleaves_the_clips(monkeypatch, max_bytes, clip, interle
     task = make_task(("img", "flow"), clip, is_adaptive=True)
     tasks = [task, make_task(("img",))]
     predicted = predict_frames(tasks, task.flow)
-    slow_maps = compute_maps(("img", "flow"), interleaved, gap=3, step=3)
+    slow_maps = compute_maps(("img", "flow"), interleaved, gap=3, step=3, sign=1)
     check_frames(predicted, slow_maps, compute_maps(("img",)))
     np.testing.assert_array_equal(predicted[0].flow, subtract(FRAMES[0], FRAMES[3]))
 
@@ -263,12 +264,12 @@ def test_bars_and_repeats_are_put_back(monkeypatch, finished, start):
 
 
 def test_a_network_without_flow_gets_the_bars_and_repeats():
-    frames = add_bars(FRAMES[[0, 0, 1]])
+    frames = add_bars(FRAMES[[0, 0, 1, 2]])
     plain = make_task(("img",))
     stage = plain.predictor.stage
     plain.predictor.stage = replace(stage, data=replace(stage.data, size=frames.shape[1:3]))
     predicted = predict_video(frames, [plain, make_task(("img", "flow"))])
-    of_scene = add_bars(compute_maps(("img", "flow"), frames=FRAMES[:2])[[0, 0, 1]])
+    of_scene = add_bars(compute_maps(("img", "flow"), frames=FRAMES[:3])[[0, 0, 1, 2]])
     check_frames(predicted, compute_maps(("img",), frames=frames), of_scene, frames=frames)
 
 

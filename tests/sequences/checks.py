@@ -12,7 +12,7 @@ import numpy as np
 import zarr
 from PIL import Image
 
-from sequences import probe, reference
+from sequences import footage, probe, reference
 from sequences import reference_metrics as metrics
 from sequences.model import require
 from sequences.reference import Frame
@@ -38,6 +38,8 @@ class Expected:
     videos: dict[str, list[Frame]]
     lossy: frozenset[str] = frozenset()
     """The arrays that have been compressed with losses."""
+    knows_ends: bool = True
+    """False for files of a selection that cannot tell whether flow goes on after a shot."""
 
     def apply(self, step) -> "Expected":
         """Return the dataset with `step(frames)` in place of the frames of each video."""
@@ -157,6 +159,7 @@ def check_clip(
     """Compare a sample with the frames of a shot at the positions `clip`."""
     positions = [min(position, len(shot) - 1) for position in clip]
     step = positions[1] - positions[0] if len(clip) > 1 else 1
+    shot = reference.correct_ends(shot, sampling.gap)
     for key, name in sampling.inputs.items():
         for actual, position in zip(sample[key], positions, strict=True):
             arrays = shot[position].arrays
@@ -186,6 +189,37 @@ def check_flags(
         require(actual == expected, f"other {key}", f"{place}: {actual}, not {expected}")
 
 
+def check_flow_valid(
+    place: object,
+    sample: Mapping,
+    shot: list[Frame],
+    clip: list[int],
+    sampling: Sampling,
+    knows_ends,
+) -> None:
+    """Raise Fault unless the flags of the flow tell the frames whose flow is measured."""
+    names = sampling.inputs.values()
+    is_composed = "vectors" in names and len(clip) > 1 and clip[1] < len(shot)
+    step = clip[1] - clip[0] if is_composed else 1
+    keys = {"flow_valid": "vectors"}
+    keys |= {"flow_backward_valid": "backward_vectors"} if "backward_vectors" in names else {}
+    for flag, key in keys.items():
+        actual = np.atleast_1d(np.asarray(sample[flag])).tolist()
+        expected = [reference.is_measured(shot, n, step, sampling.gap, key) for n in clip]
+        for index, position in enumerate(clip):
+            target = position + sampling.gap
+            if not knows_ends and (target >= len(shot) or shot[target].shot != shot[position].shot):
+                expected[index] &= actual[index]
+        require(actual == expected, f"other {flag}", f"{place}: {actual}, not {expected}")
+
+
+def check_times(place: object, times: Iterable, shot: list[Frame], clip: list[int]) -> None:
+    """Raise Fault unless the frames have the seconds at which their recording shows them."""
+    expected = [shot[min(position, len(shot) - 1)].number / footage.FPS for position in clip]
+    actual = np.atleast_1d(np.asarray(times)).tolist()
+    require(actual == expected, "other times", f"{place}: {actual}, not {expected}")
+
+
 def list_anchors(frames: list[Frame]) -> list[tuple[list[Frame], int]]:
     """Return the shot and the position of each frame that has a mask."""
     shots = reference.split_into_shots(frames)
@@ -210,6 +244,9 @@ def check_dataset(dataset, expected: Expected, sampling: Sampling) -> None:
             )
             check_valid(place, sample["valid"], shot, clip)
             check_flags(place, sample, shot, clip, sampling)
+            check_flow_valid(place, sample, shot, clip, sampling, expected.knows_ends)
+            if "time" in dataset.keys:
+                check_times(place, sample["time"], shot, clip)
 
 
 def split_batches(batches: list[dict]) -> list[dict]:
@@ -263,11 +300,12 @@ def check_training(
             place = dataset, video, parse_number(frame)
             remaining[place] -= 1
             require(remaining[place] >= 0, "other samples", f"{place} comes too often")
-            _check_training_sample(place, sample, *wanted[place], sampling, datasets[dataset].lossy)
+            _check_training_sample(place, sample, *wanted[place], sampling, datasets[dataset])
     return stages * steps
 
 
-def _check_training_sample(place, sample, shot, clips, sampling: Sampling, lossy) -> None:
+def _check_training_sample(place, sample, shot, clips, sampling: Sampling, expected) -> None:
+    lossy = expected.lossy
     has_time_axis = sample["img"].ndim == 4
     require(has_time_axis == (sampling.length > 1), "other axes", f"{place}: {sample['img'].shape}")
     arrays = convert_sample(sample, sampling)
@@ -277,9 +315,11 @@ def _check_training_sample(place, sample, shot, clips, sampling: Sampling, lossy
     check_clip(place, arrays, shot, fitting[0], sampling, lossy)
     check_valid(place, sample["valid"], shot, fitting[0])
     check_flags(place, sample, shot, fitting[0], sampling)
+    check_flow_valid(place, sample, shot, fitting[0], sampling, expected.knows_ends)
     if sampling.references:
         require(len(arrays["ref_img"]) == sampling.references, "other references", f"{place}")
         positions = identify_frames(arrays["ref_img"], shot)
+        shot = reference.correct_ends(shot, sampling.gap)
         _check_references(place, arrays, [shot[n] for n in positions], sampling, lossy)
     for prefix in ("", "ref_"):
         if (features := sample.get(f"{prefix}features")) is not None:
@@ -319,24 +359,28 @@ def predict_maps(
     size: tuple[int, int],
     sampling: Sampling,
     inference: Inference,
-    lossy,
+    dataset: Expected,
 ) -> list[np.ndarray]:
     """Return the saliency maps in 0..255 that a video has to get.
 
     They are computed from the inputs in `batches`, which are first compared with the reference.
     """
+    lossy, knows_ends = dataset.lossy, dataset.knows_ends
     samples = [(sample, convert_sample(sample, sampling)) for sample in split_batches(batches)]
     maps: list[list[np.ndarray]] = [[] for _ in frames]
     for group in reference.split_into_groups(len(frames), inference.length):
         place = video, [frames[position].number for position in group]
         sample, arrays = _find_sample(place, samples, [frames[n] for n in group], sampling)
         check_clip(place, arrays, frames, list(group), sampling, lossy)
+        check_flow_valid(place, sample, frames, list(group), sampling, knows_ends)
         if sampling.references:
             positions = reference.select_test_references(len(frames), sampling.references)
-            _check_references(place, arrays, [frames[n] for n in positions], sampling, lossy)
+            corrected = reference.correct_ends(frames, sampling.gap)
+            _check_references(place, arrays, [corrected[n] for n in positions], sampling, lossy)
         inputs = {
             key: np.moveaxis(np.asarray(tensor).reshape(-1, *tensor.shape[-3:]), 1, -1)
             for key, tensor in sample.items()
+            if not key.endswith("_valid")
         }
         for index, position in enumerate(group):
             logits = reference.compute_logits(inputs, index, inference.bias)

@@ -76,7 +76,9 @@ def save_labels(file: Path, labels: np.ndarray, encoding: str) -> None:
 def save_video_file(file: Path, video: Video, codec: str = "FFV1", repeats: int = 1) -> None:
     """Write a video file of 25 frames a second; by default, a lossless one."""
     file.parent.mkdir(parents=True, exist_ok=True)
-    writer = cv2.VideoWriter(str(file), cv2.VideoWriter_fourcc(*codec), 25, video.size[::-1])
+    writer = cv2.VideoWriter(
+        str(file), cv2.VideoWriter_fourcc(*codec), footage.FPS, video.size[::-1]
+    )
     for frame in [*video.frames] * repeats:
         writer.write(np.ascontiguousarray(footage.render_image(video, frame)[..., ::-1]))
     writer.release()

@@ -15,6 +15,7 @@ CELL = 4
 """The side of one bit of the bar code, in pixels."""
 RECORDING_BITS = 7
 TIME_BITS = 4
+FPS = 25
 VOID = 255
 """The label of pixels that belong neither to an object nor to the background."""
 FLOW_ACROSS_A_CUT = (3, -2)

@@ -190,6 +190,11 @@ class Journey:
         return {key: key for key in keys.get(self.choices.arrays, ["edge", "height"])}
 
     @property
+    def times(self) -> list[str]:
+        """The key `time`, unless the user's frames are images."""
+        return ["time"] * (self.choices.form in ("video files", "write_store"))
+
+    @property
     def engine(self) -> dict[str, str]:
         """The argument of `write_store` for the engine; empty if the flow is given."""
         return {"engine": str(ENGINE)} if self.choices.origin == "engine" else {}
@@ -289,6 +294,7 @@ class Journey:
         arrays = {title: _record_arrays(video, keys) for title, video in videos.items()}
         for title, video in videos.items():
             arrays[title] |= self.render_given_flow(video)
+            arrays[title]["time"] = np.divide(video.frames, footage.FPS)
         options = {**self.engine, "quiet": True}
         if not is_update:
             named = ("size", "compression", *(("direction", "occlusion") if self.engine else ()))
@@ -410,18 +416,19 @@ class Journey:
         keys = ("img", "gt", *["depth"] * choices.depth, *self.maps)
         dataset = Expected({k: reference.record_video(v, keys, stride) for k, v in videos.items()})
         dataset = dataset.compress("img") if choices.form == "imported videos" else dataset
+        is_decoded = choices.form in ("video files", "write_store")
         for title, frames in dataset.videos.items():
             if choices.way == "pack --engine":  # its flow stops at cuts
                 shots = reference.split_into_shots(frames)
                 frames = sum((reference.add_flow(videos[title], shot) for shot in shots), [])
+                frames = frames if self.engine else reference.mark_given_flow(frames)
             else:
                 frames = reference.add_flow(videos[title], frames, choices.gap, choices.tail)
                 frames = reference.add_flow_images(frames, choices.colour)
                 if self.engine:
                     self.check_flow_files(name, title, frames)
-            is_decoded = choices.form in ("video files", "write_store")
             if not (self.engine or is_decoded or choices.selection in ("frames", "no duplicates")):
-                frames = [replace(frame, shot=0) for frame in frames]  # no step looks for cuts
+                frames = reference.overlook_cuts(frames)  # no step looks for them
             dataset.videos[title] = frames
         self.files[name] = dataset.compress("flow") if choices.image_format == "jpg" else dataset
         self.sources[name] = self.name_files(name)
@@ -429,7 +436,9 @@ class Journey:
             is_rendered = choices.way == "pack --engine" or choices.stored_flow == "vectors"
             store = self.expect_store(name, self.files[name], choices.size, is_rendered)
             self.stores[name] = store = self.compress(store, choices.compression)
-            self.check_store(self.locate_store(name), store)
+            knows_cuts = self.engine or is_decoded
+            checked = store if knows_cuts else store.apply(reference.overlook_cuts)
+            self.check_store(self.locate_store(name), checked)
         if choices.reading == "store":
             self.sources[name] = self.locate_store(name)
             del self.files[name]
@@ -495,11 +504,13 @@ class Journey:
         if choices.way == "pack --engine" and choices.direction == "both":
             inputs["flow_backward_vectors"] = "backward_vectors"
             options["direction"] = "both"
-        if self.maps:
-            options["keys"] = [key.removesuffix("_vectors") for key in inputs | self.maps]
+        if self.maps or self.times:
+            keys = [key.removesuffix("_vectors") for key in inputs | self.maps]
+            options["keys"] = keys + self.times
             inputs |= self.maps
         self.log.append(f"VideoDataset({path!r}, **{options})")
-        checks.check_dataset(vp.VideoDataset(path, **options), store, Sampling(inputs))
+        sampling = Sampling(inputs, gap=choices.gap or 1)
+        checks.check_dataset(vp.VideoDataset(path, **options), store, sampling)
 
     # Selections, copies, splits and mixtures
 
@@ -563,14 +574,16 @@ class Journey:
             self.check_store(self.sources[MAIN], self.stores[MAIN])
         elif self.choices.copy == "unpack":
             self.type("unpack", source, "--out", "copy")
-            self.files[MAIN] = self.stores.pop(MAIN)
+            self.files[MAIN] = replace(self.stores.pop(MAIN), knows_ends=False)
             self.sources[MAIN] = f"copy/{MAIN}"
         elif self.choices.copy == "export":
             self.type("export", source, "--layout", "dpa", "--out", "copy")
             self.stores.pop(MAIN, None)
             self.sources[MAIN] = "copy"
             annotated = self.files[MAIN].apply(lambda all: [f for f in all if "gt" in f.arrays])
-            self.files[MAIN] = replace(annotated, videos=_rename_for_dpa(annotated.videos))
+            self.files[MAIN] = replace(
+                annotated, videos=_rename_for_dpa(annotated.videos), knows_ends=False
+            )
             self.originals[MAIN] = _rename_for_dpa(self.originals[MAIN])
 
     def write_manifest(self) -> None:
@@ -614,7 +627,7 @@ class Journey:
         options = {"frames_per_clip": sampling.length, "frame_step": sampling.step}
         options["flow"] = "images" if inputs["flow"] == "flow" else "vectors"
         options["direction"] = "both" if "flow_backward" in inputs else "forward"
-        options |= {"keys": list(inputs)} if self.maps else {}
+        options |= {"keys": [*inputs, *self.times]} if self.maps or self.times else {}
         self.log.append(f"VideoDataset('manifests/final.json', {name!r}, **{options})")
         logging.disable(logging.WARNING)  # such as that a store beside the files is not read
         try:
@@ -647,6 +660,7 @@ class Journey:
         sampling = self.describe_sampling()
         names = [name for name in self.names if name.endswith("_train")]
         inputs = [*sampling.inputs, *(("ref_img", "ref_flow") * (choices.sample == "references"))]
+        inputs += [f"{key}_valid" for key in sampling.inputs if key != "img"]
         settings = {
             **SETTINGS[choices.sample],
             "data.inputs": inputs,
@@ -706,7 +720,7 @@ class Journey:
         maps = {}
         for title, frames in source.videos.items():
             size = listed.videos[title][0].arrays["img"].shape[:2]
-            maps[title] = self.check_maps(RUN / "maps" / name / title, frames, size, source.lossy)
+            maps[title] = self.check_maps(RUN / "maps" / name / title, frames, size, source)
         return maps
 
     def predict(self) -> None:
@@ -729,13 +743,19 @@ class Journey:
         tail = choices.tail or "backward"
         if choices.origin == "given to import" and choices.copy == "export" and not choices.mixture:
             tail = "backward"  # an export has flow for every frame, and does not mark a repeat
+        takes_vectors = choices.flow != "images"
+        tail = "repeat" if takes_vectors and not self.engine else tail
         frames = reference.record_video(video, ("img",))
-        frames = reference.add_flow(video, frames, choices.gap or 1, tail)
+        stops_at_cuts = takes_vectors and self.engine and choices.way == "pack --engine"
+        shots = reference.split_into_shots(frames) if stops_at_cuts else [frames]
+        frames = sum((reference.add_flow(video, own, choices.gap or 1, tail) for own in shots), [])
         frames = reference.add_flow_images(frames, choices.colour or "frame")
         self.check_batch_size(Expected({"new": frames}))
         is_unpacked_as_jpeg = choices.copy == "unpack" and choices.compression == "jpeg"
         lossy = {"flow"} if choices.image_format == "jpg" or is_unpacked_as_jpeg else set()
-        self.check_maps(Path("new_maps"), frames, video.size, lossy, may_stretch=False)
+        self.check_maps(
+            Path("new_maps"), frames, video.size, Expected({}, lossy), may_stretch=False
+        )
 
     def check_batch_size(self, dataset: Expected) -> None:
         """Raise Fault unless inference has taken as many clips at a time as the user chose."""
@@ -745,7 +765,12 @@ class Journey:
         require(largest == min(chosen, most_clips), "other batch", f"{largest} clips at a time")
 
     def check_maps(
-        self, folder: Path, frames: list[reference.Frame], size, lossy, may_stretch: bool = True
+        self,
+        folder: Path,
+        frames: list[reference.Frame],
+        size,
+        dataset: Expected,
+        may_stretch: bool = True,
     ) -> dict[Path, np.ndarray]:
         """Compare the inputs of the network and the saliency maps of a video; return the maps."""
         settings = SETTINGS.get(self.choices.inference, {})
@@ -760,7 +785,7 @@ class Journey:
         input_size = _keep_shape(size) if settings.get("data.keep_shape") else probe.INPUT_SIZE
         frames = reference.resize_for_network(frames, input_size)
         expected = checks.predict_maps(
-            folder.name, seen.inference_batches, frames, size, self.sampling, inference, lossy
+            folder.name, seen.inference_batches, frames, size, self.sampling, inference, dataset
         )
         return checks.check_maps(folder, frames, expected)
 

@@ -5,7 +5,7 @@ another. All arrays are float (H, W, C): images in 0..255, masks in 0..1, and ve
 """
 
 import hashlib
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from functools import cache
 from itertools import groupby
 
@@ -33,6 +33,8 @@ class Frame:
     """`img`, and some of `depth`, `height`, `flow` (the image), the MASKS and the VECTORS."""
     as_read: "Frame | None" = None
     """The same frame before it was resized for a network."""
+    ends: dict[str, str] = field(default_factory=dict)
+    """For those of the VECTORS that have no target in the shot: what `correct_ends` does."""
 
     def add(self, **arrays: np.ndarray) -> "Frame":
         """Return the frame with more arrays."""
@@ -107,9 +109,73 @@ def add_flow(
     forward = _compute_flows(video, frames, gap, tail)
     backward = _compute_flows(video, frames[::-1], gap, tail)[::-1]
     return [
-        frame.add(vectors=flow, occlusion=find_occlusion(flow, reverse), backward_vectors=back)
-        for frame, (flow, reverse), (back, _) in zip(frames, forward, backward, strict=True)
+        replace(frame, ends=_describe_ends(frames, position, gap, tail)).add(
+            vectors=flow, occlusion=find_occlusion(flow, reverse), backward_vectors=back
+        )
+        for position, (frame, (flow, reverse), (back, _)) in enumerate(
+            zip(frames, forward, backward, strict=True)
+        )
     ]
+
+
+def _describe_ends(frames: list[Frame], position: int, gap: int, tail: str) -> dict[str, str]:
+    def is_in_shot(other: int) -> bool:
+        return 0 <= other < len(frames) and frames[other].shot == frames[position].shot
+
+    ends = {}
+    for key, stride in zip(VECTORS, (gap, -gap), strict=True):
+        if not is_in_shot(position + stride):
+            is_filled = not 0 <= position + stride < len(frames) and is_in_shot(position - stride)
+            ends[key] = {"backward": "negate"}.get(tail, "keep") if is_filled else "replace"
+    return ends
+
+
+def mark_given_flow(frames: list[Frame]) -> list[Frame]:
+    """Return frames whose flow a user has supplied. Nobody knows that it stops at cuts."""
+    own_ends = {"vectors": frames[-1].number, "backward_vectors": frames[0].number}
+    return [
+        replace(f, ends={k: f.ends[k] if own_ends[k] == f.number else "replace" for k in f.ends})
+        for f in frames
+    ]
+
+
+def overlook_cuts(frames: list[Frame]) -> list[Frame]:
+    """Return the frames as one shot, whose flow ends only with the video."""
+    own_ends = {"vectors": frames[-1].number, "backward_vectors": frames[0].number}
+    return [
+        replace(f, shot=0, ends={k: f.ends[k] for k in f.ends if own_ends[k] == f.number})
+        for f in frames
+    ]
+
+
+def correct_ends(shot: list[Frame], gap: int) -> list[Frame]:
+    """Return a shot with the vectors of its samples, which are never reversed and cross no cut."""
+
+    def correct(position: int, key: str) -> np.ndarray:
+        action = shot[position].ends[key]
+        if action != "replace":
+            return shot[position].arrays[key] * np.float32(-1 if action == "negate" else 1)
+        others = shot[:position][::-1] if key == "vectors" else shot[position + 1 :]
+        others = [other for other in others[:gap] if other.shot == shot[position].shot]
+        measured = (other.arrays[key] for other in others if key not in other.ends)
+        return next(measured, 0 * shot[position].arrays[key])
+
+    corrected = [
+        frame.add(**{key: correct(position, key) for key in frame.ends})
+        for position, frame in enumerate(shot)
+    ]
+    if shot[0].as_read is None:
+        return corrected
+    as_read = correct_ends([frame.as_read for frame in shot], gap)
+    return [replace(frame, as_read=own) for frame, own in zip(corrected, as_read, strict=True)]
+
+
+def is_measured(shot: list[Frame], position: int, step: int, gap: int, key: str) -> bool:
+    """Return whether the flow of a frame over `step` frames needs no extrapolation."""
+    if position >= len(shot) or key in shot[position].ends:
+        return False
+    target = position + (-step if key == "backward_vectors" else step)
+    return step == 1 or (step % gap == 0 and 0 <= target < len(shot))
 
 
 def _compute_flows(

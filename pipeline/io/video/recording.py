@@ -7,7 +7,7 @@ compares them with each frame that it decodes. Otherwise it decodes the whole fi
 """
 
 from array import array
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
 from typing import Any, NamedTuple
 
@@ -159,6 +159,19 @@ def _read_packets(location: Location, *, is_checked: bool = True) -> _Packets:
     # In recordings that were joined, the clock starts anew.
     is_exact = is_exact and 0 < len(shown) == len(stamps) and bool((np.diff(keys) > 0).all())
     return _Packets(shown, keys, time_base, is_exact and order.is_regular())
+
+
+def measure_times(
+    timestamps: Sequence[float] | NDArray[Any], numbers: Iterable[int]
+) -> list[float]:
+    """Return the seconds from the first frame of a recording to its frames with these `numbers`.
+
+    The list is empty if timestamps are missing, or are all the same, as in a TIFF file.
+    """
+    if len(timestamps) > 1 and not timestamps[-1] > timestamps[0]:
+        return []
+    times = [round(float(timestamps[number] - timestamps[0]), 9) for number in numbers]
+    return [] if np.isnan(times).any() else times
 
 
 def count_dropped_frames(times: Sequence[float] | NDArray[Any]) -> int:

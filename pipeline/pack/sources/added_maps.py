@@ -46,6 +46,7 @@ from vsodpipe.provenance.records.stored_maps import (
 )
 from vsodpipe.provenance.video_comparison import VideoSources
 from vsodpipe.runtime.progress import Reporter
+from vsodpipe.store.frame_facts import FrameFacts
 from vsodpipe.store.reader import Store
 
 
@@ -121,8 +122,13 @@ class MappedSource:
         videos = []
         for number, video in enumerate(self._source.load_stored(url)):
             rows = slice(store.offsets[number], store.offsets[number + 1])
+            facts = FrameFacts.from_store(store, number)
             maps = {
-                name: VideoMap(entry.videos[video.name], store.has(name)[rows].tolist())
+                name: VideoMap(
+                    entry.videos[video.name],
+                    store.has(name)[rows].tolist(),
+                    end_status=facts.get_end_status(get_array(name).key),
+                )
                 for name, entry in self._stored_maps.items()
                 if video.name in entry.videos
             }
@@ -321,12 +327,13 @@ class MappedSource:
         paths = [str(paired[name]) if name in paired else None for name in video.list_names()]
         if not any(paths):
             return None
+        end_status = mapped_flow.classify_end(key, video, paths) if key in VECTOR_ARRAYS else 0
         if key in given_flow.KEYS:
             paths = [*map(str, mapped_flow.complete_files(key, video, paired, files))]
         present = [path is not None for path in paths]
         contents = compute_fingerprints([{str(n): path for n, path in enumerate(paths) if path}])
         content = hashlib.sha256(json.dumps([contents, present]).encode()).hexdigest()[:16]
-        return VideoMap(content, present, paths)
+        return VideoMap(content, present, paths, end_status)
 
     def list_whole_video(self, video: MappedVideo) -> Sequence[str] | int | None:
         return self._source.list_whole_video(video.video)

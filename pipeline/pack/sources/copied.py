@@ -19,6 +19,8 @@ from vsodpipe.errors import DataError
 from vsodpipe.flows import Image
 from vsodpipe.flows.files import STEPS
 from vsodpipe.flows.records.record import FlowAtCuts
+from vsodpipe.flows.shot_ends import VideoFlow
+from vsodpipe.manifest.schema import Video
 from vsodpipe.pack.source import BadVideo, Listing, Provenance, SourceSample
 from vsodpipe.pack.sources.dataset.file_source import FileSource, FileVideo, is_colored_first
 from vsodpipe.pack.writer.rows import (
@@ -31,7 +33,7 @@ from vsodpipe.pack.writer.rows import (
     resize_frame,
     scale_flow,
 )
-from vsodpipe.provenance import flow_at_cuts
+from vsodpipe.provenance import flow_at_cuts, flow_status
 from vsodpipe.provenance.records.store_record import COPY_OF, parse_settings
 from vsodpipe.resolve.dataset import Dataset
 from vsodpipe.resolve.store_inputs import get_input_kind, hash_stored_frames
@@ -103,10 +105,30 @@ class CopiedSource(FileSource):
             # a size setting, the frames keep the former, and are not enlarged to the latter.
             size = video.size if self.settings.size is None else store.size(numbers[video.name])
             names = tuple(frame.name for frame in video.frames)
+            facts = self._collect_facts(video, present)
             videos.append(
-                FileVideo(video.name, size, video.cuts, names, present, inputs, self._shared_inputs)
+                FileVideo(
+                    video.name, size, video.cuts, names, present, inputs, self._shared_inputs, facts
+                )
             )
         return videos
+
+    @cached_property
+    def _view(self) -> Store:
+        return view.select_frames(self._store, self.listed.split)
+
+    @cached_property
+    def _stored_flow(self) -> flow_status.StoredFlow:
+        return flow_status.StoredFlow(self._view)
+
+    @cached_property
+    def _needs_status(self) -> bool:
+        is_selection = self.listed.split.is_filtered or self._stored_flow.may_be_partial
+        return is_selection or bool(self._store.attributes["has_flow_status"])
+
+    def _classify_flow(self, video: Video, key: str) -> VideoFlow:
+        number = self._view.video_numbers[video.name]
+        return self._stored_flow.classify_video(number, key, of_vectors=self.settings.has_vectors)
 
     @cached_property
     def _resize_factors(self) -> list[float]:

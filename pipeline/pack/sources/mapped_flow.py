@@ -15,11 +15,13 @@ from vsodpipe.datasets import given_flow
 from vsodpipe.datasets.discovery.found import FileSet
 from vsodpipe.datasets.naming import frame_names
 from vsodpipe.errors import DataError, UsageError, few
+from vsodpipe.flows import shot_ends
 from vsodpipe.pack.source import PackSource, PackVideo, Provenance
 from vsodpipe.pack.sources.dataset.file_source import FileSource
 from vsodpipe.pack.writer.rows import ReadContext
 from vsodpipe.provenance.records.store_record import describe_given_flow
 from vsodpipe.provenance.records.stored_maps import StoredMap
+from vsodpipe.resolve.store_inputs import read_given_flow
 from vsodpipe.store.settings import PackSettings
 
 
@@ -69,6 +71,17 @@ def complete_files(
     if gaps.difference(video.cuts or ()) and len(files.list_files()) > len(names):
         raise DataError(f"{video.name}: {given_flow.SKIPS_FRAMES}")
     return given_flow.complete_files(key, video.name, names, paired)
+
+
+def classify_end(key: str, video: PackVideo, paths: Sequence[str | None]) -> int:
+    """Return the status of the vectors that the end of a video has in `paths`; 0 without any.
+
+    Of a flow image there, nothing is known.
+    """
+    files = [paths[n] or "" for n in shot_ends.list_end_frames(key, video.count, video.cuts or ())]
+    if not (files and all(files) and given_flow.detect_format(Path(files[0]))):
+        return 0
+    return shot_ends.classify_supplied_end(*(read_given_flow(file, video.size) for file in files))
 
 
 def describe(provenance: Provenance, arrays: Collection[str], settings: PackSettings) -> Provenance:

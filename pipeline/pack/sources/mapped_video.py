@@ -5,10 +5,11 @@ videos of another source in this class. `PackVideo` in `pack/source.py` explains
 """
 
 from collections.abc import Collection, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Any
 
 from vsodpipe.arrays import get_array
+from vsodpipe.store.frame_facts import FrameFacts, encode_ends
 from vsodpipe.store.settings import PackSettings, Size
 
 
@@ -22,6 +23,8 @@ class VideoMap:
     """Whether each frame has the map."""
     files: Sequence[str | None] = field(default=(), compare=False)
     """The file of each frame. Empty if the map can only be copied from the store."""
+    end_status: int = 0
+    """The `shot_ends.Status` of flow whose end has a file of its own; else 0."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -54,6 +57,15 @@ class MappedVideo:
     def cuts(self) -> Sequence[int] | None:
         """The stored frames that begin a new shot; None if cuts were not searched for."""
         return self.video.cuts
+
+    @property
+    def facts(self) -> FrameFacts:
+        """Those of the wrapped video, but with the status of the flow that replaces its own."""
+        facts: FrameFacts = self.video.facts
+        if "flow" not in self.keys:
+            return facts
+        ends = {get_array(name).key: m.end_status for name, m in self.maps.items() if m.end_status}
+        return replace(facts, flow_status=encode_ends(ends, self.count))
 
     def hash_arrays(self, settings: PackSettings) -> Mapping[str, str]:
         """Return a hash for each array of the video, which changes if its content does."""

@@ -36,7 +36,15 @@ from vsodpipe.pack.features import outgrown_features
 from vsodpipe.pack.source import PackVideo, Provenance
 from vsodpipe.pack.transaction.journal import PackJournal, ShardNote
 from vsodpipe.pack.writer.layout import Shard, ShardLayout, StoredState, add_soft_array
-from vsodpipe.store import features, hdf5_format, schema, shards, spare_metadata, zarr_format
+from vsodpipe.store import (
+    features,
+    frame_facts,
+    hdf5_format,
+    schema,
+    shards,
+    spare_metadata,
+    zarr_format,
+)
 from vsodpipe.store.reader import Store
 from vsodpipe.store.updates import COMMIT, STAGED
 from vsodpipe.store.zarr_format import METADATA_FILE
@@ -49,6 +57,7 @@ NOT_CONTENT = ("packed_from", "created_with")
 """Attributes that the fingerprint leaves out: it covers the content, not where that came from."""
 _OPTIONAL_ATTRIBUTES = (
     *("has_cuts", "keeps_soft_masks", "has_lossy_source", "skipped"),
+    *schema.FACT_TABLES.values(),
     inheritance.ATTRIBUTE,
 )
 """Attributes that `_build_attributes` may leave out. An update keeps all other old attributes that
@@ -385,6 +394,7 @@ def _build_attributes(
         "created_with": f"vsodpipe {__version__}",
     }
     attributes["fingerprint"] = _hash_content(attributes, tables)
+    attributes |= {flag: True for name, flag in schema.FACT_TABLES.items() if name in tables}
     if provenance.keeps_soft_masks:
         attributes["keeps_soft_masks"] = True
     if provenance.has_lossy_source:
@@ -399,7 +409,7 @@ def _hash_content(attributes: Mapping[str, Any], tables: schema.Tables) -> str:
     digest = hashlib.sha256()
     content = {key: value for key, value in attributes.items() if key not in NOT_CONTENT}
     digest.update(json.dumps(content, sort_keys=True).encode())
-    for name in sorted(set(tables) - {"source_crc32c"}):
+    for name in sorted(set(tables) - {"source_crc32c", *schema.FACT_TABLES}):
         digest.update(np.ascontiguousarray(tables[name]).tobytes())
     return digest.hexdigest()[:16]
 
@@ -446,19 +456,21 @@ def _build_store_tables(
         names = names[:, :-1]
     if any(video.cuts is not None for video in videos):
         tables["cut"] = cut
+    tables |= frame_facts.join_tables(tables_by_video, layout.offsets)
     tables["video_offset"] = np.array(layout.offsets, np.int64)
     tables["video_size"] = np.array([video.size for video in videos], np.int32)
     return {**tables, "frame_name": np.ascontiguousarray(names)}
 
 
 def _build_video_tables(video: PackVideo, layout: ShardLayout[Any]) -> schema.Tables:
-    """Return for each frame of one video its name, its number, and which arrays it has."""
+    """Return for each frame of one video its name, number and facts, and which arrays it has."""
     names = list(video.list_names())
     arrays = video.hash_arrays(layout.settings).keys() - {"img"}
     return {
         "frame_name": flow_raw.encode_names(names),
         "source_frame": np.array(_number_frames(names)).astype(np.int32),
         **{f"has_{array}": np.array(video.list_present(array), bool) for array in arrays},
+        **video.facts.to_tables(),
     }
 
 

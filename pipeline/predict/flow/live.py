@@ -5,16 +5,16 @@ The flow images that `vsodpipe flow` has written for the video are read instead.
 
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from functools import partial
-from itertools import islice
+from itertools import islice, repeat, tee
 from pathlib import Path
-from typing import Self
+from typing import Any, Self
 
 import numpy as np
+from numpy.typing import NDArray
 
 from vsodpipe.datasets.catalogue import VideoFiles
 from vsodpipe.errors import DataError
-from vsodpipe.flows import Engine, Flow
+from vsodpipe.flows import Engine, Flow, shots
 from vsodpipe.flows.colour import flow_to_picture, measure_largest_motion
 from vsodpipe.flows.compute import pairs as flow_pairs
 from vsodpipe.flows.compute import video_plan as flow_video
@@ -24,6 +24,7 @@ from vsodpipe.flows.records import record as flow_record
 from vsodpipe.flows.records.record import FlowMetadata
 from vsodpipe.io import images as io_images
 from vsodpipe.io.image_arrays import Image
+from vsodpipe.predict.flow import shot_vectors
 from vsodpipe.predict.inputs.video_source import VideoSource
 from vsodpipe.runtime.background import read_ahead
 from vsodpipe.runtime.progress import Reporter
@@ -39,8 +40,8 @@ MIN_PROBED_FRAMES = 8
 PROBE_PAIRS = 5
 """Pairs of frames whose flow tells whether the motion is slow."""
 
-FlowInputs = dict[str, Image | Flow]
-"""The `flow` of a frame, and its `flow_backward` if the network takes that."""
+FlowInputs = dict[str, NDArray[Any]]
+"""The `flow` of a frame; its `flow_backward` and their flags if the network takes these."""
 
 
 @dataclass(frozen=True)
@@ -51,6 +52,10 @@ class LiveFlow:
     options: flow_video.FlowOptions
     is_adaptive: bool = True
     """Whether vectors follow `settings.chooses_own_flow`, and not the training."""
+    stops_at_cuts: bool = False
+    """Whether the vectors of the training had the tail rule at the end of each shot."""
+    has_flags: bool = False
+    """Whether the network takes `flow_valid` or `flow_backward_valid`."""
 
     def describe_output(self, video: VideoFiles) -> flow_video.Output:
         """Return the folder and record of the flow that `vsodpipe flow` would write."""
@@ -103,7 +108,15 @@ class VideoFlowStream:
         self._options = flow.options
         self._folder: Path | None = None
         self._has_backward = flow.options.direction == "both"
-        self.lead_in = flow.options.gap if self._has_backward else 0
+        self._stops_at_cuts = flow.stops_at_cuts
+        self._has_flags = flow.has_flags
+        self._is_by_shot = not (flow.options.is_flow_image or flow.is_adaptive)
+        """Whether it has the vectors of a sample, which end with each shot."""
+        self._context = 0
+        """The frames on either side of a pair in which cuts matter."""
+        if self._is_by_shot or flow.has_flags:
+            self._context = flow.options.gap + shots.CUT_CONTEXT
+        self.lead_in = max(self._context, flow.options.gap * self._has_backward)
         """How many of the frames before it the flow of a frame needs."""
         video = source.video
         if flow.options.is_flow_image and not self._has_backward and (video.file or video.frames):
@@ -125,9 +138,21 @@ class VideoFlowStream:
 
     def stream(self, images: Iterable[Image], start: int = 0) -> Iterator[FlowInputs]:
         """Yield the flow of the frames from number `start` on; `images` are read as needed."""
-        if self._folder is None:
-            return map(self._make_inputs, self._compute_vectors(images))
-        return (self._read_stored(number, image) for number, image in enumerate(images, start))
+        options = self._options
+        flags: Iterable[FlowInputs] = repeat({})
+        if self._is_by_shot or self._has_flags:
+            numbered, for_flags = tee(shots.number_shots(images))
+            flags = shot_vectors.flag_measured((shot for shot, _ in for_flags), options.gap)
+            images = (image for _, image in numbered)
+        if self._is_by_shot:
+            flows = shot_vectors.compute_vectors(
+                self._engine, numbered, options, self._stops_at_cuts, self._check_length
+            )
+        elif self._folder is None:
+            flows = map(self._make_inputs, self._compute_vectors(images))
+        else:
+            flows = (self._read_stored(number, image) for number, image in enumerate(images, start))
+        return (flow | frame_flags for flow, frame_flags in zip(flows, flags, strict=False))
 
     def read_by_number(self, numbers: Collection[int]) -> dict[int, tuple[Image, FlowInputs]]:
         """Return some frames of a video of known length, each with its flow."""
@@ -141,19 +166,24 @@ class VideoFlowStream:
             n: range(n, n + gap + 1) if n + gap < count else range(max(0, count - 2 * gap), count)
             for n in numbers
         }
-        parts = {n: range(max(0, p.start - self.lead_in), p.stop) for n, p in parts.items()}
+        parts = {
+            n: range(max(0, part.start - self.lead_in), min(count, part.stop + self._context))
+            for n, part in parts.items()
+        }
         images = self._source.read_by_number({number for part in parts.values() for number in part})
         pairs = {}
         for number, part in parts.items():
-            flows = self._compute_vectors(images[n] for n in part)
-            (motion,) = islice(flows, number - part.start, number - part.start + 1)
-            pairs[number] = images[number], self._make_inputs(motion)
+            flows = self.stream(images[n] for n in part)
+            (flow,) = islice(flows, number - part.start, number - part.start + 1)
+            pairs[number] = images[number], flow
         return pairs
+
+    def _check_length(self, length: int) -> None:
+        flow_video.check_length(self._source.video, length, self._options)
 
     def _compute_vectors(self, images: Iterable[Image]) -> Iterator[flow_pairs.FrameFlow]:
         options = self._options
         engine = self._engine
-        check = partial(flow_video.check_length, self._source.video, options=options)
         if not options.is_flow_image:
             # a network resizes vectors anyway, so leave them as small as they are computed
             engine, images = bypass_upscaling(engine, images)
@@ -164,7 +194,7 @@ class VideoFlowStream:
             ("forward",),
             gap,
             options.tail,
-            check,
+            self._check_length,
             with_reverse=self._has_backward,
             is_live=True,
         )

@@ -127,8 +127,11 @@ def _compare_settings(tested: Mapping[str, Any], trained: Mapping[str, Any]) -> 
 def describe_cut_difference(saved: Checkpoint, at_cuts: FlowAtCuts) -> str:
     """Return how flow differs from the training's at the cuts of its videos; empty if it does not.
 
-    A network that has never seen flow across a cut misses nothing where flow stops at one.
+    A network that has never seen flow across a cut misses nothing where flow stops at one. Only
+    flow images can differ, as vectors never cross a cut.
     """
+    if saved.stage.data.flow == "vectors":
+        return ""
     if at_cuts.crossed_videos and saved.provenance.get("flow_stops_at_cuts"):
         return f"it crosses the cuts of {few(at_cuts.videos)}"
     if at_cuts.stops_at_cuts and at_cuts.videos and saved.provenance.get("flow_crosses_cuts"):
@@ -151,8 +154,14 @@ def choose_options(saved: Checkpoint, colour: str | None, tail: str | None) -> F
         )
     if tail == "none":
         raise UsageError("--tail none: every frame needs flow. Use backward, repeat or zero.")
-    trained_tail = "zero" if chooses_own_flow(saved) else trained.get("tail", default.tail)
     takes_vectors = saved.stage.data.flow == "vectors"
+    trained_tail = trained.get("tail", default.tail)
+    if chooses_own_flow(saved):
+        trained_tail = "zero"
+    elif takes_vectors and (
+        trained_tail == "none" or flow_record.is_given(read_trained_flow(saved))
+    ):
+        trained_tail = "repeat"  # as in the samples of the training
     try:
         form = trained.get("format", default.formats[0])
         if read_trained_flow(saved).get("format") == FLOW_FORMATS["raw"].description:

@@ -5,9 +5,11 @@ from typing import Any
 
 import numpy as np
 import torch
+from numpy.typing import NDArray
 
 from vsodpipe.arrays import VECTOR_ARRAYS
 from vsodpipe.flows.records.record import FlowAtCuts, is_given
+from vsodpipe.flows.shot_ends import VideoFlow
 from vsodpipe.manifest.schema import Split
 from vsodpipe.models.recipe import Data
 from vsodpipe.resolve.dataset import Dataset
@@ -44,7 +46,12 @@ class VectorReader(FileReader):
             return super().load_clip(video, frames, keys, flow, soft=soft)
         clip = super().load_clip(video, frames, [key for key in keys if key != "flow"], soft=soft)
         entry = self.split.videos[video]
-        fields = np.stack([self.origin.read_vectors(entry, entry.frames[n]) for n in frames])
+
+        def read_field(frame: int) -> NDArray[np.float32]:
+            return self.origin.read_vectors(entry, entry.frames[frame])
+
+        fields = np.stack([read_field(frame) for frame in frames])
+        self.classify_flow(video, "flow", flow).extrapolate_vectors(frames, fields, read_field)
         return {**clip, "flow": torch.from_numpy(fields).permute(0, 3, 1, 2).contiguous()}
 
 
@@ -73,6 +80,10 @@ class StoredVectors(VectorReader):
     ) -> ClipTensors:
         """See `Reader`."""
         return self._clips.load_clip(video, frames, keys, flow, soft=soft)
+
+    def classify_flow(self, video: int, key: str, flow: str) -> VideoFlow:
+        """See `Reader`."""
+        return self._clips.classify_flow(video, key, flow)
 
     def read_flow_at_cuts(self) -> FlowAtCuts:
         """See `Reader`."""

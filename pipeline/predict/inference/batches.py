@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 import torch
 from torch import Tensor
 
-from vsodpipe.models.recipe import Data
+from vsodpipe.models.recipe import FLOW_FLAGS, Data
 from vsodpipe.predict.inference.groups import Group
 from vsodpipe.stream import transforms
 from vsodpipe.stream.reading.readers import ClipReader, is_zero_flow
@@ -70,15 +70,20 @@ def load_sample(
 ) -> Sample:
     """Return float32 tensors (T, 3, h, w) of some `frames`, at the input size of the network.
 
-    With `any_flow_size`, flow that is smaller than that is not upsampled.
+    With `any_flow_size`, flow that is smaller than that is not upsampled. Its flags are bool (T,).
     """
-    keys = dict.fromkeys(("img", *(key.removeprefix("ref_") for key in data.inputs)))
+    keys = dict.fromkeys(("img", *data.input_arrays))
     read = tuple(key for key in keys if not is_zero_flow(key, files, data))
     clip = files.load_clip(video, frames, read, data.flow)
     size = choose_input_size(data, files.size(video))
     is_small = any_flow_size and "flow" in clip and clip["flow"].shape[-1] < size[1]
     small_flow = {"flow": clip.pop("flow")} if is_small else {}
     sample = transforms.to_float(transforms.resize(clip, size, data.resize) | small_flow, data)
+    for flag, key in FLOW_FLAGS.items():
+        if flag in data.inputs and key in read:
+            sample[flag] = torch.from_numpy(files.flag_measured((video, frames), key, data.flow))
+        elif flag in data.inputs:
+            sample[flag] = torch.zeros(len(frames), dtype=torch.bool)
     flow_channels = 2 if data.flow == "vectors" else 3
     like_flow = sample["img"][:, :flow_channels]
     return sample | {key: torch.zeros_like(like_flow) for key in keys if key not in read}

@@ -7,6 +7,7 @@ from functools import cached_property
 
 import numpy as np
 import torch
+from numpy.typing import NDArray
 
 from vsodpipe.errors import DataError
 from vsodpipe.flows import Flow
@@ -14,6 +15,7 @@ from vsodpipe.io.image_arrays import Image
 from vsodpipe.models.recipe import FLOW_KEYS
 from vsodpipe.predict.flow.live import FlowInputs, LiveFlow
 from vsodpipe.predict.inputs.video_source import VideoSource
+from vsodpipe.stream.reading.readers import Clip
 from vsodpipe.stream.transforms import ClipTensors
 
 
@@ -126,13 +128,18 @@ class WindowReader:
         return height, width
 
     def read(self, video: int, frame: int, key: str) -> Image | Flow:
-        """Return `img`, `flow` or `flow_backward` of a frame."""
+        """Return `img` of a frame, or one of its `FlowInputs`."""
         content = self.window.get_frame(frame, self.flow)
         if key == "img":
             return content.img
         if self.flow is None or key not in content.flow[self.flow]:
             raise DataError(f"video {self.videos[0]}: has no {key}.")
         return content.flow[self.flow][key]
+
+    def flag_measured(self, clip: Clip, key: str, flow: str) -> NDArray[np.bool_]:
+        """Return which frames of a clip have measured `key`."""
+        video, frames = clip
+        return np.array([self.read(video, frame, f"{key}_valid") for frame in frames], bool)
 
     def load_clip(
         self, video: int, frames: Sequence[int], keys: Sequence[str], flow: str = "picture"

@@ -26,7 +26,10 @@ from vsodpipe.io.video.video_index import SeekPoint
 from vsodpipe.manifest.extent import Extent, measure_span
 from vsodpipe.manifest.inheritance import FolderRecord
 from vsodpipe.provenance.records.store_record import DecodeSettings
+from vsodpipe.store.frame_facts import FrameFacts, encode_times
 from vsodpipe.store.settings import PackSettings, Size
+
+_NANOSECONDS = 10**9
 
 
 def compress(values: Any) -> str:
@@ -47,6 +50,11 @@ def inflate(text: str) -> bytes:
 def compress_numbers(numbers: Sequence[int]) -> str:
     """Compress ascending numbers as differences, which repeat: [0, 2, 4] becomes [0, 2, 2]."""
     return compress([number - previous for previous, number in pairwise([0, *numbers])])
+
+
+def compress_times(seconds: Sequence[float]) -> str:
+    """Compress the times of frames as whole nanoseconds, whose differences repeat."""
+    return compress_numbers([round(time * _NANOSECONDS) for time in seconds])
 
 
 @dataclass(frozen=True, slots=True)
@@ -80,6 +88,12 @@ class Frames:
     """For a segment with times: False if version 0.5 has located it, without their tolerance."""
     distortion: str = ""
     """Why the frames have another shape than a player shows; else empty."""
+    times: str = ""
+    """The seconds of the stored frames in their recording, from `compress_times`.
+
+    A video file without timestamps has an empty list. The text itself is empty for a folder
+    without times, and in stores of earlier versions.
+    """
 
     @property
     def candidates(self) -> range:
@@ -99,6 +113,11 @@ class Frames:
     def list_numbers(self) -> list[int]:
         """Return the number of each stored frame in its video."""
         return list(accumulate(decompress(self.numbers)))
+
+    def list_times(self) -> list[float]:
+        """Return the seconds of each stored frame; empty if they are unknown."""
+        nanoseconds = accumulate(decompress(self.times)) if self.times else ()
+        return [time / _NANOSECONDS for time in nanoseconds]
 
     def list_names(self) -> list[str]:
         """Return the name of each stored frame."""
@@ -210,6 +229,11 @@ class ScannedVideo:
     def cuts(self) -> tuple[int, ...]:
         """The stored frames that begin a new shot."""
         return self.frames.cuts
+
+    @property
+    def facts(self) -> FrameFacts:
+        """The times of its stored frames."""
+        return FrameFacts(encode_times(self.frames.list_times()))
 
     @property
     def extent(self) -> Extent:

@@ -18,7 +18,7 @@ import numpy as np
 import torch
 from numpy.typing import NDArray
 
-from vsodpipe.models.recipe import FLOW_KEYS, Augment, Data
+from vsodpipe.models.recipe import FLOW_FLAGS, FLOW_KEYS, Augment, Data
 from vsodpipe.stream.batching.buffers import Buffers, view_as_tensor
 from vsodpipe.stream.reading.clip_flow import FlowComposer
 from vsodpipe.stream.reading.readers import (
@@ -146,6 +146,11 @@ class BatchBuilder:
         arrays |= {
             get_presence_key(key): self._list_map_presence(key, samples) for key in self._maps
         }
+        arrays |= {
+            flag: self._flag_measured(key, samples)
+            for flag, key in FLOW_FLAGS.items()
+            if key in keys
+        }
         if data.references:
             keys = tuple(k for k in keys if k in ("img", "flow"))
             plans = [
@@ -182,9 +187,8 @@ class BatchBuilder:
     def _list_keys(self) -> tuple[str, ...]:
         """Return the keys to read; always img, as it gives the size of empty masks."""
         data = self._data
-        inputs = (key.removeprefix("ref_") for key in data.inputs)
         gt = ("gt",) if data.labels else ()
-        return tuple(dict.fromkeys(("img", *inputs, *data.aux_inputs, *gt)))
+        return tuple(dict.fromkeys(("img", *data.input_arrays, *data.aux_inputs, *gt)))
 
     def _list_map_presence(self, key: str, samples: list[SampleFrames]) -> NDArray[np.bool_]:
         """Return which frames of the samples have a sparse map, (B, T)."""
@@ -194,6 +198,22 @@ class BatchBuilder:
                 row[:] = self._readers[sample.reader_index].list_map_presence(
                     (sample.video, sample.frames), key
                 )
+        return flags
+
+    def _flag_measured(self, key: str, samples: list[SampleFrames]) -> NDArray[np.bool_]:
+        """Return which frames of the samples have flow that was measured for their step, (B, T)."""
+        flags = np.zeros((len(samples), len(samples[0].frames)), bool)
+        for sample, row in zip(samples, flags, strict=True):
+            if key in self._zero_keys[sample.reader_index]:
+                continue
+            reader = self._readers[sample.reader_index]
+            frames = sample.frames
+            row[:] = reader.flag_measured((sample.video, frames), key, self._data.flow)
+            if self._flow_span == "neighbour":
+                FlowComposer(reader, sample.video).flag_to_neighbours(key, frames, row)
+            elif self._flow_span == "step" and (step := _measure_step(frames)) > 1:
+                row &= FlowComposer(reader, sample.video).flag_over_step(key, frames, step)
+            row[len(frames) - sample.padding :] = False
         return flags
 
     def _fill_zeros(self, batch: Sample, samples: list[SampleFrames]) -> None:
@@ -390,10 +410,15 @@ class BatchBuilder:
         return allocate(shape, dtype)
 
 
+def _measure_step(frames: Sequence[int]) -> int:
+    """Return the distance between the frames of an evenly spaced clip."""
+    return frames[1] - frames[0] if len(frames) > 1 else 1
+
+
 def _compose_flow(reader: Reader, plan: ClipPlan, key: str, flow: NDArray[Any]) -> None:
     """Chain stored flow or occlusion in place, so that it spans the frames that a clip skips."""
     frames = plan.frames
-    step = frames[1] - frames[0] if len(frames) > 1 else 1
+    step = _measure_step(frames)
     if plan.flow_span == "neighbour":
         FlowComposer(reader, plan.video.number).compose_to_neighbours(key, frames, flow)
     elif plan.flow_span == "step" and step > 1:

@@ -48,9 +48,9 @@ class Fields(dict[str, Any]):
 
     def __missing__(self, key: str) -> Any:
         remedy = "Choose what to read with VideoDataset(keys=...)."
-        if key == "flow":
+        if key in ("flow", "flow_valid"):
             remedy = "This data has no flow (compute it with vsodpipe flow), or keys excludes it."
-        if key == "flow_backward":
+        if key in ("flow_backward", "flow_backward_valid"):
             remedy = "Read it with VideoDataset(direction='both')."
         if key in ("frame_index", "frame_names"):
             remedy = "Only the samples of a clip_sampler and of VideoDataset.read have it."

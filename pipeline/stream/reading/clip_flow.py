@@ -94,6 +94,20 @@ class FlowComposer:
                 else:
                     values[position] = compose_vectors(self._read_fields(stored_key, path))
 
+    def flag_over_step(self, key: str, frames: Sequence[int], step: int) -> list[bool]:
+        """Return for which frames `compose_over_step` extrapolates nothing."""
+        shot = self._find_shot(frames[0])
+        distance = step if self._strides[key] > 0 else -step
+        return [step % self._gap == 0 and frame + distance in shot for frame in frames]
+
+    def flag_to_neighbours(self, key: str, frames: Sequence[int], flags: NDArray[np.bool_]) -> None:
+        """Adapt the `flags` of the stored flow to `compose_to_neighbours`, in place.
+
+        Composed flow is measured, but the zero flow of a repeated frame is not.
+        """
+        with_neighbour = flags[:-1] if self._strides[key] > 0 else flags[1:]
+        with_neighbour[:] = np.diff(frames) != 0
+
     def _compose_occlusion(
         self, key: str, path: Sequence[int], scale: float = 1
     ) -> NDArray[np.bool_]:

@@ -22,12 +22,14 @@ from vsodpipe import arrays
 from vsodpipe.arrays import Array
 from vsodpipe.errors import DataError, UsageError
 from vsodpipe.flows.records.record import FlowAtCuts
+from vsodpipe.flows.shot_ends import VideoFlow
 from vsodpipe.manifest import maps
 from vsodpipe.manifest.schema import Split
 from vsodpipe.models.recipe import FLOW_KEYS, Data
-from vsodpipe.provenance import flow_at_cuts, remedies
+from vsodpipe.provenance import flow_at_cuts, flow_status, remedies
 from vsodpipe.resolve.dataset import Dataset
 from vsodpipe.runtime.progress import Reporter
+from vsodpipe.store import view
 from vsodpipe.stream.transforms import clip_tensors
 
 Sample = dict[str, Any]
@@ -89,6 +91,9 @@ class ClipReader(Protocol):
         self, video: int, frames: Sequence[int], keys: Sequence[str], flow: str = "picture"
     ) -> clip_tensors.ClipTensors:
         """Return the frames of a clip as tensors (T, C, H, W)."""
+
+    def flag_measured(self, clip: Clip, key: str, flow: str) -> NDArray[np.bool_]:
+        """Return which frames of a clip have measured `key`, which is flow or flow_backward."""
 
 
 class Reader(ClipReader, Protocol):
@@ -166,6 +171,16 @@ class Reader(ClipReader, Protocol):
         """Return whether its flow crosses cuts, and which videos have any."""
         return FlowAtCuts()
 
+    def classify_flow(self, video: int, key: str, flow: str) -> VideoFlow:
+        """Return what is stored as `key`, flow or flow_backward, for each frame of a video."""
+
+    def flag_measured(self, clip: Clip, key: str, flow: str) -> NDArray[np.bool_]:
+        video, frames = clip
+        return self.classify_flow(video, key, flow).flag_measured(frames)
+
+    def read_times(self, video: int) -> NDArray[np.float64]:
+        """Return the seconds of a video's frames. Raises DataError if they are unknown."""
+
     def stored_size(self, video: int) -> tuple[int, int]:
         """Return the (height, width) at which a video is read."""
         return self.size(video)
@@ -187,7 +202,8 @@ class Reader(ClipReader, Protocol):
         Args:
             clips: The clips, with n frames in total.
             out: Key -> the array (n, ...) to fill, laid out as `describe_array` says. Frames
-                without a mask or a sparse map get zeros.
+                without a mask or a sparse map get zeros. Vectors at the end of a shot are
+                extrapolated; see `flows.shot_ends`.
             flow: The form of the flow, "picture" or "vectors".
             soft: Whether `gt` has grey levels 0..255 instead of 0 and 1.
             allocate: Returns temporary memory.
@@ -344,6 +360,8 @@ class FileReader(Reader):
     def __init__(self, dataset: Dataset) -> None:
         self._origin = dataset
         self.split = dataset.split
+        self._flows: dict[tuple[int, str, str], VideoFlow] = {}
+        self._times: dict[int, NDArray[np.float64]] = {}
 
     @property
     def origin(self) -> Dataset:
@@ -416,6 +434,25 @@ class FileReader(Reader):
         if not self.origin.is_stored:
             return flow_at_cuts.read_from_files(self.origin, self.split.flow)
         return flow_at_cuts.read_from_store(self.origin.store).select_videos(self.videos)
+
+    def classify_flow(self, video: int, key: str, flow: str) -> VideoFlow:
+        of_vectors = flow == "vectors"
+        if self.origin.is_stored:
+            return self._stored_flow.classify_video(video, key, of_vectors=of_vectors)
+        if (video, key, flow) not in self._flows:
+            self._flows[video, key, flow] = flow_status.classify_files(
+                self.origin, self.split.videos[video], key, of_vectors=of_vectors
+            )
+        return self._flows[video, key, flow]
+
+    @cached_property
+    def _stored_flow(self) -> flow_status.StoredFlow:
+        return flow_status.StoredFlow(view.select_frames(self.origin.store, self.split))
+
+    def read_times(self, video: int) -> NDArray[np.float64]:
+        if video not in self._times:
+            self._times[video] = self.origin.require_times(self.split.videos[video])
+        return self._times[video]
 
     @property
     def weight(self) -> float:

@@ -9,7 +9,7 @@ import math
 import os
 from collections.abc import Collection, Mapping, Sequence
 from contextlib import suppress
-from functools import cached_property
+from functools import cached_property, partial
 from typing import Any
 
 import numpy as np
@@ -21,10 +21,11 @@ from vsodpipe.datasets.masks.mask_decoding import MaskEncoding
 from vsodpipe.errors import DataError, RemoteError, UsageError
 from vsodpipe.flows.files import STEPS
 from vsodpipe.flows.records.record import FlowAtCuts
+from vsodpipe.flows.shot_ends import VideoFlow
 from vsodpipe.io import images
 from vsodpipe.manifest.schema import Split
 from vsodpipe.models.recipe import FLOW_KEYS, Data
-from vsodpipe.provenance import flow_at_cuts
+from vsodpipe.provenance import flow_at_cuts, flow_status
 from vsodpipe.provenance.records import source_list
 from vsodpipe.redaction import redact
 from vsodpipe.resolve.choice import needs_exact_store
@@ -54,6 +55,7 @@ class StoreReader(Reader):
         self.is_cached = bool(store.cache_bytes)
         self._whole_store = store.whole if isinstance(store, StoreView) else store
         self._split = store.split if isinstance(store, StoreView) else None
+        self._flow = flow_status.StoredFlow(store)
 
     @property
     def dataset(self) -> str:
@@ -131,6 +133,12 @@ class StoreReader(Reader):
     def read_flow_at_cuts(self) -> FlowAtCuts:
         return flow_at_cuts.read_from_store(self._whole_store).select_videos(self.videos)
 
+    def classify_flow(self, video: int, key: str, flow: str) -> VideoFlow:
+        return self._flow.classify_video(video, key, of_vectors=flow == "vectors")
+
+    def read_times(self, video: int) -> NDArray[np.float64]:
+        return self.store.require_times(video)
+
     def size(self, video: int) -> tuple[int, int]:
         return self.store.size(video)
 
@@ -173,6 +181,20 @@ class StoreReader(Reader):
             else:
                 stored = targets.get(self._get_array_name(key, flow), array)
                 _convert_into(stored, array)
+            if key in FLOW_KEYS and flow == "vectors":
+                self._extrapolate_vectors(clips, key, array)
+
+    def _extrapolate_vectors(self, clips: Sequence[Clip], key: str, fields: NDArray[Any]) -> None:
+        """Correct the stored vectors of the `clips` in place, at the ends of their shots."""
+        start = 0
+        for video, frames in clips:
+            self.classify_flow(video, key, "vectors").extrapolate_vectors(
+                frames, fields[start : start + len(frames)], partial(self._read_field, video, key)
+            )
+            start += len(frames)
+
+    def _read_field(self, video: int, key: str, frame: int) -> NDArray[np.float32]:
+        return np.multiply(self.store.read(video, frame, key), 1 / STEPS, dtype=np.float32)
 
     def _prepare_targets(
         self, rows: Rows, out: Mapping[str, NDArray[Any]], flow: str, allocate: Allocator
@@ -189,7 +211,9 @@ class StoreReader(Reader):
             if key == "gt" and name not in store.arrays:
                 array[...] = 0
                 continue
-            if key != "gt" and not is_sparse_key(key):  # frames may lack masks and sparse maps
+            # Frames may lack masks and sparse maps, and after `--tail none` the last vectors.
+            has_no_tail = name == "flow" and self._tail == "none"
+            if key != "gt" and not is_sparse_key(key) and not has_no_tail:
                 store.require(rows, name)
             frame_shape, dtype = store.frame_shape(name, int(rows[0]))
             shape = (len(rows), *frame_shape)
@@ -198,6 +222,10 @@ class StoreReader(Reader):
                 is_as_stored = False  # stored channels-last, but needed channels-first
             targets[name] = array.reshape(shape) if is_as_stored else allocate(shape, dtype)
         return targets
+
+    @cached_property
+    def _tail(self) -> str | None:
+        return (self.store.attributes["flow_vectors"]["record"] or {}).get("tail")
 
     def read_features(self, clip: Clip) -> NDArray[np.float16]:
         """Read the cached network features of a clip. Raises DataError if there are none."""

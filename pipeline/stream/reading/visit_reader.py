@@ -19,10 +19,13 @@ from itertools import pairwise
 from typing import Literal
 
 import cv2
+import numpy as np
 import torch
 from torch.utils.data import get_worker_info
 
 from vsodpipe.errors import UsageError
+from vsodpipe.models.recipe import FLOW_FLAGS
+from vsodpipe.store.schema import TIME
 from vsodpipe.stream.arguments import CANNOT_COMPOSE_IMAGES, VECTOR_KEYS
 from vsodpipe.stream.batching.batch import NO_AUGMENTATION, BatchBuilder, FlowSpan, find_zero_keys
 from vsodpipe.stream.batching.collate import Batch
@@ -146,8 +149,7 @@ class VisitReader:
         is_plain = purpose == "plain clip"
         if is_plain or spec.sample_transform is not None:
             # References are either not needed, or `read_samples` reads them separately.
-            inputs = tuple(key.removeprefix("ref_") for key in data.inputs)
-            data = replace(data, inputs=inputs, references=0)
+            data = replace(data, inputs=data.input_arrays, references=0)
         if is_plain:
             data = replace(data, sample="clip")
         if vectors:
@@ -197,6 +199,12 @@ class VisitReader:
             batch["frame_names"] = [builder.name_frames(sample) for sample in samples]
         return batch
 
+    def _read_times(self, samples: list[SampleFrames]) -> torch.Tensor:
+        """Return the seconds of the frames of the samples, (B, T)."""
+        readers = self._spec.readers
+        times = [readers[s.reader_index].read_times(s.video).take(s.frames) for s in samples]
+        return torch.from_numpy(np.stack(times))
+
     def _read_in_public_format(
         self, samples: list[SampleFrames], purpose: _Purpose, uint8: bool
     ) -> Batch:
@@ -216,8 +224,12 @@ class VisitReader:
             size = self._get_size(samples[0].reader_index, samples[0].video)
             vectors = self._get_builder(purpose, uint8=True, vectors=True).build(samples, size)
             tensors |= {key: vectors[VECTOR_KEYS[key]] for key in self._spec.vector_keys}
+            for flag in FLOW_FLAGS.keys() & vectors.keys():
+                batch[flag] &= vectors[flag]
             if "occlusion" in tensors:
                 tensors["occlusion"] = vectors["occlusion"].to(tensors["occlusion"].dtype)
+        if self._spec.has_times:
+            tensors[TIME] = self._read_times(samples).view_as(batch["valid"])
         sizes = batch.pop("size")
         return {
             **tensors,

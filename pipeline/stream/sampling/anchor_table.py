@@ -160,9 +160,9 @@ class AnchorTable:
             anchor = self.describe_anchor(visit.anchor, visit.epoch)
             frames = self._parse_clip(sampler(anchor, rng()), anchor, dataset, video)
         valid = self._flag_valid(dataset, video, frames)
-        if not self._has_user_sampler:  # built-in samplers repeat a frame only to pad a short shot
-            distinct = len(set(frames))
-            valid = valid[:distinct] + (False,) * (len(frames) - distinct)
+        # built-in samplers repeat a frame only to pad a short shot
+        padding = 0 if self._has_user_sampler else len(frames) - len(set(frames))
+        valid = valid[: len(frames) - padding] + (False,) * padding
         references: tuple[int, ...] = ()
         if self._data.references:
             shot = self._find_shot(dataset, video, frame)
@@ -178,6 +178,7 @@ class AnchorTable:
             valid=valid,
             references=references,
             rng=rng,
+            padding=padding,
         )
 
     def describe_clip(self, dataset: int, video: int, frames: tuple[int, ...]) -> SampleFrames:

@@ -58,6 +58,8 @@ class SampleFrames(NamedTuple):
     references: tuple[int, ...]
     rng: LazyGenerator
     """Random generator for the augmentation."""
+    padding: int = 0
+    """How many of the last `frames` only fill the clip of a short shot."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -43,8 +43,8 @@ class Findings:
             )
         if self.reorders_frames and has_frame_index:
             parts.append(
-                "reorders the frames of a clip, but frame_index and frame_names keep their order. "
-                "Choose the order in clip_sampler."
+                "reorders the frames of a clip, but frame_index and frame_names keep their order, "
+                "as do flow_valid and time. Choose the order in clip_sampler."
             )
         if self.obstacle and not parts:
             return (

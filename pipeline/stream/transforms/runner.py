@@ -3,7 +3,8 @@
 The transform gets only the image-like keys, such as `img`, `flow` and `gt`. If it drops or reorders
 frames of a clip, the per-frame entries `valid`, `has_KEY` and `frame_index` must follow. To find
 out which frames remain, they are *traced*: the transform runs again with the same random numbers,
-on masks that encode these entries. The first samples are also checked; see `probe.py`.
+on masks that encode these entries. `flow_valid` and `time` follow too; see `FrameTracer`. The first
+samples are also checked; see `probe.py`.
 
 The calls nest: `run_all` > `transform_batch` > `_transform_sample` > `_call_and_update_valid` >
 `_call_transform`. `valid` says which frames count in the loss, `has_KEY` which have the map KEY,
@@ -32,8 +33,10 @@ from vsodpipe.stream.reading.readers import Allocator, get_presence_key
 from vsodpipe.stream.transforms import isolation
 from vsodpipe.stream.transforms.clip_tensors import MASKS
 from vsodpipe.stream.transforms.kept_frames import (
+    FrameTracer,
     count_kept_frames,
     flag_nonempty,
+    list_frame_values,
     list_kept_names,
     may_be_reordered,
 )
@@ -77,6 +80,7 @@ class TransformRunner:
         self._normalize_flow = normalize_flow
         self._label_keys = [key for key, array in maps.items() if array.role.name == "labels"]
         self._message = _WARNING
+        self._tracer = FrameTracer()
         # Both checks are off until `start_checks`.
         self._first_batch = Once(has_happened=True)
         self._value_check = ValueCheck((), (), self._message)
@@ -220,7 +224,9 @@ class TransformRunner:
         }
         has_mixed_flags = any(flag.any() and not flag.all() for flag in map_flags.values())
         checked_keys = self._value_check.choose_keys(sample)
-        may_replay = has_mixed_flags or checked_keys or "frame_names" in batch
+        values = {k: batch[k][position] for k in list_frame_values(batch) if self._has_clips}
+        has_mixed_values = any(len(set(value.tolist())) > 1 for value in values.values())
+        may_replay = has_mixed_flags or has_mixed_values or checked_keys or "frame_names" in batch
         rng_state = RandomState.capture() if may_replay else None
         # the transform may work in place
         before = {key: value.clone() for key, value in sample.items()} if checked_keys else {}
@@ -234,11 +240,14 @@ class TransformRunner:
         tracing_state = rng_state if has_mixed_flags else None
         result |= self._update_map_flags(transform, sample, result, map_flags, tracing_state)
         if "frame_names" in batch and rng_state is not None:
-            indices = batch["frame_index"][position]
-            result["frame_index"] = self._update_frame_index(
-                transform, sample, indices, len(result["valid"]), rng_state
-            )
-        return result
+            values["frame_index"] = batch["frame_index"][position]
+            kept = self._trace_positions(transform, sample, len(result["valid"]), rng_state)
+        elif has_mixed_values:
+            replay = partial(self._replay_on_copy, transform, rng_state)
+            kept = self._tracer.find_positions(transform, replay, sample, len(result["valid"]))
+        elif values:
+            kept = torch.zeros(len(result["valid"]), dtype=torch.int64)
+        return result | {key: value[kept] for key, value in values.items() if key not in result}
 
     def _replay_on_copy(
         self, transform: Transform, rng_state: RandomState | None, sample: Mapping[str, Tensor]
@@ -254,27 +263,27 @@ class TransformRunner:
                 result = typed_call.call_with_types(duplicate, sample, types, self._create_state())
         return _remove_types(result)
 
-    def _update_frame_index(
+    def _trace_positions(
         self,
         transform: Transform,
         sample: dict[str, Tensor],
-        indices: Tensor,
         frame_count: int,
         rng_state: RandomState,
     ) -> Tensor:
-        """Return the elements of `indices` for the `frame_count` frames that the transform kept.
+        """Return the position in `sample` of the `frame_count` frames that the transform kept.
 
         A trace carries only one bit per frame, so the frames' positions are traced bit by bit.
         """
-        if frame_count == len(indices):
-            return indices
+        length = len(next(iter(sample.values())))
+        if frame_count == length:
+            return torch.arange(length)
         positions = torch.zeros(frame_count, dtype=torch.int64)
-        for bit in range((len(indices) - 1).bit_length()):
-            has_bit = (torch.arange(len(indices)) >> bit) & 1
+        for bit in range((length - 1).bit_length()):
+            has_bit = (torch.arange(length) >> bit) & 1
             with keep_random_state():
                 rng_state.restore()
                 positions += self._trace_flags(transform, sample, has_bit, frame_count) * 2**bit
-        return indices[positions]
+        return positions
 
     def _is_image(self, key: str, value: Tensor, original: Tensor | None) -> bool:
         """Return whether a uint8 result is an image, to be divided by 255, and not a mask.

@@ -14,11 +14,14 @@ from dataclasses import dataclass, field
 from functools import cached_property
 from typing import Any
 
+import numpy as np
+
 from vsodpipe.arrays import SOFT_MASKS, VECTOR_ARRAYS, Array, get_array, get_file_array, sort_names
 from vsodpipe.datasets import array_files, given_flow
 from vsodpipe.datasets.masks.mask_options import MaskReading
 from vsodpipe.errors import DataError
 from vsodpipe.flows.records.record import FlowAtCuts
+from vsodpipe.flows.shot_ends import FlowRule, Status, VideoFlow
 from vsodpipe.io import derived
 from vsodpipe.io.derived import Record
 from vsodpipe.io.fingerprints import compute_fingerprints
@@ -28,7 +31,7 @@ from vsodpipe.pack.source import BadVideo, ListContext, Listing, Provenance, Sou
 from vsodpipe.pack.sources.dataset.file_rows import plan_file_rows
 from vsodpipe.pack.sources.kept_out import keep_out
 from vsodpipe.pack.writer.rows import ReadContext, RowReader
-from vsodpipe.provenance import flow_at_cuts
+from vsodpipe.provenance import flow_at_cuts, flow_status
 from vsodpipe.provenance.records.removed_videos import RemovedVideo
 from vsodpipe.provenance.records.store_record import ORIGIN
 from vsodpipe.provenance.source_checksums import FrameFile
@@ -46,6 +49,7 @@ from vsodpipe.runtime.cluster import split_tasks
 from vsodpipe.runtime.cores import THREAD_BYTES_PER_PIXEL, choose_threads
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.store import schema
+from vsodpipe.store.frame_facts import FrameFacts, encode_statuses, encode_times
 from vsodpipe.store.reader import Store
 from vsodpipe.store.settings import PackSettings, Size
 
@@ -68,6 +72,7 @@ class FileVideo:
     """Kind of file, such as `img` -> the fingerprint of the video's files of that kind."""
     shared: Mapping[str, str]
     """The inputs that all videos share: the mask encoding and the fingerprint of the flow."""
+    facts: FrameFacts = FrameFacts()
 
     @property
     def count(self) -> int:
@@ -131,12 +136,36 @@ class FileSource:
             names = tuple(frame.name for frame in video.frames)
             files = self.list_files(video.name)
             present = {array: [url is not None for url in urls] for array, urls in files.items()}
+            facts = self._collect_facts(video, present)
             videos.append(
                 FileVideo(
-                    video.name, video.size, video.cuts, names, present, inputs[video.name], shared
+                    video.name,
+                    video.size,
+                    video.cuts,
+                    names,
+                    present,
+                    inputs[video.name],
+                    shared,
+                    facts,
                 )
             )
         return videos
+
+    def _collect_facts(self, video: Video, arrays: Collection[str]) -> FrameFacts:
+        """Return the times of a video, and the status of its flow unless the store can tell it."""
+        keys = {get_array(name).key for name in arrays}.intersection(VECTOR_ARRAYS)
+        statuses = {}
+        if self._needs_status:
+            statuses = {key: self._classify_flow(video, key).statuses for key in keys}
+        times = encode_times(self.listed.read_times(video))
+        return FrameFacts(times, encode_statuses(statuses, len(video.frames)))
+
+    @cached_property
+    def _needs_status(self) -> bool:
+        return flow_status.needs_table(self.listed)
+
+    def _classify_flow(self, video: Video, key: str) -> VideoFlow:
+        return flow_status.classify_files(self.listed, video, key, of_vectors=bool(self._vectors))
 
     @property
     def _shared_inputs(self) -> dict[str, str]:
@@ -205,8 +234,11 @@ class FileSource:
         if vectors := self._vectors:
             for array, paths in vectors.locate_files(name, [f.name for f in frames]).items():
                 files[array] = [*paths]
-            if vectors.record.get("tail") == "none" and frames[-1] is video.frames[-1]:
-                files["flow"][-1] = None  # with `--tail none`, the last frame has no flow
+            if vectors.record.get("tail") == "none":  # then the last frames have no flow
+                rule = FlowRule.from_record(vectors.record, "flow", stops_at_cuts=False)
+                statuses = rule.classify_frames(len(video.frames), cuts=())[start:stop]
+                for position in np.flatnonzero(statuses != Status.MEASURED):
+                    files["flow"][position] = None
         return {array: urls for array, urls in files.items() if any(urls)}
 
     def _fingerprint_files(self) -> dict[str, dict[str, str]]:
@@ -271,7 +303,9 @@ class FileSource:
 
     def _make_comparison_key(self, videos: Sequence[FileVideo]) -> list[object]:
         """Return a value that is equal for two lists of videos if they give the same store."""
-        return [collect_input_hashes(videos), [video.cuts or () for video in videos]]
+        # With `--map flow`, the stored status is that of the other flow.
+        facts = [video.facts if self.with_flow else video.facts.times for video in videos]
+        return [collect_input_hashes(videos), [video.cuts or () for video in videos], facts]
 
     def _find_bad_videos(
         self,
@@ -430,6 +464,7 @@ def load_file_videos(store: Store) -> list[FileVideo]:
             present={array: flags for array, flags in present.items() if any(flags)},
             inputs={key: record.inputs[f"{name}/{key}"] for key in keys},
             shared=shared,
+            facts=FrameFacts.from_store(store, number),
         )
         videos.append(video)
     return videos

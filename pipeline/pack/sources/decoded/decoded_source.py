@@ -148,6 +148,8 @@ class DecodedSource:
             checks.check_reused_names(videos, context.stored, context.reporter)
             checks.report_changes(videos, context.stored, context.reporter)
             checks.warn_of_gaps(videos, context.stored, self._by_url, context.reporter)
+            if self.settings.engine is not None:
+                checks.report_uneven_steps(videos, context.stored, self.settings, context.reporter)
             stored_contents = {video.frames.content for video in context.stored}
             new_urls = {v.url for v in videos if v.frames.content not in stored_contents}
             warn_of_conversion((v for v in self.videos if v.url in new_urls), context.reporter)
@@ -277,7 +279,8 @@ class DecodedSource:
             if stored_video and stored_video.stamp == video.stamp:
                 stored_labels = stored_video.labels
             may_have_new_labels = video.masks or video.frames or self.masks.mask_arguments
-            if last_scan and not may_have_new_labels and last_scan.labels == stored_labels:
+            is_complete = last_scan and last_scan.frames.times and not may_have_new_labels
+            if last_scan and is_complete and last_scan.labels == stored_labels:
                 reused_scans[video.url] = replace(last_scan, name=video.name, pattern=video.pattern)
                 continue
             if last_scan is None and scans:  # the worker reads the stamp, and compares again

@@ -6,21 +6,24 @@ journal of the store, so that an interrupted job does not decode the videos agai
 
 import json
 import math
-from bisect import bisect_left
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import partial
 from typing import NamedTuple
 
+import numpy as np
+from numpy.typing import NDArray
+
 from vsodpipe.datasets.discovery import locations
 from vsodpipe.datasets.discovery.found import FoundVideo
 from vsodpipe.errors import DataError, UsageError
 from vsodpipe.flows import shots
 from vsodpipe.io import images
+from vsodpipe.io import video as video_files
 from vsodpipe.io.fingerprints import compute_fingerprints
 from vsodpipe.io.video import Location, video_index
-from vsodpipe.io.video.recording import count_dropped_frames
+from vsodpipe.io.video.recording import count_dropped_frames, measure_times
 from vsodpipe.manifest import inheritance
 from vsodpipe.pack.source import BadVideo
 from vsodpipe.pack.sources.decoded import label_reading, mask_matching
@@ -33,6 +36,7 @@ from vsodpipe.provenance.records.scanned import (
     ScannedVideo,
     compress,
     compress_numbers,
+    compress_times,
     decompress,
 )
 from vsodpipe.provenance.records.store_record import DecodeSettings
@@ -92,6 +96,12 @@ class Scanner:
         stamp = source.stamp or locations.read_stamp(source.url)
         if last_scan is not None and last_scan.stamp == stamp and has_same_files(last_scan, source):
             frames = last_scan.frames
+            if frames.files:
+                frames = add_recorded_times(frames)
+            elif not frames.times:  # an earlier version has scanned it
+                location = locations.locate_file(source.url, stamp)
+                times = [time for time, _ in video_files.decode_lazily(location, None)]
+                frames = add_times(frames, video_index.order_times(times))
         elif source.frames:
             frames = index_frame_folder(source, self.settings)
         else:
@@ -158,7 +168,18 @@ def _index_video_file(location: Location, settings: DecodeSettings) -> Frames:
     index = video_index.index_video(location, shots.THUMBNAIL, MAX_VIDEO_FRAMES)
     numbers = settings.select_frames(index.times, str(location))
     frames = describe_frames(hash_file(location), index, numbers)
-    return replace(frames, dropped=count_dropped_frames(index.times))
+    return replace(add_times(frames, index.times), dropped=count_dropped_frames(index.times))
+
+
+def add_times(frames: Frames, timestamps: Sequence[float] | NDArray[np.float64]) -> Frames:
+    """Return `frames` with their times, given the timestamps of all frames of their recording."""
+    return replace(frames, times=compress_times(measure_times(timestamps, frames.list_numbers())))
+
+
+def add_recorded_times(frames: Frames) -> Frames:
+    """Return the `frames` of a folder with the times that `import` or `unpack` has left there."""
+    times = inheritance.find_times([file for _, file in decompress(frames.files)])
+    return replace(frames, times=compress_times(times) if times else "")
 
 
 def index_frame_folder(source: FoundVideo, settings: DecodeSettings) -> Frames:
@@ -184,7 +205,7 @@ def index_frame_folder(source: FoundVideo, settings: DecodeSettings) -> Frames:
     extent = record.find_extent([frame.img.stem for frame in source.frames])
     kept = inheritance.FolderRecord(selections=record.selections, ends=record.ends, extent=extent)
     scanned = describe_frames(content, index, numbers, gaps)
-    return replace(scanned, files=compress(files), record=kept.dump())
+    return add_recorded_times(replace(scanned, files=compress(files), record=kept.dump()))
 
 
 def describe_frames(
@@ -195,17 +216,17 @@ def describe_frames(
 ) -> Frames:
     """Return the record of the frames to store, which have these `numbers` in the whole video.
 
-    Each cut, whether detected or among `known_cuts`, moves to the next stored frame.
+    `known_cuts` count like the detected ones.
     """
     # cuts are found among all frames: with a stride, every change would look like one
-    cuts = {bisect_left(numbers, cut) for cut in (*shots.find_cuts(index.changes), *known_cuts)}
+    cuts = (*shots.find_cuts(index.changes), *known_cuts)
     return Frames(
         content=content_hash,
         size=index.size,
         count=len(numbers),
         total=len(index.times),
         numbers=compress_numbers(numbers),
-        cuts=tuple(sorted(cuts - {0, len(numbers)})),  # only those between two stored frames
+        cuts=shots.move_cuts(cuts, numbers),
         seek_points=tuple(index.seek_points),
         distortion=index.distortion,
     )

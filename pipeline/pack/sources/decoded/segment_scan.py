@@ -16,6 +16,7 @@ from vsodpipe.datasets.naming import frame_names
 from vsodpipe.datasets.segments import Segment, SegmentRow
 from vsodpipe.errors import DataError, UsageError
 from vsodpipe.flows import shots
+from vsodpipe.io.video import Location
 from vsodpipe.io.video.recording import InexactPacketsError, Recording, count_dropped_frames
 from vsodpipe.pack.source import BadVideo
 from vsodpipe.pack.sources.decoded import scan
@@ -83,6 +84,12 @@ class RecordingScanner:
             for segment, frames in stored_frames.items()
             if frames.has_nearest_bounds or not (segment and segment.is_timed)
         }
+        if source.frames:
+            frames_of = {key: scan.add_recorded_times(frames) for key, frames in frames_of.items()}
+        elif not all(frames.times for frames in frames_of.values()):  # of an earlier version
+            location = locations.locate_file(source.url, stamp)
+            times = self._read_times(location, max(frames.total for frames in frames_of.values()))
+            frames_of = {key: scan.add_times(frames, times) for key, frames in frames_of.items()}
         locator = RowLocator(self.skip_bad)
         if new_rows := [row for row in rows if row.segment not in frames_of]:
             if source.frames:
@@ -115,6 +122,13 @@ class RecordingScanner:
             advance()
         return RecordingScan(videos, locator.notes, None, locator.bad_rows, moved)
 
+    def _read_times(self, location: Location, length: int) -> NDArray[np.float64]:
+        """Return the times of a recording that is known to have `length` frames."""
+        recording = Recording(location, shots.THUMBNAIL, MAX_RECORDING_FRAMES)
+        if len(recording.times) != length:  # its packets do not tell its frames
+            recording = Recording(location, shots.THUMBNAIL, MAX_RECORDING_FRAMES, may_seek=False)
+        return recording.times
+
     def _index_file(
         self,
         source: FoundVideo,
@@ -144,7 +158,7 @@ class RecordingScanner:
             frames = scan.describe_frames(
                 content, index, self.settings.select_frames(index.times, source.url)
             )
-            frames = _place_in_recording(frames, span, len(times))
+            frames = scan.add_times(_place_in_recording(frames, span, len(times)), times)
             yield segment, replace(frames, dropped=dropped, has_nearest_bounds=segment.is_timed)
 
     def _index_folder(

@@ -11,6 +11,7 @@ import pickle
 import threading
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
+from itertools import islice
 from numbers import Integral
 from typing import Any, NamedTuple, Self
 
@@ -27,6 +28,7 @@ from vsodpipe.errors import DataError, UsageError, VsodpipeError
 from vsodpipe.io.files import summarise_error
 from vsodpipe.io.image_arrays import RANGE_TOLERANCE, loses_contrast, to_array, to_rgb
 from vsodpipe.io.images import natural_key
+from vsodpipe.store.schema import TIME
 from vsodpipe.store.settings import Size
 
 Videos = Mapping[str, Mapping[str, Any]]
@@ -76,10 +78,10 @@ def parse_key(video: str, key: object) -> Array:
     name, _, role = str(key).partition(":")
     if not arrays.is_own_key(name) or role not in arrays.OWN_ROLES:
         raise UsageError(
-            f"video {video}, key {key!r}: expected one of {', '.join(BUILT_IN_KEYS)}, or a map of "
-            f"your own as in 'edge:mask', with one of the roles {', '.join(arrays.OWN_ROLES)}. "
-            "A store holds only images and maps: keep captions or actions in a table beside it, "
-            "and look them up as table[sample['video']][int(sample['frame'])]."
+            f"video {video}, key {key!r}: expected one of {', '.join(BUILT_IN_KEYS)}, {TIME}, "
+            f"or a map of your own as in 'edge:mask', with one of the roles "
+            f"{', '.join(arrays.OWN_ROLES)}. A store has no captions or actions: keep them in a "
+            f"table beside it, and look them up by the key {TIME}, in seconds."
         )
     return arrays.get_array(arrays.name_own_map(name, role))
 
@@ -117,6 +119,43 @@ class Column:
     def is_read_once(self) -> bool:
         return is_read_once(self._look_up())
 
+    @property
+    def is_from_pairs(self) -> bool:
+        """Whether it is the result of `optical_flow`, which has one item less than its frames."""
+        return isinstance(self._look_up(), given_flow.PairFlows)
+
+    def read_times(self, length: int) -> NDArray[np.float64] | None:
+        """Return the key `time` of the column's video, which has `length` frames; None without it.
+
+        Raises DataError unless it has an ascending number for each frame.
+        """
+        prefix = f"video {self.video}, key {TIME}"
+        with _user_code_lock:
+            if TIME not in (video := self.videos[self.video]).keys():
+                return None
+            try:
+                value = video[TIME]
+                if is_read_once(value):
+                    value = list(islice(value, length + 1))
+                times = np.asarray(value.tolist() if hasattr(value, "detach") else value)
+            except Exception as error:  # the user's reader may raise anything
+                raise DataError(f"{prefix}: cannot be read ({summarise_error(error)}).") from error
+        if times.shape != (length,) or times.dtype.kind not in "iuf":
+            remedy = f" For a map, name its role, as in '{TIME}:float'." * (times.ndim > 2)
+            raise DataError(
+                f"{prefix}: expected the seconds of each frame, as numbers of shape ({length},), "
+                f"got {times.dtype} {times.shape}.{remedy}"
+            )
+        times = times.astype(np.float64)
+        is_wrong = ~np.isfinite(times) | (np.diff(times, prepend=times[0]) < 0)
+        if is_wrong.any():
+            frame = int(is_wrong.argmax())
+            raise DataError(
+                f"{prefix}, frame {frame}: expected finite seconds in ascending order, got "
+                f"{times[frame]:g}."
+            )
+        return times
+
     def describe(self, frame: int | None = None) -> str:
         """Return the start of an error message about the column, or about one of its frames."""
         suffix = "" if frame is None else f", frame {frame}"
@@ -126,7 +165,7 @@ class Column:
         """Return the column for a video of `length` frames.
 
         Given flow may have one item less, as from `optical_flow`. The frame at which no vectors
-        start then reuses those of its neighbour, as in `given_flow.complete_files`.
+        start then reuses those of its neighbour; see `given_flow.locate_flow`.
         """
         if self.key not in given_flow.KEYS:
             return self
@@ -171,9 +210,8 @@ class Column:
         value = self._look_up()
         indices = self._index_sparse_frames(value) if is_mapping(value) else {}
         if self.lacks_end:
-            count = self._count_frames(value)
-            shift = int(self.key == "flow_backward")
-            indices = {number: min(max(number - shift, 0), count - 1) for number in numbers}
+            length = self._count_frames(value) + 1
+            indices = {n: given_flow.locate_flow(self.key, n, length) for n in numbers}
         # A lazy reader may reuse its buffer, so always copy. For NumPy, None is "only if needed".
         copy = None if _is_in_memory(value) else True
         block_length = _choose_block_length(value)

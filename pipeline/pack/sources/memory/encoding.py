@@ -39,8 +39,6 @@ ENGINE_BLOCK_PIXELS = 2**25
 """The same if an engine computes flow, which starts anew for each block: 100 MB of frames."""
 CLUSTER_BLOCKS = 8
 """Blocks whose flow the workers of a cluster compute at once."""
-_CUT_CONTEXT = 3
-"""Frames on either side of a change that decide whether it is a cut."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -93,14 +91,15 @@ class VideoEncoder:
             first = 0  # the number of `held[0]`
             pixels = ENGINE_BLOCK_PIXELS if has_engine else BLOCK_PIXELS
             for start, stop in self._plan_blocks(size, pixels):
-                held += islice(images, stop + _CUT_CONTEXT * has_engine - first - len(held))
+                held += islice(images, stop + shots.CUT_CONTEXT * has_engine - first - len(held))
                 length = first + len(held)
                 if start >= (stop := min(stop, length)):
                     return
-                earliest = max(0, (start - 1) * stride - _CUT_CONTEXT)
+                earliest = max(0, (start - 1) * stride - shots.CUT_CONTEXT)
                 near_cuts = shots.find_cuts(changes[earliest:]) if has_engine else ()
-                positions = {math.ceil((earliest + cut) / stride) for cut in near_cuts}
-                cuts = sorted(cut for cut in positions if start <= cut <= min(stop, length - 1))
+                numbers = range(0, length * stride, stride)
+                moved_cuts = shots.move_cuts((earliest + cut for cut in near_cuts), numbers)
+                cuts = [cut for cut in moved_cuts if start <= cut <= stop]
                 parts = plan_shots(cuts, length, start, stop, arrays)
                 begin, end = start - parts[0].has_previous, stop + parts[-1].has_next
                 yield _HeldImages(arrays, parts, held[begin - first : end - first])

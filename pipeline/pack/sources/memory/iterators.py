@@ -26,9 +26,11 @@ from vsodpipe.pack.sources.memory.columns import (
     Column,
     Videos,
     is_mapping,
+    is_read_once,
     list_video_names,
 )
 from vsodpipe.pack.sources.memory.scan import collect_columns
+from vsodpipe.store.schema import TIME
 from vsodpipe.store.settings import MAX_VIDEO_FRAMES, check_video_count
 
 NamedVideos = Iterable[tuple[str, Mapping[str, Any]]]
@@ -77,7 +79,10 @@ class GivenVideos:
     def is_read_once(self, name: str) -> bool:
         if self.is_iterator:
             return True
-        return any(column.is_read_once for column in collect_columns(self.mapping, name).values())
+        columns = collect_columns(self.mapping, name).values()
+        video = self.mapping[name]
+        has_time_iterator = TIME in video.keys() and is_read_once(video[TIME])
+        return has_time_iterator or any(column.is_read_once for column in columns)
 
     def find_given_flow(self) -> str | None:
         """Return the name of the first video if it has the key `flow`. This draws that video."""

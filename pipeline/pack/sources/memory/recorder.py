@@ -44,6 +44,7 @@ from vsodpipe.runtime.cluster import Cluster
 from vsodpipe.runtime.progress import UNKNOWN_TOTAL, Reporter
 from vsodpipe.runtime.signals import ignore_ctrl_c
 from vsodpipe.store.reader import Store
+from vsodpipe.store.schema import TIME
 from vsodpipe.store.settings import Size
 
 
@@ -91,7 +92,7 @@ class Recorder:
         def list_columns(name: str, video: Any) -> dict[str, Column]:
             columns = replace(source, videos={name: video}).list_columns(name)
             if old := stored.get(clean_name(name)):
-                check_kept_arrays(old, columns)
+                check_kept_arrays(old, columns, has_times=TIME in video.keys())
             arrays = scan.assign_columns(columns, source.settings)
             for staying in staying_by_arrays.values():
                 # An iterator may still replace the stored video, but cannot take a key from it.
@@ -183,7 +184,8 @@ class Recorder:
             self._return_to_start()
             with suppress(VsodpipeError, OSError):  # then no video counts as stored
                 for old in () if is_rebuilt else load_memory_videos(Store(self._url)):
-                    if old.name in videos and videos[old.name].hashes.items() <= old.hashes.items():
+                    new = videos.get(old.name)
+                    if new and new.hashes.items() <= old.hashes.items() and new.facts == old.facts:
                         del videos[old.name]
             if not videos:
                 return ""

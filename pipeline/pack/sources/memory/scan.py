@@ -5,7 +5,6 @@ what one video has under one key, such as `gt`.
 """
 
 import hashlib
-from bisect import bisect_left
 from collections import deque
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
@@ -18,7 +17,7 @@ from numpy.typing import NDArray
 from vsodpipe.datasets import given_flow
 from vsodpipe.datasets.left_out import ArrayCount
 from vsodpipe.errors import DataError, UsageError
-from vsodpipe.flows import Image, shots
+from vsodpipe.flows import Image, shot_ends, shots
 from vsodpipe.io import images
 from vsodpipe.io.video.thumbnails import Change
 from vsodpipe.pack.sources.decoded.naming import clean_name
@@ -34,6 +33,8 @@ from vsodpipe.pack.sources.memory.columns import (
 from vsodpipe.pack.writer.rows import StoredRows
 from vsodpipe.provenance.records.store_record import MemorySettings
 from vsodpipe.store import shards
+from vsodpipe.store.frame_facts import FrameFacts, encode_ends, encode_times
+from vsodpipe.store.schema import TIME
 from vsodpipe.store.settings import MAX_VIDEO_FRAMES, PackSettings, Size
 
 ABSENT = -1
@@ -65,6 +66,7 @@ class MemoryVideo:
     """The hash of the content of each array."""
     present: Mapping[str, NDArray[np.bool_]] = field(compare=False)
     """For each array, which stored frames have it."""
+    facts: FrameFacts = FrameFacts()
     columns: Mapping[str, ScannedColumn] = field(default_factory=dict, compare=False)
     """The column from which each array is made; empty if only the store has the video."""
     stored_masks: StoredRows | None = field(default=None, compare=False)
@@ -138,7 +140,11 @@ def collect_columns(
     keys.sort(key=lambda key: key != "ignore")
     columns: dict[str, Column] = {}
     for key in keys:
+        if key == TIME:  # it has no pixels; see `Column.read_times`
+            continue
         array = parse_key(name, key)
+        if array.key == TIME and TIME in keys:
+            raise UsageError(f"video {name}, key {key}: would hide the key {TIME}. Rename the map.")
         void = columns.get("ignore") if key in ("gt", "object_ids") else None
         columns[array.name] = Column(videos, name, key, array, shared_blocks, void)
     return columns
@@ -202,24 +208,30 @@ def scan_video(
     numbers = range(0, len(changes) + 1, stride)
     _check_length(image_column, length := length or numbers.stop)
     scanned_columns = {"img": ScannedColumn(image_column, np.array(checksums, np.int64))}
-    # Each cut moves to the next stored frame, if there is one.
-    positions = {bisect_left(numbers, cut) for cut in shots.find_cuts(changes)}
-    cuts = tuple(sorted(positions - {len(numbers)}))
+    cuts = shots.move_cuts(shots.find_cuts(changes), numbers)
 
     others = {name: column for name, column in columns.items() if name != "img"}
     counts = []
     void_ids: list[bool] = []
+    complete_keys: set[str] = set()
+    end_statuses: dict[str, int] = {}
     for name in sorted(others, key=lambda name: name == "object_ids"):  # which may stand in for gt
         column = others[name]
         given_numbers: Sequence[int] = range(length)
         if column.is_read_once:
-            frames = islice(_drain_column(column, length, size), 0, None, stride)
+            frames = islice(_drain_column(column, length, size, complete_keys), 0, None, stride)
         else:
             column = column.fit_length(length)
             given_numbers = column.list_frames(length)
+            if not column.lacks_end:
+                complete_keys.add(name)
             frames = _read_column(column, given_numbers, numbers, size)
         if name == "object_ids" and column.void is None:
             frames = _record_void_id(frames, void_ids)
+        end_frames: dict[int, Any] = {}
+        if column.array.is_vectors:
+            end_frames = dict.fromkeys(shot_ends.list_end_frames(name, len(numbers), cuts))
+            frames = _record_frames(frames, end_frames)
         checksums = []
         frames = _record_checksums(frames, checksums)
         if sink is not None and any(number in numbers for number in given_numbers):
@@ -229,6 +241,8 @@ def scan_video(
                 sink.repeat_first(name)
                 checksums[:0] = checksums[:1]
         deque(frames, maxlen=0)
+        if end_frames and name in complete_keys:
+            end_statuses[name] = shot_ends.classify_supplied_end(*end_frames.values())
         if stored_count := len(checksums) - checksums.count(ABSENT):
             scanned_columns[name] = ScannedColumn(column, np.array(checksums, np.int64))
         if column.array.origin != "engine":
@@ -236,6 +250,11 @@ def scan_video(
             counts.append(ArrayCount(column.video, key, len(given_numbers), stored_count))
 
     sources = assign_columns(scanned_columns, settings)
+    times = image_column.read_times(length)
+    facts = FrameFacts(
+        encode_times(None if times is None else times[numbers]),
+        encode_ends(end_statuses, len(numbers)),
+    )
     by_array = {array: scanned_columns[name] for array, name in sources.items()}
     return MemoryVideo(
         name=clean_name(image_column.video),
@@ -244,6 +263,7 @@ def scan_video(
         cuts=cuts,
         hashes={array: _hash_column(column, cuts) for array, column in by_array.items()},
         present={array: column.checksums != ABSENT for array, column in by_array.items()},
+        facts=facts,
         columns=by_array,
         counts=counts,
         may_have_void=any(void_ids),
@@ -286,26 +306,44 @@ def _read_column(
     return (next(frames) if number in present else None for number in numbers)
 
 
-def _drain_column(column: Column, length: int, size: Size) -> Iterator[NDArray[Any]]:
+def _drain_column(
+    column: Column, length: int, size: Size, complete_keys: set[str]
+) -> Iterator[NDArray[Any]]:
     """Yield the `length` frames of an iterator; see `Column.fit_length` for flow with one less.
 
     Only the end shows whether backward flow lacks its first frame, so the caller completes that.
+    If the iterator has an item for each frame, its key is added to `complete_keys`.
     """
     count = 0
+    is_from_pairs = column.is_from_pairs
     for count, frame in enumerate(column.drain_frames(size, length), 1):
+        if count == length and is_from_pairs:
+            raise DataError(
+                f"{column.describe()}: optical_flow has read more frames than the {length} of img, "
+                "so frames would get the flow of others. An iterator loses each frame that "
+                "next() takes: call read_frames again, or pass engine in place of the key flow."
+            )
         if count > length:
             raise column.make_length_error(length, "more")
         yield frame
-    if count < length:
-        if column.key not in given_flow.KEYS or not 0 < count == length - 1:
-            raise column.make_length_error(length, count)
-        if column.key != "flow_backward":
-            yield frame
+    if count == length:
+        complete_keys.add(column.key)
+    elif column.key not in given_flow.KEYS or not 0 < count == length - 1:
+        raise column.make_length_error(length, count)
+    elif column.key != "flow_backward":
+        yield frame
 
 
 def _record_checksums(frames: Iterable[Any], checksums: list[int]) -> Iterator[Any]:
     for frame in frames:
         checksums.append(ABSENT if frame is None else shards.crc32c(frame))
+        yield frame
+
+
+def _record_frames(frames: Iterable[Any], wanted: dict[int, Any]) -> Iterator[Any]:
+    for position, frame in enumerate(frames):
+        if position in wanted:
+            wanted[position] = frame
         yield frame
 
 

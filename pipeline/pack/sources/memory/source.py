@@ -34,6 +34,7 @@ from vsodpipe.provenance.records.store_record import MemorySettings
 from vsodpipe.runtime.cluster import Cluster
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.store import schema
+from vsodpipe.store.frame_facts import FrameFacts
 from vsodpipe.store.reader import Store
 from vsodpipe.store.settings import MAX_VIDEO_FRAMES, Size, check_frame_count, check_video_count
 
@@ -94,7 +95,8 @@ class MemorySource:
                 else:
                     if old is not None:
                         derived_ids = () if video.has_given_ids else ("object_ids",)
-                        check_kept_arrays(old, video.hashes.keys() - derived_ids)
+                        columns = video.hashes.keys() - derived_ids
+                        check_kept_arrays(old, columns, has_times=bool(video.facts.times))
                     by_name[video.name] = video
                 counter.advance(name not in self.scanned)
         videos = scan.complete_object_ids(list(by_name.values()))
@@ -286,24 +288,30 @@ def _load_video(store: Store, record: derived.Record, number: int) -> MemoryVide
         cuts=tuple(store.cuts(number)),
         hashes=hashes,
         present={array: store.has(array)[rows] for array in hashes},
+        facts=FrameFacts.from_store(store, number),
         stored_masks=masks if "gt" in hashes else None,
     )
 
 
-def check_kept_arrays(stored: MemoryVideo, columns: Collection[str]) -> None:
-    """Raise DataError if the `columns` of a video leave out masks or a map that the store has."""
+def check_kept_arrays(stored: MemoryVideo, columns: Collection[str], *, has_times: bool) -> None:
+    """Raise DataError if a video leaves out masks, a map or times that the store has."""
     given_keys = {get_array(name).key for name in columns}
     if "object_ids" in given_keys:
         given_keys.add("gt")
     if not stored.has_given_ids:  # any stored IDs are derived again from the masks
         given_keys.add("object_ids")
-    for array in map(get_array, stored.hashes):
-        is_computed = array.origin == "engine" and "flow" not in columns
-        if not is_computed and array.key not in given_keys:
-            raise DataError(
-                f"video {stored.name}: would lose its stored {array.key}. Pass that key too, or "
-                "write all videos again with force=True."
-            )
+    lost_keys = [
+        array.key
+        for array in map(get_array, stored.hashes)
+        if array.key not in given_keys and (array.origin != "engine" or "flow" in columns)
+    ]
+    if stored.facts.times and not has_times:
+        lost_keys.append(schema.TIME)
+    if lost_keys:
+        raise DataError(
+            f"video {stored.name}: would lose its stored {lost_keys[0]}. Pass that key too, or "
+            "write all videos again with force=True."
+        )
 
 
 def check_same_keys(videos: Sequence[MemoryVideo]) -> None:
