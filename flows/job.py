@@ -64,14 +64,13 @@ def run(options: JobOptions, reporter: Reporter) -> Outcome:
         # 1. Find the videos.
         root = _locate_for_workers(catalogue.data_root(options.data), options)
         dataset, all_videos = _find_videos(options, root, reporter)
-        warn_of_conversion(dataset.videos, reporter)
 
         # 2. Create the engine. Settings that are left out are those of any existing flow.
         videos = [*dataset.videos, *all_videos]
         options = replace(options, **continuation.inherit_settings(videos, options, reporter))
         engine, spec = create_job_engine(options, reporter)
         if options.dry_run:
-            plan = estimate.estimate_job(dataset, engine, options, force=options.force)
+            plan = estimate.estimate_job(dataset, engine, options, reporter, force=options.force)
             value = {"dataset": dataset.name, **asdict(plan)}
             return Outcome(value, tuple(estimate.format_estimate(plan)))
 
@@ -166,6 +165,8 @@ def compute_dataset_flow(
     tasks = plan_tasks(dataset, engine, options, force=force, say=reporter.say)
     unfinished_tasks = [task for task in tasks if task.pending_outputs]
     review.check_writable(unfinished_tasks)
+    estimate.warn_of_full_disk(unfinished_tasks, reporter)
+    warn_of_conversion((task.video for task in unfinished_tasks), reporter)
     review.warn_of_gaps([task.video for task in unfinished_tasks], reporter)
     review.warn_of_given_flow([task.video for task in unfinished_tasks], reporter)
     total_entries = sum(task.entry_count for task in tasks)

@@ -35,11 +35,11 @@ If deleted: the next import of the video refuses the folder.
 """
 
 CONVERTED_MASKS = ".import.json"
-"""In a folder of imported masks: their source files and encoding.
+"""In a folder of imported masks or maps: their source files and encoding.
 
-Writer: `datasets.importing.mask_writer`.
-Reader: later imports.
-If deleted: the next import of the video refuses the folder.
+Writer: `datasets.importing.label_folders` and `datasets.synthetic_dataset`.
+Reader: later imports, and `manifest`.
+If deleted: the files count as painted by the user, so the next import sets aside what it changes.
 """
 
 UNFINISHED_IMPORT = ".unfinished"
@@ -53,7 +53,7 @@ If deleted: the dataset is used, although videos may be missing.
 DELETED_FLOW = ".flow.json"
 """In a dataset folder: the `flow.json` of flow that an update has deleted.
 
-Writer: `datasets.importing.data_folder`.
+Writer: `datasets.importing.leftovers`.
 Reader: `datasets.hints.flow_hints`.
 If deleted: the settings of that flow are forgotten.
 """
@@ -67,11 +67,11 @@ If deleted: **data is lost**, since datasets link to these files, and uploads ha
 """
 
 SET_ASIDE = ".set-aside"
-"""Beside a store or dataset: its old videos that may exist nowhere else, as stores or datasets.
+"""Beside a result: its old videos, labels and files of the user that may exist nowhere else.
 
-Writer: `pack`, `import` and `write_store`, through `datasets.keeping`.
+Writer: every update, through `datasets.keeping`, `io.set_aside` and `pack.writer.outgoing_labels`.
 Reader: only a command that names one of them by its path.
-If deleted: **these videos are lost.**
+If deleted: **these files are lost.**
 """
 
 UNPACKED_ARCHIVE = ".archive.json"

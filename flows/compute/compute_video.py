@@ -60,8 +60,10 @@ from vsodpipe.flows.records.record import get_details, make_derived_record
 from vsodpipe.flows.still_frames import MIN_MOTION
 from vsodpipe.io import derived
 from vsodpipe.io.files import get_partial_path, lock_path, shorten_path
-from vsodpipe.io.fingerprints import read_fingerprint
+from vsodpipe.io.fingerprints import combine_digests, read_digests
 from vsodpipe.io.images import MAX_PIXELS
+from vsodpipe.io.inventory import Inventory, index_files
+from vsodpipe.io.set_aside import FileKeeper
 from vsodpipe.io.video.thumbnails import Change
 from vsodpipe.runtime.background import Consumer, Submit, check_cancelled, run_behind
 from vsodpipe.runtime.cores import THREAD_BYTES_PER_PIXEL, choose_threads
@@ -251,7 +253,7 @@ def _open_drafts(
         stamp = output.read_stamp()
         trust: Trust = "record" if task.has_new_record(output) else "content"
         if is_done(video, output, force=task.force, made_from=source_digests, trust=trust, say=say):
-            discard_drafts(output.target)
+            discard_drafts(output.target, output.plan_record(source_digests))
             continue
         # A worker's engine may have another precision than the one that was planned with.
         metadata = {**output.metadata, "engine": dict(engine.fingerprint)}
@@ -300,10 +302,11 @@ def _publish_draft(folder: OpenOutput, task: FlowTask) -> None:
         digests = folder.record.inputs
         if is_done(task.video, output, force=task.force, made_from=digests, trust="record"):
             return
-    if output.shared_video_name:
-        shared_folder.publish_images(folder.draft, output.shared_video_name)
-    else:
-        folder.draft.replace_target()
+    with FileKeeper(output.folder) as keeper:
+        if output.shared_video_name:
+            shared_folder.publish_images(folder.draft, output.shared_video_name, keeper)
+        else:
+            folder.draft.replace_target(keeper, keeps_edits=not task.force)
 
 
 def _summarise_finished_draft(video: VideoFiles, checkpoint: Checkpoint) -> WrittenFlow:
@@ -322,13 +325,16 @@ def _summarise_finished_draft(video: VideoFiles, checkpoint: Checkpoint) -> Writ
 
 
 def _complete_record(folder: OpenOutput, video: VideoFiles, written_flow: WrittenFlow) -> None:
-    """Add the number of entries, the cuts and a hash of the files to the folder's flow.json."""
+    """Add the number of entries, the cuts and hashes of the files to the folder's flow.json."""
     facts = get_details(folder.record)
     if written_flow.entry_count:
         facts["entries"] = written_flow.entry_count
     facts["cuts"] = written_flow.cuts.get(video.name, [])
     files = index_video_flow_files(video, folder.output.format_name, folder.draft.folder)
-    facts["content"] = read_fingerprint(files)
+    all_files = index_files(folder.draft.folder, record_files.FLOW)
+    digests = dict(zip(all_files, read_digests([*all_files.values()]), strict=True))
+    facts["content"] = combine_digests({name: digests[name] for name in files})
+    facts["written"] = Inventory.take(all_files, digests).dump()
     (folder.draft.folder / record_files.FLOW).write_bytes(folder.record.dump())
 
 

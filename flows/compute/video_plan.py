@@ -22,6 +22,7 @@ from vsodpipe.flows.compute import pairs as flow_pairs
 from vsodpipe.flows.files import read_flo, read_kitti
 from vsodpipe.flows.flow_options import OUTPUT_FORMATS, FlowOptions, Way
 from vsodpipe.flows.output import shared_folder
+from vsodpipe.flows.output.draft import count_other_work
 from vsodpipe.flows.records import record as flow_record
 from vsodpipe.flows.records.record import FlowMetadata, FlowSettings
 from vsodpipe.io import derived, images
@@ -59,6 +60,10 @@ class Output:
         if self.shared_video_name:
             return self.record_file
         return self.folder if self.folder.name else self.folder.absolute()
+
+    def plan_record(self, source_digests: Mapping[str, str]) -> derived.Record:
+        """Return the record that this flow has for frames with these digests, without details."""
+        return flow_record.make_derived_record({**self.metadata, "source": source_digests})
 
     def read_stamp(self) -> RecordStamp:
         """Return a value that changes whenever a job publishes this output."""
@@ -125,7 +130,9 @@ def plan_tasks(
         stamps = {output.record_file: output.read_stamp() for output in outputs}
         is_complete = partial(is_done, video, force=force, made_from=digests, trust=trust, say=say)
         todo = tuple(
-            output for output in outputs if not is_complete(output) or _has_leftovers(output)
+            output
+            for output in outputs
+            if not is_complete(output) or _has_leftovers(output, digests)
         )
         frame_count = video_files.length(video.file) if video.file else len(video.frames)
         entry_count = count_entries(frame_count, options)
@@ -228,9 +235,11 @@ def hash_sources(video: VideoFiles) -> dict[str, str]:
     return hash_all_sources([video])[0]
 
 
-def _has_leftovers(output: Output) -> bool:
+def _has_leftovers(output: Output, source_digests: Mapping[str, str]) -> bool:
     """Return whether a killed run has completed an output, but left its temporary files."""
-    return is_being_made(output.target) and os.access(output.target.parent, os.W_OK)
+    if not (is_being_made(output.target) and os.access(output.target.parent, os.W_OK)):
+        return False
+    return not count_other_work(output.target, output.plan_record(source_digests))
 
 
 def is_done(
@@ -248,7 +257,7 @@ def is_done(
     result of `hash_sources`, if already known. `say` prints why existing flow is not reused.
     """
     made_from = hash_sources(video) if made_from is None else made_from
-    wanted = flow_record.make_derived_record({**output.metadata, "source": made_from})
+    wanted = output.plan_record(made_from)
 
     def is_whole(record: derived.Record) -> bool:
         if trust == "record" or (trust == "times" and _is_untouched(video, output, record)):

@@ -20,11 +20,16 @@ from dataclasses import replace
 from pathlib import Path
 
 from vsodpipe import record_files
-from vsodpipe.errors import DataError, unwritable
+from vsodpipe.datasets.keeping import describe_old_flow
+from vsodpipe.errors import DataError, counted, unwritable
 from vsodpipe.flows.records.journal import count_finished_pairs
 from vsodpipe.io import derived, sync
 from vsodpipe.io.files import get_partial_path, remove, replace_file
+from vsodpipe.io.inventory import index_files
 from vsodpipe.io.precision import unify_precision
+from vsodpipe.io.replacement import OldResult, is_undamaged, replace_folder
+from vsodpipe.io.set_aside import FileKeeper
+from vsodpipe.runtime.progress import Reporter
 
 _DRAFT = "new"
 _DISCARDED = ".old"
@@ -88,12 +93,24 @@ class Draft:
             move(path, self._old_folder / path.name)
         sync.sync_paths([self._old_folder, self.target.parent])
 
-    def replace_target(self) -> None:
-        """Publish the draft as the target folder, after `exclude_others`."""
+    def replace_target(self, keeper: FileKeeper, *, keeps_edits: bool) -> None:
+        """Publish the draft as the target folder, after `exclude_others`.
+
+        With `keeps_edits`, flow images that the user has edited may stay.
+        """
+
+        def keeps_edit(file: Path) -> bool:
+            return keeps_edits and file.suffix in (".jpg", ".png") and is_undamaged(file)
+
+        def describe_old() -> OldResult:
+            files = index_files(self.target, record_files.FLOW)
+            old = describe_old_flow(self.target / record_files.FLOW, files)
+            return replace(old, keeps_edit=keeps_edit)
+
         (self.folder / record_files.JOURNAL).unlink(missing_ok=True)
-        sync.sync_tree(self.folder)
-        self.retire(self.target)
-        replace_file(self.folder, self.target)
+        replace_folder(
+            self.folder, self.target, record_files.FLOW, describe_old, keeper, self.retire
+        )
 
 
 @contextmanager
@@ -101,15 +118,22 @@ def open_draft(target: Path, record: derived.Record, *, takes_over: bool) -> Ite
     """Yield a draft to fill and publish; with `takes_over`, that of an interrupted run, if any.
 
     The workspace stays after an error, if it has a checkpoint and the error is no DataError.
+    Work for another record has to be discarded, with a warning.
     """
     draft = Draft(target)
-    plan = replace(record, settings=unify_precision(record.settings), made={}).dump()
+    plan = _dump_plan(record)
+    other_pairs = sum(count_other_work(target, record).values())
     is_open = False
     try:
         if not (takes_over and draft.take_over(plan)):
             draft.create(plan)
         is_open = True
         if takes_over:
+            if other_pairs:
+                Reporter().warn(
+                    f"{target}: discards the flow of {counted(other_pairs, 'frame')} that an "
+                    "interrupted command had computed for other frames or settings."
+                )
             draft.exclude_others()
         yield draft
         _discard_workspace(draft.workspace)
@@ -128,14 +152,33 @@ def open_draft(target: Path, record: derived.Record, *, takes_over: bool) -> Ite
         _remove_if_empty(get_partial_path(target))
 
 
-def discard_drafts(target: Path) -> None:
-    """Delete what killed or slower processes have left beside a finished `target`."""
+def discard_drafts(target: Path, record: derived.Record) -> None:
+    """Delete what killed or slower processes have left beside a `target` that has this `record`.
+
+    The work of a command with other settings stays, so that it can continue.
+    """
     try:
-        for workspace in _list_workspaces(target):
+        for workspace in set(_list_workspaces(target)) - count_other_work(target, record).keys():
             _discard_workspace(workspace)
     except OSError as error:
         raise unwritable(target, error) from error
     _remove_if_empty(get_partial_path(target))
+
+
+def _dump_plan(record: derived.Record) -> bytes:
+    return replace(record, settings=unify_precision(record.settings), made={}).dump()
+
+
+def count_other_work(target: Path, record: derived.Record) -> dict[Path, int]:
+    """Return the finished frame pairs of each workspace that has any for another `record`."""
+    counts = {}
+    for workspace in _list_workspaces(target):
+        with suppress(OSError):
+            pairs = count_finished_pairs(workspace / _DRAFT)
+            has_work = pairs and workspace.suffix != _DISCARDED
+            if has_work and (workspace / record_files.PLAN).read_bytes() != _dump_plan(record):
+                counts[workspace] = pairs
+    return counts
 
 
 def count_drafted_pairs(target: Path) -> int:

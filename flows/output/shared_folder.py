@@ -9,20 +9,24 @@ import os
 from pathlib import Path
 
 from vsodpipe import record_files
+from vsodpipe.datasets.keeping import describe_old_flow
 from vsodpipe.datasets.naming import folders, frame_names
 from vsodpipe.errors import DataError
 from vsodpipe.flows.output.draft import Draft
 from vsodpipe.io import sync
 from vsodpipe.io.files import get_partial_path, replace_file
+from vsodpipe.io.inventory import index_files
+from vsodpipe.io.replacement import sort_out_files
+from vsodpipe.io.set_aside import FileKeeper, Reason
 from vsodpipe.io.text import make_name_key
 
 
 def list_video_files(folder: Path, video: str) -> list[Path]:
-    """Return the files of one video in a shared folder."""
+    """Return the images of one video in a shared folder."""
     key = make_name_key(video)
     return [
         file
-        for file in folders.list_entries(folder)
+        for file in folders.list_images(folder)
         if make_name_key(frame_names.parse_video_name(file.stem)) == key
     ]
 
@@ -46,12 +50,16 @@ def check_is_free(record_file: Path, video: str) -> None:
         )
 
 
-def publish_images(draft: Draft, video: str) -> None:
+def publish_images(draft: Draft, video: str, keeper: FileKeeper) -> None:
     """Replace the images and the record of `video` with those of `draft`.
 
     The syncs keep the order after a power failure: old record, images, new record.
     """
     record_file = draft.target
+    old_files = {file.name: file for file in list_video_files(record_file.parent, video)}
+    old = describe_old_flow(record_file, old_files)
+    staying = sort_out_files(old_files, index_files(draft.folder), old, keeper)
+    keeper.set_aside([*staying.values()], Reason.EDITED)  # a resumed job would take them for flow
     draft.retire(record_file)
     retire_images(draft, video)
     for file in folders.list_images(draft.folder):  # their writer has already synced them

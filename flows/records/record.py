@@ -76,6 +76,8 @@ class FlowDetails(TypedDict, total=False):
     """The names of the frames that begin a new shot."""
     content: str
     """The hash of the flow files."""
+    written: str
+    """The inventory of the folder; see `io.inventory`."""
     flow_at_cuts: dict[str, Any]
     """For flow from `vsodpipe unpack`: see `FlowAtCuts`."""
 

@@ -11,11 +11,13 @@ from collections import Counter
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from functools import partial
+from itertools import accumulate
 from typing import Any
 
 from rich import filesize
 
 from vsodpipe.datasets.catalogue import DatasetFolder, VideoFiles
+from vsodpipe.datasets.discovery.found import warn_of_conversion
 from vsodpipe.errors import counted
 from vsodpipe.flows import Engine
 from vsodpipe.flows.compute.video_plan import FlowTask, list_outputs, plan_tasks
@@ -27,7 +29,8 @@ from vsodpipe.flows.timing.advice_text import Advice
 from vsodpipe.flows.timing.trials import Workload
 from vsodpipe.io import images
 from vsodpipe.io import video as video_files
-from vsodpipe.runtime.progress import format_duration
+from vsodpipe.io.disk_space import describe_shortage, measure_free_bytes
+from vsodpipe.runtime.progress import Reporter, format_duration
 
 PIXEL_BYTES = {
     "jpg": 32e3 / (480 * 854),
@@ -81,7 +84,7 @@ class FlowEstimate:
 
 
 def estimate_job(
-    dataset: DatasetFolder, engine: Engine, options: FlowOptions, *, force: bool
+    dataset: DatasetFolder, engine: Engine, options: FlowOptions, reporter: Reporter, *, force: bool
 ) -> FlowEstimate:
     """Estimate `job.compute_dataset_flow`, with the same checks.
 
@@ -90,6 +93,8 @@ def estimate_job(
     _complete_weights_hash(engine.fingerprint, dataset, options)
     tasks = plan_tasks(dataset, engine, options, force=force)
     todo = [task for task in tasks if task.pending_outputs]
+    warn_of_conversion((task.video for task in todo), reporter)
+    warn_of_full_disk(todo, reporter)
     sizes = {task.video.name: _read_frame_size(task.video) for task in todo}
     direction = _get_engine_direction(options)
     memory_plans = [engine.plan(*size, direction, options.gap) for size in set(sizes.values())]
@@ -138,6 +143,32 @@ def describe_workload(tasks: Sequence[FlowTask], options: FlowOptions) -> Worklo
         direction=_get_engine_direction(options),
         gap=options.gap,
     )
+
+
+def warn_of_full_disk(tasks: Sequence[FlowTask], reporter: Reporter) -> None:
+    """Warn if the unfinished `tasks` are going to write more than there is free space."""
+    if not tasks or (free_bytes := measure_free_bytes(tasks[0].pending_outputs[0].folder)) is None:
+        return
+    pixel_counts = {
+        task.video.name: task.entry_count * math.prod(_read_frame_size(task.video))
+        for task in tasks
+    }
+    sizes = [
+        pixel_counts[task.video.name]
+        * sum(PIXEL_BYTES[o.format_name] for o in task.pending_outputs)
+        for task in tasks
+    ]
+    shortage = describe_shortage("the flow", sum(sizes), free_bytes)
+    if not shortage:
+        return
+    remedy = "Free some space, or choose another disk with --out."
+    directions = {output.way for task in tasks for output in task.pending_outputs}
+    image_bytes = round(sum(pixel_counts.values()) * len(directions) * PIXEL_BYTES["jpg"])
+    if image_bytes <= free_bytes:
+        remedy += f" With --format jpg alone, it would take about {filesize.decimal(image_bytes)}."
+    elif fitting := sum(total <= free_bytes for total in accumulate(sizes)):
+        remedy += f" With --video, {fitting} of the {len(tasks)} videos would fit."
+    reporter.warn(f"{shortage} {remedy}")
 
 
 def _estimate_files(tasks: list[FlowTask], sizes: Sizes) -> dict[str, FormatEstimate]:

@@ -12,13 +12,20 @@ dataset that links to them.
 
 import hashlib
 from collections.abc import Callable, Iterable, Sequence
+from contextlib import suppress
+from pathlib import Path
 from typing import NamedTuple
 
 from rich import filesize
 
 from vsodpipe import record_files
-from vsodpipe.errors import VsodpipeError, counted, few, unwritable
+from vsodpipe.errors import DataError, VsodpipeError, counted, few, shell, unwritable
+from vsodpipe.io import derived
 from vsodpipe.io.files import shorten_location
+from vsodpipe.io.fingerprints import combine_digests
+from vsodpipe.io.inventory import KEY, Inventory, digest_files
+from vsodpipe.io.replacement import Files, OldResult
+from vsodpipe.runtime.option_fields import format_flags
 from vsodpipe.runtime.progress import Reporter
 
 ANY_CONTENT = "?" * 8
@@ -32,6 +39,8 @@ class OutgoingVideo(NamedTuple):
     is_given_up: bool
     is_recoverable: Callable[[], bool]
     """Returns whether its frames can be made again. It may read all source files."""
+    has_successor: bool = True
+    """Whether a video of its name takes its place. `--force` gives up only such a video."""
 
     def is_endangered(self) -> bool:
         return not (self.is_given_up or self.is_recoverable())
@@ -58,7 +67,10 @@ def release_videos(
     """
     recoverable: list[str] = []
     endangered: list[str] = []
+    replaced = set()
     for video in videos:
+        if video.has_successor:
+            replaced.add(video.name)
         if video.is_endangered():
             endangered.append(video.name)
         elif not video.is_given_up:
@@ -71,9 +83,13 @@ def release_videos(
             cause = error
             if not isinstance(cause, VsodpipeError):
                 cause = unwritable(cause.filename or record_files.SET_ASIDE, cause)
+            remedy = "add --force"
+            if dropped := [name for name in endangered if name not in replaced]:
+                remedy = f"add {shell(*format_flags({'remove': dropped}))}"
+                remedy += " --force" if len(dropped) < len(endangered) else ""
             refusal = VsodpipeError(
                 f"{result}: stays as it is, since {subject} may exist nowhere else, and cannot be "
-                f"set aside: {cause} To give them up, take them out with --remove first."
+                f"set aside: {cause} To give them up, {remedy}."
             )
             refusal.exit_code = cause.exit_code
             raise refusal from error
@@ -87,6 +103,31 @@ def release_videos(
             f"note: {result}: drops or replaces {counted(len(recoverable), 'video')} that can be "
             f"made again: {few(recoverable)}"
         )
+
+
+def describe_old_flow(record_file: Path, files: Files) -> OldResult:
+    """Return which of the `files` of a video's flow `vsodpipe flow` has written.
+
+    Earlier releases have recorded one hash of all these files. If it fits, none was edited.
+    """
+    record = derived.Record("", {}, {})
+    with suppress(DataError):
+        record = derived.read_record(record_file) or record
+    if KEY in record.made:
+        return derived.describe_old_result(record_file, ())
+    flow_files = {name: file for name, file in files.items() if _is_flow_file(name, record)}
+    digests = digest_files(flow_files)
+    if combine_digests(digests) == record.made.get("content"):
+        return OldResult(inventory=Inventory.take(flow_files, digests))
+    return OldResult(is_doubtful=flow_files.__contains__)
+
+
+def _is_flow_file(name: str, record: derived.Record) -> bool:
+    path = Path(name)
+    if path.parts[0].endswith(".zarr"):
+        return not path.name.startswith(".")
+    is_frame = path.stem in record.inputs or path.stem.isdecimal() or not record.inputs
+    return is_frame and path.suffix in (".jpg", ".png", ".flo")
 
 
 def warn_of_old_maps(key: str, videos: Sequence[str], reporter: Reporter) -> None:

@@ -15,12 +15,15 @@ from numpy.typing import NDArray
 
 from vsodpipe import record_files
 from vsodpipe.datasets.importing.data_folder import mark_unfinished
+from vsodpipe.datasets.importing.leftovers import delete_video
 from vsodpipe.datasets.importing.user_videos import check_name
 from vsodpipe.datasets.naming.folders import list_entries
 from vsodpipe.datasets.synthetic_from_images import SourceImages, find_images, render_clip
 from vsodpipe.io import derived
-from vsodpipe.io.files import remove, remove_atomically, replace_atomically, write_bytes
+from vsodpipe.io.files import remove, replace_atomically, write_bytes
 from vsodpipe.io.images import encode_jpeg, encode_png
+from vsodpipe.io.inventory import KEY, Inventory, index_files
+from vsodpipe.io.set_aside import FileKeeper
 from vsodpipe.runtime import cluster, locks
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.synthetic.textures import BANK, Bank, fill_bank
@@ -83,10 +86,9 @@ def render_dataset(
         # This raises for foreign files even with `force`, so that they are never deleted.
         is_reusable = derived.can_reuse_result(record_file, record, force=force)
         if force or not is_reusable:
-            for path in list_entries(folder):
-                remove_atomically(path)
+            _delete_clips(folder, reporter)
             write_bytes(record_file, record.dump())
-        existing_names = {path.name for path in list_entries(folder)}
+        existing_names = {path.name for path in _list_clips(folder)}
         missing_numbers = [
             number for number in range(videos) if f"{number:06d}" not in existing_names
         ]
@@ -104,7 +106,18 @@ def render_dataset(
                         task, missing_numbers, cluster_spec, say=reporter.say
                     ):
                         counter.advance()
-        return SyntheticDataset(folder, len(list_entries(folder)), len(missing_numbers))
+        return SyntheticDataset(folder, len(_list_clips(folder)), len(missing_numbers))
+
+
+def _list_clips(folder: Path) -> list[Path]:
+    return [path for path in list_entries(folder) if path.name.isdecimal()]
+
+
+def _delete_clips(folder: Path, reporter: Reporter) -> None:
+    """Delete the clips with their flow, but set aside what the user has made there."""
+    with FileKeeper(folder, reporter) as keeper:
+        for clip in _list_clips(folder):
+            delete_video(clip, keeper)
 
 
 @contextmanager
@@ -157,3 +170,7 @@ def _write_video(folder: Path, render: Callable[[int], Clip], number: int) -> No
         for t, frame in enumerate(frames):
             (partial_folder / "RGB" / f"{t:05d}.jpg").write_bytes(encode_jpeg(frame))
         (partial_folder / "GT" / "00001.png").write_bytes(encode_png(mask.astype(np.uint8) * 255))
+        # As the masks of an import have it, so that painted masks can be told from this one.
+        written = Inventory.take(index_files(partial_folder / "GT")).dump()
+        record = derived.Record("vsodpipe synthetic", {}, {}, {KEY: written})
+        (partial_folder / "GT" / record_files.CONVERTED_MASKS).write_bytes(record.dump())

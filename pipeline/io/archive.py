@@ -128,7 +128,12 @@ def extract_archive(path: Path, target: Path, reporter: Reporter, *, force: bool
 
     record = derived.Record("vsodpipe import", {}, digest_inputs())
     with derived.build_result(
-        target / record_files.UNPACKED_ARCHIVE, record, digest_inputs, anew=force, say=reporter.say
+        target / record_files.UNPACKED_ARCHIVE,
+        record,
+        digest_inputs,
+        anew=force,
+        say=reporter.say,
+        keeps_edits=True,  # a mask that is painted in a dataset may be saved through its link
     ) as folder:
         if folder is None:
             return

@@ -9,31 +9,33 @@ Each result folder (flow, maps, a store, pseudo labels) holds its provenance in 
     made_by     the command
     settings    every setting that affects the result
     inputs      name of each input -> digest or fingerprint of its content (`io.fingerprints`)
-    made        what was produced, such as the number of files, to detect missing ones
+    made        what was produced, such as the number of files, and the inventory (`io.inventory`)
 
 Whether a result is still valid depends on content only, never on names, paths or dates.
 """
 
 import json
 import os
-from collections.abc import Callable, Iterator, Mapping
-from contextlib import contextmanager, suppress
+from collections.abc import Callable, Collection, Iterator, Mapping
+from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import asdict, dataclass, field, replace
 from pathlib import Path
 from typing import Any
 
 from vsodpipe import record_files
-from vsodpipe.errors import DataError, few
+from vsodpipe.errors import DataError, counted, few
+from vsodpipe.io import inventory
 from vsodpipe.io.files import (
-    _use_partial_path,
     is_being_made,
     is_free,
     lock_partial_folder,
-    move_into_place,
     read_json,
     remove,
+    use_partial_path,
 )
 from vsodpipe.io.precision import are_equivalent
+from vsodpipe.io.replacement import OldResult, is_undamaged, recover_folder, replace_folder
+from vsodpipe.io.set_aside import FileKeeper
 
 
 class OtherInputsError(DataError):
@@ -73,6 +75,37 @@ def parse_record(content: Any, location: str, remedy: str) -> Record:
     return record
 
 
+def describe_old_result(
+    record_file: Path, suffixes: Collection[str], *, keeps_edits: bool = False
+) -> OldResult:
+    """Return what the record of a result says of its files.
+
+    Without an inventory, all files with one of the `suffixes` may be the result's. `keeps_edits`
+    lets edited files stay.
+    """
+    record = None
+    with suppress(DataError):
+        record = read_record(record_file)
+    written = inventory.Inventory.parse(record.made) if record else None
+    if written is None:
+        return OldResult(is_doubtful=lambda name: os.path.splitext(name)[1] in suffixes)
+    return OldResult(inventory=written, keeps_edit=lambda file: keeps_edits and is_undamaged(file))
+
+
+def publish_result(
+    draft: Path,
+    note: Path,
+    record: Record,
+    describe_old: Callable[[], OldResult],
+    keeper: FileKeeper,
+) -> None:
+    """Give `draft` the `record` with its inventory, and let it replace the folder of `note`."""
+    files = inventory.index_files(draft, note.name)
+    record.made[inventory.KEY] = inventory.Inventory.take(files).dump()
+    (draft / note.name).write_bytes(record.dump())
+    replace_folder(draft, note.parent, note.name, describe_old, keeper)
+
+
 def list_changed_keys(old: Mapping[str, Any], new: Mapping[str, Any]) -> list[str]:
     """Return the keys whose values differ, including those that only one side has."""
     return [key for key in {**old, **new} if not are_equivalent(old.get(key), new.get(key))]
@@ -90,6 +123,9 @@ def build_result(
     resume: bool = False,
     is_whole: Callable[[Record], bool] = lambda _: True,
     say: Callable[[str], None] = lambda _: None,
+    keeper: FileKeeper | None = None,
+    keeps_edits: bool | None = None,
+    describe_old: Callable[[Path], OldResult] | None = None,
 ) -> Iterator[Path | None]:
     """Yield an empty folder to fill, or None if the result is there already.
 
@@ -101,12 +137,23 @@ def build_result(
     `inputs` reads `record.inputs` once more: a DataError says if they changed meanwhile. For the
     other arguments and errors see `can_reuse_result`; `anew` rebuilds the result even if it is
     valid.
+
+    The user's files in the old folder stay, or go to `keeper` (`io.replacement`). Edited files can
+    stay if `keeps_edits`, which by default is true without `force` and `anew`. `describe_old` gets
+    the new folder, and replaces `describe_old_result`.
     """
 
     def is_reusable(say: Callable[[str], None]) -> bool:
         return not anew and can_reuse_result(
             note, record, force=force, chosen=chosen, is_whole=is_whole, say=say
         )
+
+    def describe_files(draft: Path) -> OldResult:
+        if describe_old is not None:
+            return describe_old(draft)
+        suffixes = {file.suffix for file in inventory.index_files(draft, note.name).values()}
+        may_keep = not (force or anew) if keeps_edits is None else keeps_edits
+        return describe_old_result(note, suffixes, keeps_edits=may_keep)
 
     path = note.parent
     if os.path.abspath(path) == os.getcwd():
@@ -121,23 +168,32 @@ def build_result(
         if is_done:
             yield None
             return
-    with lock_partial_folder(path, say) as partial:
+    with lock_partial_folder(path, say) as partial, ExitStack() as stack:
+        plan = replace(record, made={}).dump()
+        plan_file = partial / record_files.PLAN
+        earlier_plan = plan_file.read_bytes() if resume and plan_file.is_file() else None
+        other_work = inventory.index_files(partial) if earlier_plan not in (None, plan) else {}
+        recover_folder(path)
         if is_reusable(say):
-            remove(partial)
+            if not other_work:
+                remove(partial)
             yield None
             return
-        with _use_partial_path(path, resume):
-            plan = replace(record, made={}).dump()
-            plan_file = partial / record_files.PLAN
-            if not (resume and plan_file.is_file() and plan_file.read_bytes() == plan):
+        keeper = keeper or stack.enter_context(FileKeeper(path))
+        with use_partial_path(path, resume):
+            if other_work:
+                keeper.reporter.warn(
+                    f"{path}: discards {counted(len(other_work), 'file')} that an interrupted "
+                    "command had made for other inputs or settings."
+                )
+            if earlier_plan != plan:
                 for leftover in partial.iterdir():
                     remove(leftover)
                 plan_file.write_bytes(plan)
             yield partial
-            (partial / note.name).write_bytes(record.dump())
             check_unchanged(path, record, inputs)
             plan_file.unlink()
-            move_into_place(partial, path)
+            publish_result(partial, note, record, lambda: describe_files(partial), keeper)
 
 
 def refuse_working_folder(path: Path) -> DataError:

@@ -67,7 +67,7 @@ def write_bytes(path: Path, *parts: bytes | memoryview) -> None:
     If several processes write the same file, the last one wins. Raises the errors of
     `replace_atomically`.
     """
-    with _use_partial_path(path) as partial:
+    with use_partial_path(path) as partial:
         while True:
             partial.touch()
             # FileNotFoundError: another process has just renamed the partial file
@@ -85,7 +85,7 @@ def replace_atomically(path: Path) -> Iterator[Path]:
     Both may be files or folders. Raises DataError if nothing can be written, and VsodpipeError if
     the disk is full.
     """
-    with _use_partial_path(path) as partial:
+    with use_partial_path(path) as partial:
         remove(partial)
         yield partial
         move_into_place(partial, path)
@@ -117,7 +117,7 @@ def replace_file(source: Path, target: Path) -> None:
 
 
 @contextmanager
-def _use_partial_path(path: Path, resume: bool = False) -> Iterator[Path]:
+def use_partial_path(path: Path, resume: bool = False) -> Iterator[Path]:
     """Yield the temporary name beside `path`, and delete it after an error.
 
     With `resume`, only a DataError deletes it; after others, the next run may continue.

@@ -48,7 +48,7 @@ def compute_fingerprints(groups: Iterable[Mapping[str, Path | str]]) -> list[str
     """
     ahead, groups = tee(groups)
     contents = _iter_digests(file for files in ahead for file in files.values())
-    return [_combine_digests(dict(zip(files, contents, strict=False))) for files in groups]
+    return [combine_digests(dict(zip(files, contents, strict=False))) for files in groups]
 
 
 def read_time_stamp(file: str) -> str | None:
@@ -65,10 +65,16 @@ def read_time_stamp(file: str) -> str | None:
 
 def read_fingerprint(files: Mapping[str, Path | str]) -> str:
     """Return the result of `compute_fingerprints` for one group, reading all its files."""
-    return _combine_digests({name: _hash_file(file) for name, file in files.items()})
+    return combine_digests(dict(zip(files, read_digests([*files.values()]), strict=True)))
 
 
-def _combine_digests(digest_by_name: Mapping[str, str]) -> str:
+def read_digests(files: Sequence[Path | str]) -> list[str]:
+    """Return the result of `compute_digests` without the cache, as for files that will move."""
+    return _hash_files(files, sum(_read_stamp(file)[0] for file in files))
+
+
+def combine_digests(digest_by_name: Mapping[str, str]) -> str:
+    """Return the fingerprint of a group of files, given the digest of each."""
     rows = sorted(f"{name}\0{digest}\n" for name, digest in digest_by_name.items())
     return hashlib.sha256("".join(rows).encode(errors="surrogateescape")).hexdigest()[:16]
 

@@ -29,6 +29,7 @@ from vsodpipe.io.derived import Record
 from vsodpipe.io.files import make_relative, remove
 from vsodpipe.io.fingerprints import compute_digests
 from vsodpipe.io.image_arrays import Image
+from vsodpipe.io.set_aside import FileKeeper
 from vsodpipe.manifest.schema import Source, Split
 from vsodpipe.models import checkpoint, choose, flops, trained
 from vsodpipe.models.networks import _a2s_tasks as a2s_tasks
@@ -136,8 +137,12 @@ def predict(
             _report_reuse(split, len(missing), reporter)
             kept = sum(len(video.frames) for video in split.videos if video.name not in missing)
             title = f"test {saved.model} on {name}"
-            with reporter.task(title, split.frames, "frame", kept) as counter:
-                _predict_dataset(predictors, files, out / name, missing, counter)
+            with (
+                FileKeeper(out / name, reporter) as keeper,
+                reporter.task(title, split.frames, "frame", kept) as counter,
+            ):
+                rules = {"keeper": keeper, "keeps_edits": not (force or anew)}
+                _predict_dataset(predictors, files, out / name, missing, counter, rules)
             if saved.stage.data.takes_flow and not (_computes_flow(saved, files) or split.is_still):
                 _warn_of_misleading_flow(files, missing, predictors[0].keeps_bars, reporter)
     return [out / name for name in datasets]
@@ -330,7 +335,7 @@ def _find_missing(
     say: Callable[[str], None],
 ) -> dict[str, Record]:
     """Return the `records` of the videos that need new maps. Raises DataError as `predict`."""
-    if any(path.is_file() for path in folders.list_entries(folder)):
+    if folders.list_images(folder):  # `eval` would take them for maps
         raise DataError(f"{folder}: has files that vsodpipe test did not write. Use --out FOLDER.")
     missing: dict[str, Record] = {}
     messages: list[str] = []
@@ -339,7 +344,7 @@ def _find_missing(
         names = {frame.name for frame in video.frames}
 
         def is_whole(_: Record, video_dir: Path = video_dir, names: set[str] = names) -> bool:
-            return {file.stem for file in video_dir.glob("*.png")} == names
+            return {file.stem for file in video_dir.glob("*.png")} >= names
 
         record = records[video.name]
         metadata_file = video_dir / record_files.MAPS
@@ -420,8 +425,9 @@ def _predict_dataset(
     folder: Path,
     records: Mapping[str, Record],
     counter: Counter,
+    rules: Mapping[str, Any],
 ) -> None:
-    """Write the maps of the videos in `records`; the others are done."""
+    """Write the maps of the videos in `records`; `rules` are arguments of `build_result`."""
     missing = [number for number, title in enumerate(files.videos) if title in records]
     run = folders.find_run_folder(folder.parent) if missing else None
     if run:
@@ -440,7 +446,9 @@ def _predict_dataset(
             if predictor.stop.is_set():
                 return
             title = files.videos[video]
-            _predict_video(predictor, files, video, folder / title, records[title], count_frame)
+            _predict_video(
+                predictor, files, video, folder / title, records[title], count_frame, rules
+            )
 
     if len(predictors) == 1:
         work(predictors[0])
@@ -466,6 +474,7 @@ def _predict_video(
     folder: Path,
     record: Record,
     count_frame: Callable[[], None],
+    rules: Mapping[str, Any],
 ) -> None:
     """Write the maps of one video; refining, encoding and writing run in threads."""
     names = files.frames(video)
@@ -474,7 +483,9 @@ def _predict_video(
         pixel_bytes = CRF_BYTES_PER_PIXEL if predictor.crf else THREAD_BYTES_PER_PIXEL
         threads = choose_threads(pixel_bytes * math.prod(files.size(video)))
     metadata_file = folder / record_files.MAPS
-    with derived.build_result(metadata_file, record, lambda: record.inputs, anew=True) as draft:
+    with derived.build_result(
+        metadata_file, record, lambda: record.inputs, anew=True, **rules
+    ) as draft:
         assert draft is not None
 
         def write(

@@ -26,6 +26,7 @@ from vsodpipe.io import derived
 from vsodpipe.io import images as io_images
 from vsodpipe.io.files import remove, shorten_path
 from vsodpipe.io.image_arrays import Image
+from vsodpipe.io.set_aside import FileKeeper
 from vsodpipe.predict.inference import video_pass
 from vsodpipe.predict.inference.frame_pass import NetworkTask, PredictedFrame
 from vsodpipe.predict.inference.tracking_state import StateRelay
@@ -152,8 +153,9 @@ class VideoJob:
             drafts = self._open_drafts(stack, reporter)
             exports = self._list_missing_exports()
             if not exports and not drafts:
-                count = _count_maps(next(iter(self.folders.values())))
-                return self._summarise(count, computed=False)
+                finished = derived.read_record(self._metadata_file(next(iter(self.folders))))
+                assert finished is not None
+                return self._summarise(get_details(finished)["frames"], computed=False)
             source = video_source.open_video(self.video, self.options.fps)
             writers = {
                 export: stack.enter_context(
@@ -175,6 +177,7 @@ class VideoJob:
         drafts = {}
         for label in sorted(self.folders):  # two processes lock them in the same order
             rules = {**self._reuse_rules(label), "say": reporter.say, "resume": True}
+            rules["keeper"] = stack.enter_context(FileKeeper(self.folders[label], reporter))
             if label in self._outdated:
                 rules["anew"] = True
                 reporter.say(f"{self.folders[label]}: recreating it, {scene.OUTDATED}.")
@@ -207,8 +210,15 @@ class VideoJob:
         return {
             "force": self.options.force,
             "chosen": self.options.out is not None,
-            "is_whole": lambda record: _count_maps(folder) == get_details(record).get("frames"),
+            "is_whole": lambda record: self._has_all_maps(folder, record),
         }
+
+    def _has_all_maps(self, folder: Path, record: derived.Record) -> bool:
+        count = get_details(record).get("frames")
+        if not isinstance(count, int):
+            return False
+        names = [frame.name for frame in self.video.frames] or (f"{n:05d}" for n in range(count))
+        return {file.stem for file in folder.glob("*.png")}.issuperset(names)
 
     def _list_missing_exports(self) -> list[Export]:
         return [
@@ -358,10 +368,6 @@ def _collect_settings(network: Predictor) -> MapSettings:
 
 def _read_map(folder: Path, source: video_source.VideoSource, frame: int) -> Image:
     return io_images.read_map(folder / f"{source.frame_name(frame)}.png")
-
-
-def _count_maps(folder: Path) -> int:
-    return sum(1 for _ in folder.glob("*.png"))
 
 
 def _count_finished(folder: Path, source: video_source.VideoSource, suffix: str = "png") -> int:

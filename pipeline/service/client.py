@@ -19,6 +19,7 @@ from pathlib import Path
 from typing import Any, TypeVar
 from urllib.parse import urlsplit
 
+from vsodpipe import record_files
 from vsodpipe.errors import Interrupted, UsageError, VsodpipeError
 from vsodpipe.runtime.progress import Counter, Reporter
 from vsodpipe.service.input_files import compute_checksum
@@ -233,7 +234,11 @@ class Server:
         self, job: int, folder: Path, force: bool, reporter: Reporter
     ) -> list[str]:
         """Write the results of a prediction into `folder`; return their paths."""
-        from vsodpipe.io.files import replace_atomically
+        from vsodpipe.io import derived
+        from vsodpipe.io.files import remove, replace_atomically, use_partial_path
+        from vsodpipe.io.replacement import replace_folder
+        from vsodpipe.io.set_aside import FileKeeper
+        from vsodpipe.predict.outputs.box_checksum import release_boxes
 
         videos = self.ask("GET", f"/api/jobs/{job}/results", reporter)["videos"]
         files = [file for video in videos for file in video["files"]]
@@ -245,13 +250,24 @@ class Server:
                     f"results are also at {self.url}/#job-{job}"
                 )
         for file, target in zip(files, targets, strict=True):
-            with replace_atomically(target) as draft, tempfile.TemporaryDirectory() as unpacked:
-                is_folder = file["name"].endswith(".zip")
-                copy = Path(unpacked, "zip") if is_folder else draft
+            if not file["name"].endswith(".zip"):
+                with FileKeeper(target, reporter) as keeper, replace_atomically(target) as draft:
+                    self.retry(reporter, partial(self.download, file["url"], draft))
+                    if target.suffix == ".json":
+                        release_boxes(target, keeper)
+                continue
+            with (
+                use_partial_path(target) as draft,
+                tempfile.TemporaryDirectory() as unpacked,
+                FileKeeper(target, reporter) as keeper,
+            ):
+                copy = Path(unpacked, "zip")
                 self.retry(reporter, partial(self.download, file["url"], copy))
-                if is_folder:
-                    zipfile.ZipFile(copy).extractall(unpacked)
-                    shutil.copytree(Path(unpacked, target.name), draft)
+                zipfile.ZipFile(copy).extractall(unpacked)
+                remove(draft)
+                shutil.copytree(Path(unpacked, target.name), draft)
+                old = partial(derived.describe_old_result, target / record_files.MAPS, [".png"])
+                replace_folder(draft, target, record_files.MAPS, old, keeper)
         return [str(target) for target in targets]
 
     def stream_events(self, job: int, after: str) -> Iterator[tuple[str, dict[str, Any], str]]:

@@ -124,6 +124,8 @@ class JobInputs(BaseModel):
     """The masks of stored videos, which an update reads again."""
     removed: list[str] = []
     """The videos that an earlier `pack --remove` keeps out of the store."""
+    removed_names: list[str] = []
+    """The same for `import --remove`, by the names of the videos."""
     is_new: bool = False
     """Whether the server has no dataset of the name that the job writes."""
     is_decoded: bool = False

@@ -10,7 +10,7 @@ import os
 import re
 import shutil
 import tempfile
-from collections import Counter
+from collections import Counter, defaultdict
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from functools import cache, partial
@@ -19,12 +19,16 @@ from typing import Any
 from urllib.parse import quote, unquote, urlencode
 
 from vsodpipe import errors, record_files
+from vsodpipe.datasets import keeping
 from vsodpipe.datasets.discovery import video_lists
 from vsodpipe.datasets.importing.annotations import annotation_masks, yolo
 from vsodpipe.datasets.naming import folders
+from vsodpipe.datasets.naming.frame_names import parse_video_name
 from vsodpipe.errors import DataError, UsageError, VsodpipeError, counted, few, shell
 from vsodpipe.io import images, remote
 from vsodpipe.io.files import shorten_path
+from vsodpipe.io.replacement import release_files
+from vsodpipe.io.set_aside import FileKeeper
 from vsodpipe.pack.planner.kept_segments import lacks_video_column
 from vsodpipe.runtime.outcome import Outcome
 from vsodpipe.runtime.progress import Reporter
@@ -52,6 +56,8 @@ _BATCH_FILES = 400
 """Files in one request, whose list has to stay below the size limit of the server."""
 _BATCH_BYTES = 32 * 2**20
 """Bytes up to which small files are joined to one upload, in memory."""
+MAX_FLOW_DEPTH = 8
+"""The levels by which a file may lie below its flow folder, as a shard of vectors does."""
 
 Files = dict[str, InputFile]
 """By their path in the folder of inputs."""
@@ -339,12 +345,32 @@ class _InputFolder:
                 os.utime(draft, ns=(file.modified, file.modified))  # so it is never sent back
                 counter.advance()
             renewed = {path.parent for path in targets if path.name.endswith(record_files.FLOW)}
-            for replaced in map(_to_local_path, sent.keys() - current.keys()):
-                if not renewed.isdisjoint(replaced.parents):
-                    replaced.unlink(missing_ok=True)
+            dropped = map(_to_local_path, sent.keys() - current.keys())
+            obsolete = [file for file in dropped if not renewed.isdisjoint(file.parents)]
+            _release_old_flow(targets, [*obsolete, *filter(Path.is_file, targets)], self.reporter)
+            for path in obsolete:
+                path.unlink(missing_ok=True)
             for number, target in enumerate(targets):
                 target.parent.mkdir(parents=True, exist_ok=True)
                 shutil.move(Path(drafts, str(number)), target)
+
+
+def _release_old_flow(
+    fetched: Sequence[Path], outgoing: Sequence[Path], reporter: Reporter
+) -> None:
+    """Set aside what the user has edited among the `outgoing` files, which are to be replaced."""
+    by_folder = defaultdict(list)
+    for file in outgoing:
+        if not file.name.endswith(record_files.FLOW):
+            for folder in file.parents[:MAX_FLOW_DEPTH]:
+                by_folder[folder].append(file)
+    for record_file in (file for file in fetched if file.name.endswith(record_files.FLOW)):
+        folder = record_file.parent
+        files = {file.relative_to(folder).as_posix(): file for file in by_folder[folder]}
+        if video := record_file.name.removesuffix(record_files.FLOW).rstrip("."):  # a shared folder
+            files = {name: f for name, f in files.items() if parse_video_name(f.stem) == video}
+        with FileKeeper(folder, reporter) as keeper:
+            release_files(files, keeping.describe_old_flow(record_file, files), keeper)
 
 
 def _name_dataset(kind: str, arguments: dict[str, Any]) -> str:

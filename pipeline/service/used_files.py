@@ -31,6 +31,7 @@ from vsodpipe.datasets.importing import official
 from vsodpipe.datasets.importing.annotations import yolo
 from vsodpipe.datasets.importing.official_frames import collect_split
 from vsodpipe.datasets.naming import folders
+from vsodpipe.datasets.removal import Removal
 from vsodpipe.datasets.segment_recordings import RecordingFinder
 from vsodpipe.errors import DataError, few
 from vsodpipe.flows.compute import video_plan
@@ -38,6 +39,7 @@ from vsodpipe.flows.flow_options import OUTPUT_FORMATS, FlowOptions
 from vsodpipe.flows.foreign import adoption
 from vsodpipe.io import archive, images
 from vsodpipe.io.files import write_bytes
+from vsodpipe.io.text import make_name_key
 from vsodpipe.manifest.layouts import read as layouts
 from vsodpipe.pack.planner.kept_segments import add_sources
 from vsodpipe.pack.sources.decoded import listing, recordings
@@ -320,6 +322,14 @@ class _FileSearch:
         self._unused_urls = self._find_recordings_without_rows(inputs)
         if any(video.url not in inputs.removed for video in discovery.videos):  # else they return
             self._unused_urls.update(inputs.removed)
+        if self._command == "import":
+            removal = Removal(self._arguments.get("remove", ()))
+            self._unused_urls.update(
+                video.url
+                for video in discovery.videos
+                if video.name in inputs.removed_names
+                or removal.is_removed(make_name_key(video.name))
+            )
         for video in discovery.videos:
             if video.url in self._unused_urls:
                 self._add(Kind.NAME, [frame.img for frame in video.frames] or [video.url])

@@ -84,6 +84,18 @@ def _copy_chunks(dataset: Any, group: schema.SizeGroup, folder: Path) -> None:
                 dataset.id.write_direct_chunk(offset, data[start : start + size])
 
 
+def has_other_content(path: str) -> bool:
+    """Return whether a store that opens has datasets or attributes that `assemble` never writes."""
+    import h5py
+
+    with h5py.File(path, "r") as file:
+        about = schema.check_attributes(json.loads(file.attrs["vsodpipe"]), path)
+        names = {group.named(array) for group in about.groups for array in about.arrays}
+        names |= {*schema.compute_table_shapes(about), *(group.path for group in about.groups)}
+        other_name = file.visit(lambda name: None if name in names else name)
+        return other_name is not None or set(file.attrs) != {"vsodpipe"}
+
+
 def load(files: Files) -> schema.Parts:
     """Open an HDF5 store. Raises DataError if its layout is not what `pack` writes."""
     version: tuple[int, ...] = ()

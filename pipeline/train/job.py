@@ -27,6 +27,7 @@ from vsodpipe.train import (
     checks,
     distributed,
     initial_weights,
+    learning_check,
     logs,
     packing,
     review,
@@ -116,6 +117,7 @@ def train(job: Job, reporter: Reporter, *, resume: bool = False) -> Path:
                         # 5. Save.
                         trainer.save_epoch(epoch)
                 baseline.report_gain(stage_runs, index, state)
+            learning_check.report_training_j(stage_runs[-1], state)
     return job.last
 
 

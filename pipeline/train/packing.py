@@ -13,7 +13,6 @@ If features are needed and the data is read-only, they and the store go to a cac
 """
 
 import os
-import shutil
 from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
@@ -27,6 +26,7 @@ from torch import nn
 
 from vsodpipe.datasets import catalogue
 from vsodpipe.errors import DataError, UsageError, unwritable
+from vsodpipe.io.disk_space import describe_shortage, measure_free_bytes
 from vsodpipe.io.files import shorten_location
 from vsodpipe.io.images import JPEG_SUFFIXES
 from vsodpipe.io.output import OutputFolder
@@ -429,13 +429,10 @@ def explain_why_not_packable(stores: Sequence[StageStore]) -> str | None:
         commands = [store.format_command(out=f"{store.dataset.name}.zarr") for store in stores]
     else:
         needed_bytes = sum(store.bytes for store in stores)
-        free_bytes = shutil.disk_usage(root).free
-        if needed_bytes <= MAX_DISK_SHARE * free_bytes:
+        free_bytes = measure_free_bytes(root) or 0
+        cause = describe_shortage("a store", needed_bytes, free_bytes, MAX_DISK_SHARE)
+        if not cause:
             return None
-        cause = (
-            f"a store would take {filesize.decimal(needed_bytes)}, more than {MAX_DISK_SHARE:.0%} "
-            f"of the free {filesize.decimal(free_bytes)}."
-        )
         if stores[0].size == "exact":  # a smaller store would change the samples
             return cause
         purpose = "For a smaller one"

@@ -162,12 +162,27 @@ def _evaluate_video(
     return {**_average_rows(rows), "is_empty": max(peaks) < 128} if rows else {}
 
 
+def open_plain_clips(run: StageRun) -> Clips:
+    """Return the training samples of a stage one by one, and without augmentation."""
+    data = replace(run.stage.data, features=False)
+    unaugmented = replace(run.stage, augment=Augment(), data=data, batch=1, accumulate=1)
+    return Clips(run.clips.readers, unaugmented, held_out=run.data.held_out, may_pin=False)
+
+
+def predict_sample(model: str, state: TrainState, sample: Sample) -> tuple[Sample, torch.Tensor]:
+    """Return a sample as the network gets it, and the saliency map of each frame, (N, 1, H, W)."""
+    data = state.stage.data
+    batch = step.move_to_device(sample, state.device, model, data)
+    with eval_mode(state.eval_network, is_in_training=True) as network, state.autocast:
+        logits = network(*(batch[key] for key in data.inputs))
+    frame_count = len(batch["img"].flatten(0, -4))
+    maps = outputs.extract_logits(logits, frame_count, state.returns_probabilities).sigmoid().cpu()
+    return batch, nn.functional.interpolate(maps, batch["img"].shape[-2:], mode="bilinear")
+
+
 def choose_previews(run: StageRun) -> list[tuple[str, Sample]]:
     """Return name and sample of the first training clip of a few videos, without augmentation."""
-    stage = run.stage
-    data = replace(stage.data, features=False)
-    unaugmented = replace(stage, augment=Augment(), data=data, batch=1, accumulate=1)
-    clips = Clips(run.clips.readers, unaugmented, held_out=run.data.held_out, may_pin=False)
+    clips = open_plain_clips(run)
     videos = clips.anchors[:, :2]  # (dataset, video) of each sample
     starts_video = (videos[1:] != videos[:-1]).any(axis=1)
     first_samples = [0, *(np.flatnonzero(starts_video) + 1).tolist()]
@@ -185,17 +200,11 @@ def render_preview(model: str, state: TrainState, sample: Sample) -> NDArray[np.
     The ground truth is left out if the recipe uses no labels.
     """
     data = state.stage.data
-    batch = step.move_to_device(sample, state.device, model, data)
-    with eval_mode(state.eval_network, is_in_training=True) as network, state.autocast:
-        logits = network(*(batch[key] for key in data.inputs))
+    batch, maps = predict_sample(model, state, sample)
     size = batch["img"].shape[-2:]
 
     # Each panel is (3, H, W) in 0..1.
-    frame_count = len(batch["img"].flatten(0, -4))
-    first_map = (
-        outputs.extract_logits(logits, frame_count, state.returns_probabilities)[:1].sigmoid().cpu()
-    )
-    saliency = nn.functional.interpolate(first_map, size, mode="bilinear")[0].expand(3, -1, -1)
+    saliency = maps[0].expand(3, -1, -1)
     mean, std = (torch.tensor(values).view(3, 1, 1) for values in (data.mean, data.std))
     img = batch["img"].cpu().reshape(-1, 3, *size)[0] * std + mean  # undo the normalisation
     masks = [batch["gt"].cpu().reshape(-1, 1, *size)[0].expand(3, -1, -1)] if data.labels else []

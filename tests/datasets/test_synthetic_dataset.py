@@ -117,3 +117,14 @@ def test_objects_of_still_images_move_through_the_clips(data_root: Path) -> None
         mask.unlink()
     with pytest.raises(DataError, match="has no masks"):
         synthetic_dataset.render_dataset("OTHER_train", 1, data_root, quiet, images="TINY_test")
+
+
+@pytest.mark.slow
+def test_force_sets_aside_only_a_painted_mask(tmp_path: Path) -> None:
+    render(tmp_path, 1)
+    (tmp_path / NAME / "000000/GT/00000.png").write_bytes(b"painted")
+    (tmp_path / NAME / "notes.txt").write_bytes(b"mine")
+    assert render(tmp_path, 1, force=True).videos == 1
+    aside = content(tmp_path / record_files.SET_ASIDE)
+    assert aside == {f"files-1_{NAME}/000000/GT/00000.png": b"painted"}
+    assert (tmp_path / NAME / "notes.txt").exists()

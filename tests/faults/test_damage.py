@@ -73,6 +73,7 @@ def test_force_finds_zeros_in_vectors(vsodpipe, data_root, form, name):
     expected = tree(data_root)
     zero_middle(BALL / name)
     assert json.loads(vsodpipe(*FLOW, "--format", form, "--force", "--json")[1])["computed"] == 5
+    shutil.rmtree(BALL / ".set-aside")  # the damage could have been an edit
     assert tree(data_root) == expected
 
 

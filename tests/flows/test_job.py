@@ -320,7 +320,7 @@ def test_an_estimate_writes_nothing_and_is_about_right(root: Path, quiet: Report
     dataset = catalogue.find("S", root)
     options = FlowOptions(formats=("jpg", "flo"), direction="both")
     engine = flows.create("dis")
-    plan = flow_estimate.estimate_job(dataset, engine, options, force=False)
+    plan = flow_estimate.estimate_job(dataset, engine, options, Reporter(), force=False)
     assert files_below(root) == before
     assert (plan.videos, plan.frames, plan.computed, plan.kept) == (2, 5, 5, 0)
     assert set(plan.written) == {"jpg forward", "jpg backward", "flo forward", "flo backward"}
@@ -329,7 +329,9 @@ def test_an_estimate_writes_nothing_and_is_about_right(root: Path, quiet: Report
     flow_job.compute_dataset_flow(dataset, engine, options, quiet)
     flo = [*root.glob("S/*/FLOW_FLO/*.flo")]
     assert sum(file.stat().st_size for file in flo) == plan.written["flo forward"].bytes
-    plan = flow_estimate.estimate_job(catalogue.find("S", root), engine, options, force=False)
+    plan = flow_estimate.estimate_job(
+        catalogue.find("S", root), engine, options, Reporter(), force=False
+    )
     assert (plan.computed, plan.kept, plan.written, plan.seconds) == (0, 2, {}, None)
     (line,) = flow_estimate.format_estimate(plan)
     assert line == "2 videos, 5 frames: 0 to compute, 2 videos are already done"

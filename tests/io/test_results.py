@@ -279,7 +279,7 @@ def test_files_of_others_stay(kind: Kind, tmp_path: Path) -> None:
 def test_two_at_once_make_it_once(
     kind: Kind, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    writes, beside = [], derived._use_partial_path
+    writes, beside = [], derived.use_partial_path
 
     def counted(path: Path, *options: Any) -> AbstractContextManager[Path]:
         writes.append(path)
@@ -294,7 +294,7 @@ def test_two_at_once_make_it_once(
         return open_draft(target, *arguments, **options)
 
     monkeypatch.setattr("vsodpipe.flows.compute.compute_video.open_draft", draft_counted)
-    monkeypatch.setattr(derived, "_use_partial_path", counted)
+    monkeypatch.setattr(derived, "use_partial_path", counted)
     monkeypatch.setattr(commit, "commit_store", commit_counted)
     second, running = Observer(), list[Future[object]]()
     with ThreadPoolExecutor(1) as pool:

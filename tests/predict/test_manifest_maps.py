@@ -12,7 +12,7 @@ from helpers.map_sets import make_source
 from vsodpipe import flows, models, record_files
 from vsodpipe.flows.colour import flow_to_picture
 from vsodpipe.flows.flow_options import FlowOptions
-from vsodpipe.io import images
+from vsodpipe.io import images, inventory
 from vsodpipe.io.files import read_json, write_bytes
 from vsodpipe.manifest.build import build_manifests
 from vsodpipe.manifest.schema import Source
@@ -69,6 +69,11 @@ def with_vectors(saved):
 def blacken_maps(folder):
     for file in folder.glob("maps/*/*/*.png"):
         file.write_bytes(images.encode_png(np.zeros((16, 24), np.uint8)))
+    for file in folder.glob("maps/*/*/maps.json"):  # or the maps would stay, as edits of the user
+        record = json.loads(file.read_text())
+        written = inventory.Inventory.take(inventory.index_files(file.parent, file.name))
+        record["made"][inventory.KEY] = written.dump()
+        file.write_text(json.dumps(record))
 
 
 def test_flow_images_and_stretched_maps(weightless, stored):
@@ -161,3 +166,17 @@ def test_each_video_records_whether_the_training_has_seen_it(weightless, stored,
 def test_a_code_of_a2s_stands_for_those_of_its_datasets_that_exist(tmp_path):
     source = make_source(tmp_path, dict.fromkeys(("ECSSD_test", "lab_test"), {"v": [1]}))
     assert manifest_maps.choose_datasets(source, ["ce"]) == ["ECSSD_test"]
+
+
+def test_a_corrected_map_outlasts_a_missing_one(weightless, stored, tmp_path):
+    predict(weightless, stored)
+    corrected, missing, *_ = sorted(tmp_path.glob("maps/*/bee/*.png"))
+    content = next(tmp_path.glob("maps/*/ant/*.png")).read_bytes()
+    corrected.write_bytes(content)
+    missing.unlink()
+    (tmp_path / "maps/lab_test/notes.txt").write_text("mine")
+    predict(weightless, stored)
+    assert missing.exists() and corrected.read_bytes() == content
+    predict(weightless, stored, anew=True)
+    assert corrected.read_bytes() != content
+    assert [file.read_bytes() for file in tmp_path.glob("maps/.set-aside/*/*/*")] == [content]

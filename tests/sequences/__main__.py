@@ -18,6 +18,7 @@ from sequences import covering  # noqa: E402
 from sequences.edits import play_edits  # noqa: E402
 from sequences.journey import travel  # noqa: E402
 from sequences.machine import play_sequences  # noqa: E402
+from sequences.painting import play_painting  # noqa: E402
 from sequences.table import TABLE  # noqa: E402
 from sequences.tidying import play_tidying  # noqa: E402
 
@@ -57,6 +58,7 @@ def main() -> int:
             elif asked.edits:
                 play_edits(seed)
                 play_tidying(seed)
+                play_painting(seed)
             else:
                 play_sequences(seed, SEQUENCES_PER_SEED)
         except Exception as error:

@@ -1,6 +1,7 @@
 """Your own network on the command line: train, resume, test, predict."""
 
 import json
+import re
 import sys
 from collections.abc import Callable, Iterator
 from pathlib import Path
@@ -16,7 +17,7 @@ from vsodpipe import models
 from vsodpipe.errors import UsageError
 from vsodpipe.manifest.schema import Source
 from vsodpipe.models import checkpoint, own_file
-from vsodpipe.train import epoch_loop
+from vsodpipe.train import epoch_loop, learning_check
 
 Run = Callable[..., tuple[int, str, str]]
 SMALL = ("--set", "data.size=[32, 32]", "--set", "epochs=2", "--set", "batch=4", "--quiet")
@@ -242,3 +243,17 @@ def test_two_processes_fit_as_one(source: Source, tmp_path: Path, forks: Zygote)
     )
     # dropout differs, as each process draws for its part of the batch
     assert len(one) == len(two) == 2 and two == pytest.approx(one, abs=0.1)
+
+
+@pytest.mark.parametrize("bias", [9, -9])
+def test_a_training_without_validation_ends_with_j_on_its_frames(
+    vsodpipe: Run, source: Source, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, bias: int
+) -> None:
+    """A network that predicts all foreground has the share of foreground as its J."""
+    (tmp_path / "mine.py").write_text(NET.format(extra="").replace("[:-3])", f"[:-3]) + {bias}"))
+    monkeypatch.setattr(learning_check, "MIN_LEARNED_J", 0.01)
+    words = ("train", "mine.py", "--manifest", str(source.file), *SMALL[:2], "--set", "epochs=1")
+    code, _, err = vsodpipe(*words)
+    j = float(re.search(r"J on 8 training frames: ([0-9.]+)\. This is no validation", err)[1])
+    assert code == 0 and (0.01 < j < 0.5 if bias > 0 else j == 0)
+    assert ("--set min_steps=400 --set optim.lr=0.001" in err) == (bias < 0)

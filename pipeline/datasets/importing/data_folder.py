@@ -4,30 +4,27 @@
     DATASET/VIDEO/GT/      masks, white on black; maps, such as depth, have further folders
 
 Importers call `import_video` for each video. Three context managers guard that: `lock_data_root`
-the whole command, `mark_unfinished` a dataset, and `drop_leftovers` a video. A `rule` says how
-source masks are read (`mask_rules`), and `target` is the folder of one video.
+the whole command, `mark_unfinished` a dataset, and `leftovers.drop_leftovers` a video. A `rule`
+says how source masks are read (`mask_rules`), and `target` is the folder of one video.
 """
 
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
+from functools import partial
 from pathlib import Path
 
 from vsodpipe import arrays, record_files
 from vsodpipe.datasets import array_files, given_flow
-from vsodpipe.datasets.importing import mask_rules
+from vsodpipe.datasets.importing import leftovers, mask_rules
 from vsodpipe.datasets.importing.import_record import list_videos_with_flow
 from vsodpipe.datasets.importing.import_types import ImportFrame
-from vsodpipe.datasets.importing.mask_writer import import_masks, is_file_or_link_to
+from vsodpipe.datasets.importing.label_folders import MAP_INPUT, LabelFolders, is_file_or_link_to
+from vsodpipe.datasets.importing.mask_writer import import_masks
 from vsodpipe.datasets.naming import folders
-from vsodpipe.errors import UsageError, counted
-from vsodpipe.io.files import (
-    link_or_copy,
-    read_bytes,
-    remove_atomically,
-    replace_atomically,
-    write_bytes,
-)
-from vsodpipe.io.fingerprints import compute_digests
+from vsodpipe.errors import UsageError
+from vsodpipe.io import derived, replacement
+from vsodpipe.io.files import link_or_copy, remove, remove_atomically, use_partial_path
+from vsodpipe.io.fingerprints import compute_digests, compute_fingerprints
 from vsodpipe.runtime import locks
 from vsodpipe.runtime.progress import Reporter
 
@@ -75,21 +72,17 @@ def mark_unfinished(folder: Path, force: bool) -> Iterator[None]:
 
 
 def import_video(
-    rule: mask_rules.Rule,
-    target: Path,
-    frames: Sequence[ImportFrame],
-    force: bool,
-    say: Callable[[str], None],
+    rule: mask_rules.Rule, target: Path, frames: Sequence[ImportFrame], labels: LabelFolders
 ) -> bool:
     """Write the folders of a video: `target`/GT and those of its maps if it has any, then RGB.
 
-    Complete folders made from the same files are kept unless `force`. Raises DataError for a mask
-    that is damaged or has another size than its frame. Returns whether object masks overlap.
+    Complete folders made from the same files are kept, except under `--force`. Raises DataError for
+    a mask that is damaged or has another size than its frame. Returns whether object masks overlap.
     """
-    has_overlap = import_masks(rule, target, frames, force, say)
-    import_maps(target, frames, force)
+    has_overlap = import_masks(rule, target, frames, labels)
+    import_maps(target, frames, labels)
     # frames last: without RGB, the folder does not count as a video
-    _link_files(arrays.TABLE["img"], target, index_images_by_name(frames), force)
+    _link_frames(target / "RGB", index_images_by_name(frames), labels)
     return has_overlap
 
 
@@ -98,94 +91,93 @@ def index_images_by_name(frames: Sequence[ImportFrame]) -> dict[str, Path]:
     return {frame.stem + frame.img.suffix: frame.img for frame in frames}
 
 
-@contextmanager
-def drop_leftovers(target: Path, say: Callable[[str], None]) -> Iterator[None]:
-    """Delete stale files of the video in `target`, after the block has rewritten the video.
-
-    Broken links to masks and maps are stale. If the video has lost frames, so are the masks and
-    maps of these frames, and all computed flow.
-    """
-    old_frames = _list_frame_names(target)
-    yield
-    if not old_frames:
-        return
-    lost_frames = old_frames - _list_frame_names(target)
-    for folder in folders.list_entries(target):
-        if lost_frames and (folder / record_files.FLOW).is_file():
-            if folder.name == "FLOW":  # keep the record of how the deleted flow was computed
-                record = read_bytes(folder / record_files.FLOW)
-                write_bytes(target.parent / record_files.DELETED_FLOW, record)
-            remove_atomically(folder)
-            say(f"{folder}: deleted, because the video has lost frames.")
-        elif folders.guess_kind(folder) not in (None, "img", "flow"):
-            files = folders.list_images(folder)
-            stale_files = [file for file in files if file.stem in lost_frames or not file.exists()]
-            if stale_files:
-                for path in [folder] if stale_files == files else stale_files:
-                    remove_atomically(path)
-                count = counted(len(stale_files), "file")
-                say(f"{folder}: deleted {count} whose frame or source is gone.")
-
-
-def _list_frame_names(target: Path) -> set[str]:
-    return {file.stem for file in folders.list_images(target / "RGB")}
-
-
-def import_maps(target: Path, frames: Sequence[ImportFrame], force: bool) -> None:
+def import_maps(target: Path, frames: Sequence[ImportFrame], labels: LabelFolders) -> None:
     """Link the maps of `frames` into a folder of `target` for each kind. Other maps are kept."""
     files_of: dict[str, dict[str, Path]] = {}
     for frame in frames:
         for kind, file in frame.maps.items():
             files_of.setdefault(kind, {})[f"{frame.stem}{file.suffix}"] = file
-    if force:  # given flow that is not named again is dropped, so that an engine can follow it
+    if labels.force:  # given flow that is not named again is dropped, so that an engine can follow
         for key in given_flow.FOLDER_SUFFIXES.keys() - files_of.keys():
             folder = target / f"FLOW{given_flow.FOLDER_SUFFIXES[key]}"
             is_given = "flow" in files_of or target.name in list_videos_with_flow(target.parent)
-            if is_given and all(file.is_symlink() for file in folders.list_entries(folder)):
-                remove_atomically(folder)
+            if is_given and not (folder / record_files.FLOW).is_file():
+                labels.drop_folder(folder)
     for kind, files in files_of.items():
         if kind in given_flow.KEYS:
-            _link_flow(target / f"FLOW{given_flow.FOLDER_SUFFIXES[kind]}", files, force)
+            _link_flow(target / f"FLOW{given_flow.FOLDER_SUFFIXES[kind]}", files, labels)
             continue
         array = arrays.get_file_array(kind)
-        _link_files(array, target, files, force)
+        _write_map(target / array.folder, files, labels, array)
         # Delete an earlier import of the same map in another role, as `edge.mask`.
         for existing_kind, folder in folders.list_map_folders(target):
             if existing_kind != kind and arrays.get_file_array(existing_kind).key == array.key:
-                remove_atomically(folder)
+                labels.drop_folder(folder)
 
 
-def _link_flow(folder: Path, files: Mapping[str, Path], force: bool) -> None:
+def _link_flow(folder: Path, files: Mapping[str, Path], labels: LabelFolders) -> None:
     """Fill a folder with links to given flow, which is then read like any other program's."""
-    if (folder / record_files.FLOW).is_file() and not force:
-        raise UsageError(f"{folder}: has the flow of an engine. To replace it, add --force.")
-    if force or not has_exact_files(folder, files):
-        with replace_atomically(folder) as draft:
-            draft.mkdir()
-            for name, file in files.items():
-                link_or_copy(file, draft / name, relative=True)
+    if (folder / record_files.FLOW).is_file():
+        if not labels.force:
+            raise UsageError(f"{folder}: has the flow of an engine. To replace it, add --force.")
+        leftovers.release_folder(folder, labels.keeper)
+        remove_atomically(folder)
+    _write_map(folder, files, labels)
 
 
-def _link_files(array: arrays.Array, target: Path, files: Mapping[str, Path], force: bool) -> None:
-    """Fill an array's folder with links, given new name -> file.
+def _write_map(
+    folder: Path, files: Mapping[str, Path], labels: LabelFolders, array: arrays.Array | None = None
+) -> None:
+    """Fill the folder of a map with links, given new name -> file.
 
-    NumPy files and float depth are converted.
+    For an `array`, NumPy files and float depth are converted.
     """
-    if force or not has_exact_files(target / array.folder, files):
-        with replace_atomically(target / array.folder) as draft:
-            draft.mkdir()
-            for name, file in files.items():
-                is_numpy = file.suffix.lower() == array_files.NUMPY_SUFFIX
-                if not (is_numpy or array_files.needs_scaling(array, file)):
-                    link_or_copy(file, draft / name, relative=True)
-                    continue
-                suffix, data = array_files.encode_array(array, array_files.read_array(array, file))
-                (draft / name).with_suffix(suffix).write_bytes(data)
+
+    def fingerprint_inputs() -> dict[str, str]:
+        fingerprints = compute_fingerprints({"0": file} for file in files.values())
+        return {MAP_INPUT: folder.name, **dict(zip(files, fingerprints, strict=True))}
+
+    def is_whole(_: derived.Record) -> bool:
+        converted = {file.stem for file in folders.list_images(folder) if not file.is_symlink()}
+        return all(
+            Path(name).stem in converted or is_file_or_link_to(folder / name, source)
+            for name, source in files.items()
+        )
+
+    record = derived.Record("vsodpipe import", {}, fingerprint_inputs())
+    with labels.build_folder(
+        folder, record, fingerprint_inputs, {}, is_whole, is_quiet=True
+    ) as draft:
+        if draft is None:
+            return
+        for name, file in files.items():
+            is_numpy = file.suffix.lower() == array_files.NUMPY_SUFFIX
+            if array is None or not (is_numpy or array_files.needs_scaling(array, file)):
+                link_or_copy(file, draft / name, relative=True)
+                continue
+            suffix, data = array_files.encode_array(array, array_files.read_array(array, file))
+            (draft / name).with_suffix(suffix).write_bytes(data)
+
+
+def _link_frames(folder: Path, files: Mapping[str, Path], labels: LabelFolders) -> None:
+    """Fill the folder of the frames with links, given new name -> image."""
+    replacement.recover_folder(folder)
+    if has_exact_files(folder, files) and not labels.force:
+        return
+    with use_partial_path(folder) as draft:
+        remove(draft)
+        draft.mkdir()
+        for name, file in files.items():
+            link_or_copy(file, draft / name, relative=True)
+        describe_old = partial(leftovers.describe_frames, folder)
+        replacement.replace_folder(
+            draft, folder, record_files.DECODED_FRAMES, describe_old, labels.keeper
+        )
 
 
 def has_exact_files(folder: Path, files: Mapping[str, Path]) -> bool:
-    """Return whether `folder` holds exactly `files`, each as a link or a copy."""
-    if not folder.is_dir() or {path.name for path in folder.iterdir()} != files.keys():
+    """Return whether the images in `folder` are exactly `files`, each as a link or a copy."""
+    if not folder.is_dir() or {path.name for path in folders.list_images(folder)} != files.keys():
         return False
     source_by_file = {folder / name: source for name, source in files.items()}
     copies = {file: source for file, source in source_by_file.items() if not file.is_symlink()}

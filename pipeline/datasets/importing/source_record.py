@@ -13,7 +13,7 @@ import glob
 import hashlib
 import json
 import os
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from contextlib import suppress
 from pathlib import Path
 
@@ -87,6 +87,15 @@ def has_match(source: str) -> bool:
     return bool(_expand_to_paths(source))
 
 
+def list_files(source: str) -> Iterator[str]:
+    """Yield the files that a file, folder, glob or pattern stands for."""
+    for path in _expand_to_paths(source):
+        if os.path.isfile(path):
+            yield path
+        for folder, _, names in os.walk(path):
+            yield from (os.path.join(folder, name) for name in names)
+
+
 def _expand_to_paths(source: str) -> list[str]:
     """Return the existing paths that a path, glob or pattern stands for."""
     if patterns.is_pattern(source):
@@ -103,6 +112,16 @@ def read_samples(dataset: Path) -> dict[Path, str]:
             name, digest = entry.sample
             digests[Path(os.path.realpath(os.path.join(dataset_dir, folder, name)))] = digest
     return digests
+
+
+def read_converted_files(dataset: Path) -> dict[str, str]:
+    """Return the path and the recorded digest of each source file that has no link to it."""
+    dataset_dir = os.path.realpath(dataset)
+    return {
+        os.path.normpath(os.path.join(dataset_dir, folder, name)): digest
+        for folder, entry in _read_record(dataset).items()
+        for name, digest in entry.digests.items()
+    }
 
 
 def record_source_files(

@@ -21,14 +21,19 @@ def list_source_files(video: FoundVideo) -> list[Path]:
 def lacks_digest(video: FoundVideo, digest: str) -> bool:
     """Return whether no source file of a video has this `digest`; False if that is unknown."""
     with suppress(DataError):
-        return bool(digest) and digest not in compute_digests(list_source_files(video))
+        files = list_source_files(video)
+        return bool(digest and digest_sample(files)) and digest not in compute_digests(files)
     return False
 
 
 def digest_sample(files: Sequence[Path]) -> str:
-    """Return the digest of the middle one of `files`; empty if it cannot be read."""
-    with suppress(DataError, IndexError):
-        return compute_digests([files[len(files) // 2]])[0]
+    """Return the digest of the middle one of `files`; empty if it cannot be read.
+
+    A server has only empty files in place of a removed video, which tell nothing either.
+    """
+    with suppress(DataError, IndexError, OSError):
+        file = files[len(files) // 2]
+        return compute_digests([file])[0] if file.stat().st_size else ""
     return ""
 
 

@@ -1,17 +1,21 @@
-"""Whether the sources of stored videos still exist, so that an update may drop their frames."""
+"""Whether the sources of stored videos still exist, so that an update may drop their arrays."""
 
 import os
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import cached_property
+from itertools import compress
 from pathlib import Path, PurePath
 from typing import Any
 
+from vsodpipe.arrays import Array, get_array
 from vsodpipe.datasets import catalogue
-from vsodpipe.datasets.importing import import_record
+from vsodpipe.datasets.file_model import FrameFiles
+from vsodpipe.datasets.importing import import_record, source_record
+from vsodpipe.datasets.importing.remaking import ImportSources
 from vsodpipe.errors import DataError, UsageError
-from vsodpipe.io.files import read_bytes
+from vsodpipe.io.files import shorten_location
 from vsodpipe.manifest import inheritance
 from vsodpipe.pack.maintenance import ledger
 from vsodpipe.pack.sources.copied import CopiedSource
@@ -20,9 +24,12 @@ from vsodpipe.pack.sources.decoded.decoded_source import DecodedSource
 from vsodpipe.pack.sources.decoded.recordings import has_unchanged_source
 from vsodpipe.pack.writer.request import PackRequest
 from vsodpipe.provenance.records import source_list
+from vsodpipe.provenance.records.relocation import Relocator
 from vsodpipe.provenance.records.scanned import ScannedVideo
+from vsodpipe.provenance.records.stored_maps import StoredMap, read_stored_maps
+from vsodpipe.provenance.source_checksums import FrameFile, compute_source_crc
 from vsodpipe.resolve import stores
-from vsodpipe.resolve.store_inputs import hash_stored_frames
+from vsodpipe.resolve.store_inputs import VectorFiles, hash_stored_frames
 from vsodpipe.store import shards, view
 from vsodpipe.store.reader import Store
 
@@ -43,7 +50,7 @@ class OldSources:
 
     def has_frames(self, name: str) -> bool:
         """Return whether the stored frames of a video can be made again."""
-        if self._is_cache:
+        if self.is_cache:
             return True
         source = self.request.source
         with suppress(DataError, UsageError):
@@ -51,8 +58,39 @@ class OldSources:
                 return has_unchanged_source(self._scans[name])
             if isinstance(source, CopiedSource):
                 return self._is_in_store(name, source.listed.store)
-            return self._is_in_files(name)
+            frames = range(len(self.store.frames(name)))
+            return not self._find_frames_without_file(name, "img", frames)
         return False
+
+    def find_lost_labels(self, name: str, array: str, frames: Sequence[int]) -> list[int]:
+        """Return those of a video's stored `frames` whose mask or map cannot be made again."""
+        if self.is_cache or not frames:
+            return []
+        source = self.request.source
+        with suppress(DataError, UsageError):
+            if isinstance(source, CopiedSource) and array not in self.stored_maps:
+                original = source.listed.store
+                all_names = self.store.frames(name)
+                names = [all_names[frame] for frame in frames]
+                rows = original.rows(*view.locate_names(original, name, names))
+                return list(compress(frames, ~original.has(array)[rows]))
+        if name in self._scans and self._scans[name].labels.is_filled:
+            masks = self._scans[name].labels.list_files().get("gt")
+            if masks and get_array(array).origin != "files":  # others are of --unlabelled empty
+                frames = [frame for frame in frames if masks[frame]]
+        return self._find_frames_without_file(name, array, frames)
+
+    def has_separate_masks(self, name: str) -> bool:
+        """Return whether a video has got its masks from `--masks`, and not with its frames."""
+        return name in self._scans and not self._scans[name].labels.has_layout_masks
+
+    def list_arguments(self) -> Sequence[str]:
+        """Return arguments of `pack` that name the videos of this update; none if unknown."""
+        names = self.request.arguments
+        if [name.rstrip("/") for name in names] != [self.request.url.rstrip("/")]:
+            return names
+        urls = dict.fromkeys(shorten_location(video.url) for video in self._scans.values())
+        return [*urls] or ([self._dataset_name] if self.dataset_folder else [])
 
     def is_removed_from_dataset(self, name: str) -> bool:
         """Return whether `import --remove` has given up exactly the stored frames of a video."""
@@ -69,18 +107,31 @@ class OldSources:
         return {}
 
     @cached_property
-    def _dataset_name(self) -> str:
-        return inheritance.read_part(self.attributes, "").origin or self._store.dataset
+    def dataset_folder(self) -> Path | None:
+        """The dataset in the data root that the store was packed from, if it is there."""
+        root = self.request.root
+        return root / self._dataset_name if root and (root / self._dataset_name).is_dir() else None
 
     @cached_property
-    def _is_cache(self) -> bool:
+    def _dataset_name(self) -> str:
+        return inheritance.read_part(self.attributes, "").origin or self.store.dataset
+
+    @cached_property
+    def is_cache(self) -> bool:
+        """Whether the store is one that `train` makes again when it needs it."""
         url = self.request.url
         is_for_stage = self.request.is_disposable and stores.is_stage_store(url)
         return is_for_stage or ledger.is_made_by_train(url)
 
     @cached_property
-    def _store(self) -> Store:
+    def store(self) -> Store:
+        """The existing store. Raises DataError."""
         return Store(self.request.url, allow_damage=True)
+
+    @cached_property
+    def stored_maps(self) -> dict[str, StoredMap]:
+        """The arrays of the store that are from `--map`."""
+        return read_stored_maps(self.attributes)
 
     @cached_property
     def _scans(self) -> dict[str, ScannedVideo]:
@@ -95,39 +146,84 @@ class OldSources:
         return {}
 
     def _is_in_store(self, name: str, original: Store) -> bool:
-        rows = original.rows(*view.locate_names(original, name, self._store.frames(name)))
+        rows = original.rows(*view.locate_names(original, name, self.store.frames(name)))
         recorded_hash = read_image_hash(self.attributes, name)
         return bool(hash_stored_frames(original, "img", rows) == recorded_hash)
 
-    def _is_in_files(self, name: str) -> bool:
-        store = self._store
-        number = view.locate_video(store, name)
-        rows = slice(store.offsets[number], store.offsets[number + 1])
-        missing_checksums = set(store.source_crc32c[rows, store.arrays.index("img")].tolist())
-        for file in self._iterate_images(name):
-            with suppress(DataError):
-                missing_checksums.discard(shards.crc32c(read_bytes(file)))
-            if not missing_checksums:
-                return True
-        return False
+    def _find_frames_without_file(self, name: str, array: str, frames: Sequence[int]) -> list[int]:
+        """Return the `frames` for which no file has the checksum that is recorded for `array`."""
+        store = self.store
+        rows = store.rows(view.locate_video(store, name), list(frames))
+        checksums = store.source_crc32c[rows, store.arrays.index(array)].tolist()
+        missing = set(checksums)
+        with suppress(DataError, UsageError):
+            for checksum in self._iterate_checksums(name, get_array(array), frames):
+                missing.discard(checksum)
+                if not missing:
+                    break
+        return [frame for frame, crc in zip(frames, checksums, strict=True) if crc in missing]
 
-    def _iterate_images(self, name: str) -> Iterator[str | Path]:
-        """Yield the files that may be frames of a stored video, the likeliest first."""
+    def _iterate_checksums(self, name: str, array: Array, frames: Sequence[int]) -> Iterator[int]:
+        """Yield the checksums of all that may be a source of these frames, the likeliest first."""
+        all_names = self.store.frames(name)
+        names = [all_names[frame] for frame in frames]
+        for file in self._iterate_files(name, array, frames, names):
+            if (checksum := _read_checksum(array.name, file)) is not None:
+                yield checksum
+        if array.name in self.stored_maps:
+            yield from self._map_checksums[array.name]
+        elif self._import_sources is not None:
+            yield from map(shards.crc32c, self._import_sources.remake_files(name, array, {*names}))
+
+    def _iterate_files(
+        self, name: str, array: Array, frames: Sequence[int], names: Sequence[str]
+    ) -> Iterator[FrameFile]:
+        if name in self._scans and (files := self._scans[name].labels.list_files().get(array.kind)):
+            yield from (files[frame] for frame in frames)
         source = self.request.source
-        if isinstance(source, FileSource) and source.has_video(name):
-            files = list(map(str, source.list_files(name)["img"]))
-            yield from files
-            folder, suffix = os.path.dirname(files[0]), PurePath(files[0]).suffix
-            yield from (f"{folder}/{frame}{suffix}" for frame in self._store.frames(name))
-        yield from self._dataset_images.get(name, ())
+        if isinstance(source, FileSource):
+            # A list or manifest no longer names the files, which may lie beside those it has.
+            other = name if source.has_video(name) else source.listed.videos[0].name
+            listed = [f for f in source.list_files(other).get(array.name, ()) if isinstance(f, str)]
+            yield from listed if other == name else ()
+            for file in listed[:1]:
+                folder, file_name = os.path.split(file)
+                folder = name.join(folder.rsplit(other, 1))
+                yield from (f"{folder}/{frame}{PurePath(file_name).suffix}" for frame in names)
+        for frame in self._dataset_frames.get(name, ()):
+            if path := frame.files().get(array.kind):
+                yield str(path)
 
     @cached_property
-    def _dataset_images(self) -> dict[str, list[Path]]:
+    def _map_checksums(self) -> dict[str, set[int]]:
+        """Each array of `--map` -> the checksums of all files in its folders."""
+        locate = Relocator(self.request.url).locate_argument
+        checksums = {}
+        for array, stored_map in self.stored_maps.items():
+            given = (
+                path for key, path in self.request.maps.items() if key.key == get_array(array).key
+            )
+            sources = {*map(locate, stored_map.folders), *map(str, given)}
+            files = (file for source in sources for file in source_record.list_files(source))
+            checksums[array] = {*filter(None, (_read_checksum(array, file) for file in files))}
+        return checksums
+
+    @cached_property
+    def _import_sources(self) -> ImportSources | None:
+        folder = self.dataset_folder
+        return ImportSources(folder) if folder and import_record.is_imported(folder) else None
+
+    @cached_property
+    def _dataset_frames(self) -> dict[str, Sequence[FrameFiles]]:
         """The frames of each video of the dataset that the store was packed from."""
-        root = self.request.root
         with suppress(DataError, UsageError):
-            name = self._dataset_name
-            if root is not None and (root / name).is_dir():
-                videos = catalogue.find(name, root).videos
-                return {video.name: [frame.img for frame in video.frames] for video in videos}
+            if folder := self.dataset_folder:
+                videos = catalogue.find(folder.name, folder.parent).videos
+                return {video.name: video.frames for video in videos}
         return {}
+
+
+def _read_checksum(array: str, file: FrameFile) -> int | None:
+    with suppress(DataError):
+        return compute_source_crc(array, file, "", VectorFiles(())) if file else None
+    return None

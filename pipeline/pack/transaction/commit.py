@@ -53,6 +53,11 @@ HDF5_FILE = "store.h5"
 """Name of an HDF5 store while it lies beside the shards that it is assembled from."""
 _STORE_FOLDER_PREFIXES = ("has_", "size_", features.PREFIX)
 """Prefixes of the folders of a store that the schema does not list."""
+_METADATA_NAMES = (
+    *(METADATA_FILE, record_files.OUTGROWN_FEATURES),
+    record_files.SPARE_METADATA.rpartition("/")[2],
+)
+"""The files that an array may have besides its chunks."""
 NOT_CONTENT = ("packed_from", "created_with")
 """Attributes that the fingerprint leaves out: it covers the content, not where that came from."""
 _OPTIONAL_ATTRIBUTES = (
@@ -249,7 +254,9 @@ def _is_store_file(name: str) -> bool:
         or folder in schema.TABLES
         or folder.startswith(_STORE_FOLDER_PREFIXES)
     )
-    return (is_array and bool(rest)) or is_leftover(name)
+    file_name = rest.rpartition("/")[2]
+    is_ours = file_name.isdecimal() or file_name in _METADATA_NAMES or is_leftover(file_name)
+    return (is_array and is_ours) or is_leftover(name)
 
 
 def _is_shard_file(name: str) -> bool:

@@ -29,7 +29,13 @@ from vsodpipe.io.files import (
     replace_file,
 )
 from vsodpipe.io.output import OutputFolder
-from vsodpipe.pack.transaction.journal import OWNER, PackJournal, is_journal_file
+from vsodpipe.pack.transaction.journal import (
+    NOTES,
+    OWNER,
+    PackJournal,
+    is_journal_file,
+    select_notes,
+)
 from vsodpipe.provenance.records.store_record import read_attributes
 from vsodpipe.runtime import locks
 from vsodpipe.store import hdf5_format
@@ -136,7 +142,8 @@ def _hold_hdf5(name: str, path: Path, say: Callable[[str], None]) -> Iterator[De
         return
     with _hold_draft(path, say) as draft:
         yield Destination(name, url, OutputFolder(str(draft)), is_hdf5=True)
-        remove(draft)
+        if not select_notes(OutputFolder(str(draft)).list_files(NOTES)):  # of another command
+            remove(draft)
 
 
 @contextmanager

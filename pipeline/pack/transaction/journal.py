@@ -12,11 +12,15 @@ commit.json      all files are staged; lists those to delete after moving them
 import hashlib
 import json
 from collections.abc import Iterable, Iterator, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any, NotRequired, TypedDict
 
+from rich import filesize
+
 from vsodpipe import record_files
+from vsodpipe.errors import counted
 from vsodpipe.io.files import is_leftover, remove
 from vsodpipe.io.output import OutputFolder
 from vsodpipe.store.updates import STAGED
@@ -106,20 +110,37 @@ class PackJournal:
         for data in self.output.read_many(map(self.locate_note, keys)):
             yield None if data is None else json.loads(data)
 
+    def describe_notes(self, files: Iterable[str]) -> str:
+        """Return the frames and bytes of the shards whose notes are these `files`."""
+        frames = size = 0
+        for data in self.output.read_many(files):
+            with suppress(ValueError, TypeError, KeyError):
+                note = json.loads(data or b"")
+                frames += len(note["stored"]["img"])
+                size += sum(note["bytes"].values())
+        return f"{counted(frames, 'frame')}, {filesize.decimal(size)}"
+
     def discard(self, shards: Sequence[str] = ()) -> None:
         """Delete the journal, and the uncommitted shard files `shards`.
 
         The order makes an interruption safe. Notes go first, so that no deleted shard counts as
-        finished. `owner` goes last, so that the folder is still recognised as an unfinished store.
+        finished, nor a committed job as unfinished. `owner` goes last, so that the folder is still
+        recognised as an unfinished store.
         """
         files = sorted(filter(is_journal_file, self.list_files() - {OWNER}))
-        self.output.remove([file for file in files if file.startswith(NOTES)])
+        self.output.remove([file for file in files if file.startswith((NOTES, ORDER))])
         self.output.remove(list(shards))
-        self.output.remove([file for file in files if not file.startswith(NOTES)])
+        self.output.remove([file for file in files if not file.startswith((NOTES, ORDER))])
         self.output.remove([OWNER])
         if "://" not in self.output.url:
             remove(Path(self.output.url, record_files.PACK_JOURNAL))
         self.output.remove_empty_folders()
+
+
+def select_notes(files: Iterable[str]) -> set[str]:
+    """Return those files of a store that mark a shard as finished."""
+    notes = (file for file in files if file.startswith(f"{NOTES}/"))
+    return {file for file in notes if not is_leftover(file.rpartition("/")[2])}
 
 
 def is_journal_file(name: str) -> bool:

@@ -1,27 +1,32 @@
 """The videos that the update of a store drops or replaces, as `datasets.keeping` judges them.
 
 `list_outgoing` finds these videos, and `copy_aside` writes some of them to a store of their own.
+`release_edited_files` keeps what the user has written into the store.
 """
 
 import glob
 import os
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Sequence
+from contextlib import suppress
 from dataclasses import replace
-from functools import partial
-from pathlib import PurePath
+from functools import cache, partial
+from pathlib import Path, PurePath
 from typing import Any
 
+from vsodpipe.arrays import get_array
 from vsodpipe.datasets import keeping
 from vsodpipe.datasets.keeping import OutgoingVideo, SetAside
 from vsodpipe.datasets.removal import Removal
-from vsodpipe.errors import shell
+from vsodpipe.errors import DataError, shell
 from vsodpipe.io.files import shorten_location
 from vsodpipe.io.output import OutputFolder
+from vsodpipe.io.set_aside import FileKeeper, Reason
 from vsodpipe.pack.plan import settings_to_dict
 from vsodpipe.pack.source import PackVideo
 from vsodpipe.pack.sources.copied import open_listed_source
 from vsodpipe.pack.sources.old_sources import OldSources, read_image_hash
-from vsodpipe.pack.writer.layout import ShardLayout
+from vsodpipe.pack.writer.layout import ShardLayout, StoredState
+from vsodpipe.pack.writer.outgoing_labels import is_label
 from vsodpipe.pack.writer.request import PackRequest, PackResult
 from vsodpipe.provenance.records.store_record import (
     MemorySettings,
@@ -29,14 +34,15 @@ from vsodpipe.provenance.records.store_record import (
     parse_settings,
 )
 from vsodpipe.resolve.dataset import Dataset
+from vsodpipe.runtime.progress import Reporter
+from vsodpipe.store import hdf5_format
 from vsodpipe.store.reader import Store
 from vsodpipe.store.settings import PackSettings
 from vsodpipe.store.zarr_format import METADATA_FILE
 
 
 def list_outgoing(
-    request: PackRequest[Any],
-    attributes: Mapping[str, Any],
+    sources: OldSources,
     stored_videos: Sequence[PackVideo],
     layout: ShardLayout[Any],
 ) -> list[OutgoingVideo]:
@@ -44,6 +50,7 @@ def list_outgoing(
 
     `stored_videos` is empty if the store is damaged, or was packed from another kind of source.
     """
+    request, attributes = sources.request, sources.attributes
     settings = layout.settings
     old_hashes = {video.name: video.hash_arrays(settings)["img"] for video in stored_videos}
     new_hashes = {video.name: video.hash_arrays(settings)["img"] for video in layout.videos}
@@ -51,7 +58,6 @@ def list_outgoing(
     removal = Removal(request.remove)
     # `--force` agrees to replace videos. It is often given for new settings, and not to lose any.
     may_replace = request.force or isinstance(settings, MemorySettings)
-    sources = OldSources(request, attributes)
     outgoing = []
     for name in list_stored_names(attributes):
         is_removed = removal.is_removed(name)
@@ -60,7 +66,8 @@ def list_outgoing(
         if is_removed or not stays:
             is_replaced = may_replace and name in new_hashes
             is_given_up = is_removed or is_replaced or sources.is_removed_from_dataset(name)
-            outgoing.append(OutgoingVideo(name, is_given_up, partial(sources.has_frames, name)))
+            is_recoverable = cache(partial(sources.has_frames, name))
+            outgoing.append(OutgoingVideo(name, is_given_up, is_recoverable, name in new_hashes))
     return outgoing
 
 
@@ -93,3 +100,24 @@ def copy_aside(
     asides = sorted({aside_url, *(f"{folder}/{file.removesuffix(inner_file)}" for file in files)})
     words = (*map(shorten_location, (url, *asides)), "--name", f"all_{PurePath(file_name).stem}")
     return SetAside(aside_url, result.bytes, shell("vsodpipe", "manifest", *words))
+
+
+def release_edited_files(sources: OldSources, stored: StoredState[Any], reporter: Reporter) -> None:
+    """Set aside the files of a local store that the user may have written with zarr or h5py.
+
+    These are an HDF5 file with further content, and the shards of labels that count as damaged.
+    """
+    url = sources.request.url.rstrip("/")
+    if "://" in url or not sources.attributes or sources.is_cache:
+        return
+    files = []
+    if os.path.isfile(url):
+        with suppress(DataError):
+            files = [Path(url)] if hdf5_format.has_other_content(sources.store.url) else []
+    arrays = [array for array in stored.damage.frames if is_label(get_array(array))]
+    for shard in stored.layout.shards if arrays else ():
+        if shard.key in stored.damage.shards:
+            metadata = (f"{shard.group.named(array)}/{METADATA_FILE}" for array in arrays)
+            files += (Path(url, name) for name in (*shard.name_files(arrays), *metadata))
+    with FileKeeper(Path(url), reporter) as keeper:
+        keeper.set_aside([file for file in files if file.is_file()], Reason.EDITED)

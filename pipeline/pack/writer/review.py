@@ -1,18 +1,17 @@
 """What the update of a store refuses or warns of. Nothing here changes what is written.
 
 Users may delete their files after packing, so a store can hold the only copy of an array. Whole
-videos are protected by `outgoing`. `layout` is always the planned content, `attributes` describe
-the existing store, and `store` is its path for messages.
+videos are protected by `outgoing`, and single masks and maps by `outgoing_labels`. `layout`
+is always the planned content, `attributes` describe the existing store, and `store` is its path for
+messages.
 """
 
 import math
-from collections.abc import Iterable, Iterator, Mapping, Sequence
-from itertools import compress
+from collections.abc import Iterable, Mapping, Sequence
 from typing import Any
 
 from vsodpipe.arrays import SOFT_MASKS, Array, find_array, get_array
 from vsodpipe.datasets.keeping import OutgoingVideo
-from vsodpipe.datasets.left_out import ArrayCount
 from vsodpipe.errors import DataError, UsageError, counted, shell
 from vsodpipe.pack.source import Listing, PackVideo
 from vsodpipe.pack.writer.layout import ShardLayout, StoredState
@@ -77,29 +76,9 @@ def check_lost_arrays(
                 f"{store}: would lose {lost_content}. Restore them, or give the new settings to a "
                 f"copy of the store: {copy_command}"
             ) from None
-        reporter.warn(f"{store}: loses {lost_content}.")
-
-
-def count_deleted(
-    stored_videos: Sequence[PackVideo], layout: ShardLayout[Any]
-) -> Iterator[ArrayCount]:
-    """Yield for masks and maps how many frames that stay in the store lose them."""
-    planned = {video.name: video for video in layout.videos}
-    for old in (video for video in stored_videos if video.name in planned):
-        new = planned[old.name]
-        old_hashes, new_hashes = old.hash_arrays(layout.settings), new.hash_arrays(layout.settings)
-        if old_hashes == new_hashes:
-            continue
-        new_names = new.list_names()
-        is_same_video = old_hashes["img"] == new_hashes["img"] and old.count == new.count
-        old_names = new_names if is_same_video else old.list_names()  # a pattern may rename frames
-        new_arrays = {get_array(name).key: name for name in new_hashes}  # a role may have changed
-        for array in map(get_array, old_hashes):
-            if array.name == "gt" or array.origin == "files":
-                lost = set(compress(old_names, old.list_present(array.name))) & set(new_names)
-                if array.key in new_arrays:
-                    lost -= set(compress(new_names, new.list_present(new_arrays[array.key])))
-                yield ArrayCount(old.name, array.key, deleted=len(lost))
+        # Masks and maps are set aside if the store can be read.
+        if not stored_videos or "flow" in lost_arrays:
+            reporter.warn(f"{store}: loses {lost_content}.")
 
 
 def _check_arrays(

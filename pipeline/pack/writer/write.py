@@ -3,6 +3,7 @@
 The journal, a hidden folder in the store, lets an interrupted job resume.
 """
 
+from collections import Counter
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import asdict, replace
@@ -10,7 +11,6 @@ from functools import partial
 from typing import Any, Generic
 
 from vsodpipe.datasets import keeping
-from vsodpipe.datasets.left_out import report_losses
 from vsodpipe.datasets.removal import Removal
 from vsodpipe.errors import DataError, VsodpipeError, counted, few
 from vsodpipe.flows.still_frames import StillFrames
@@ -20,13 +20,16 @@ from vsodpipe.pack.features import feature_index
 from vsodpipe.pack.maintenance import damage, ledger
 from vsodpipe.pack.source import ListContext, Listing, Provenance, V
 from vsodpipe.pack.sources.added_maps import add_maps
+from vsodpipe.pack.sources.old_sources import OldSources
+from vsodpipe.pack.space_check import StoreContent, warn_of_full_disk
 from vsodpipe.pack.transaction import commit, destination
 from vsodpipe.pack.transaction import journal as journal_files
 from vsodpipe.pack.transaction.destination import Destination
 from vsodpipe.pack.transaction.journal import PackJournal
 from vsodpipe.pack.writer import review
 from vsodpipe.pack.writer.layout import ShardLayout, StoredState, describe_stored
-from vsodpipe.pack.writer.outgoing import copy_aside, list_outgoing
+from vsodpipe.pack.writer.outgoing import copy_aside, list_outgoing, release_edited_files
+from vsodpipe.pack.writer.outgoing_labels import list_dropped_labels, release_labels
 from vsodpipe.pack.writer.request import PackRequest, PackResult
 from vsodpipe.pack.writer.shard_writer import ShardWriter, TaskPlanner
 from vsodpipe.provenance.records import removed_videos, store_record
@@ -35,7 +38,7 @@ from vsodpipe.provenance.records.removed_videos import RemovedVideo
 from vsodpipe.provenance.records.store_record import check_settings
 from vsodpipe.runtime.cluster import Cluster, split_tasks
 from vsodpipe.runtime.progress import Reporter
-from vsodpipe.store.settings import check_frame_count
+from vsodpipe.store.settings import Size, check_frame_count
 from vsodpipe.store.updates import COMMIT
 
 MAX_SHARDS_PER_TASK = 4
@@ -66,7 +69,8 @@ def pack_store(request: PackRequest[V], cluster: Cluster, reporter: Reporter) ->
 
         review.check_not_empty(name, listing)
         check_frame_count(layout.offsets[-1])
-        outgoing = list_outgoing(request, attributes, stored_videos, layout)
+        sources = OldSources(request, attributes)
+        outgoing = list_outgoing(sources, stored_videos, layout)
         planned_names = {video.name for video in layout.videos}
         removed = [video.name for video in outgoing if video.name not in planned_names]
         if not request.is_disposable:
@@ -79,19 +83,22 @@ def pack_store(request: PackRequest[V], cluster: Cluster, reporter: Reporter) ->
         has_all_arrays = layout.arrays == stored.layout.arrays  # older stores lack object IDs
         is_up_to_date = listing.is_stored and has_all_arrays and not stored.damage.shards
         if is_up_to_date:
-            update.remove_leftovers()
+            update.remove_leftovers(layout)
         else:
             ledger.check_not_being_read(name)
             if request.remove:
                 review.report_rewrite(name, attributes, removed, stored, layout, reporter)
+            dropped_labels = []
             if not request.is_disposable:
-                report_losses(review.count_deleted(stored_videos, layout), reporter)
+                dropped_labels = list_dropped_labels(sources, stored_videos, layout, outgoing)
             provenance = update.describe_source(listing, stored)
             with update.commit_afterwards(layout, provenance, stored) as journal:
                 update.write_shards(journal, layout, stored)
                 write_copy = partial(pack_store, cluster=cluster, reporter=reporter)
                 set_aside = partial(copy_aside, name, write_copy)
                 keeping.release_videos(name, outgoing, set_aside, reporter)
+                release_labels(sources, dropped_labels, reporter)
+                release_edited_files(sources, stored, reporter)
             attributes = store_record.read_attributes(target.url) or {}
 
         update.source.report_videos(layout.videos, reporter)
@@ -221,9 +228,17 @@ class _StoreUpdate(Generic[V]):
             self._reporter.say(f"{self._target.name}: rebuilding {shards}{sources}.")
         return replace(stored, damage=faults)
 
-    def remove_leftovers(self) -> None:
-        """Delete the journal, shards and empty folders that an interrupted job has left."""
-        if any(map(journal_files.is_journal_file, self._files)):
+    def remove_leftovers(self, layout: ShardLayout[V]) -> None:
+        """Delete the journal and empty folders, unless they have the work of another command."""
+        own_notes = {self._journal.locate_note(shard.key) for shard in layout.shards}
+        if other_notes := journal_files.select_notes(self._files) - own_notes:
+            self._reporter.say(
+                f"note: {self._target.name} keeps the work of an interrupted pack "
+                f"({self._journal.describe_notes(other_notes)}). Repeat that command to finish it."
+            )
+        elif journal_files.ORDER in self._files:
+            return  # that command has scanned its videos
+        elif any(map(journal_files.is_journal_file, self._files)):
             commit.abandon_work(self._claim_store(), self.attributes)
         elif not self._target.is_hdf5 and self._target.output.is_local:
             with suppress(OSError):
@@ -256,13 +271,23 @@ class _StoreUpdate(Generic[V]):
         shard_by_note = {
             journal.locate_note(s.key): s for s in layout.shards if s.key not in stored.shards
         }
-        finished_notes = set(journal.output.list_files(journal_files.NOTES))
+        finished_notes = journal_files.select_notes(journal.output.list_files(journal_files.NOTES))
         # A note marks a shard as finished. The shards of an abandoned plan will be overwritten.
         if outdated := sorted(finished_notes - shard_by_note.keys()):
+            self._reporter.warn(
+                f"{self._target.name}: discards {counted(len(outdated), 'finished shard')} of an "
+                f"interrupted pack ({journal.describe_notes(outdated)}), whose videos or settings "
+                "were not those of this one."
+            )
             journal.output.remove(outdated)
         planner = TaskPlanner(self.source, layout, stored)
         missing = [shard for note, shard in shard_by_note.items() if note not in finished_notes]
         tasks = [planner.plan_task(shard) for shard in missing]
+        frame_counts: Counter[Size] = Counter()
+        for span in (span for shard in missing for span in shard.spans):
+            frame_counts[layout.videos[span.video].size] += span.stop - span.start
+        content = StoreContent(self._settings, layout.arrays, frame_counts)
+        warn_of_full_disk(self._target.name, content, self._reporter)
         if self._request.announce is not None:
             self._request.announce(tasks, layout)
         has_workers = self._cluster.has_workers

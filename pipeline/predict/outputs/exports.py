@@ -9,6 +9,7 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
 from fractions import Fraction
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -19,12 +20,14 @@ from vsodpipe.datasets.naming.folders import OVERLAY_SUFFIX
 from vsodpipe.errors import DataError
 from vsodpipe.io import derived
 from vsodpipe.io import images as io_images
-from vsodpipe.io.files import lock_partial_folder, remove, replace_atomically
+from vsodpipe.io.files import lock_partial_folder, remove, replace_atomically, use_partial_path
 from vsodpipe.io.image_arrays import Image
+from vsodpipe.io.set_aside import FileKeeper
 from vsodpipe.io.video import video_writer
 from vsodpipe.predict.inference.frame_pass import PredictedFrame
 from vsodpipe.predict.inputs.video_source import VideoSource
 from vsodpipe.predict.outputs import overlay
+from vsodpipe.predict.outputs.box_checksum import close_boxes, release_boxes
 from vsodpipe.predict.outputs.regions import find_regions
 from vsodpipe.runtime.progress import Reporter
 
@@ -96,8 +99,10 @@ class Export:
         lock = self.path.with_name(f"{self.path.name}.lock")
         with ExitStack() as stack:
             stack.callback(remove, stack.enter_context(lock_partial_folder(lock, reporter.say)))
-            draft = stack.enter_context(replace_atomically(self.path))
+            keeper = stack.enter_context(FileKeeper(self.path, reporter))
             if self.form == "cutout":
+                draft = stack.enter_context(use_partial_path(self.path))
+                remove(draft)
                 draft.mkdir()
 
                 def cut_out(frame: PredictedFrame, maps: Sequence[Image]) -> None:
@@ -106,9 +111,14 @@ class Export:
 
                 yield cut_out
                 record = derived.Record("vsodpipe predict", {"mark": self.signature}, {})
-                (draft / record_files.MAPS).write_bytes(record.dump())
-            elif self.form == "boxes":
+                record_file = self.path / record_files.MAPS
+                old = partial(derived.describe_old_result, record_file, [".png"])
+                derived.publish_result(draft, record_file, record, old, keeper)
+                return
+            draft = stack.enter_context(replace_atomically(self.path))
+            if self.form == "boxes":
                 yield stack.enter_context(_open_coco_writer(draft, source, self.signature))
+                release_boxes(self.path, keeper)
             else:
                 yield stack.enter_context(self._open_video_writer(draft, source, audio, reporter))
 
@@ -201,4 +211,5 @@ def _open_coco_writer(draft: Path, source: VideoSource, signature: str) -> Itera
             for number, name in enumerate(names, 1)
         )
         file.write('\n], "images": [\n ' + ",\n ".join(map(json.dumps, images)))
-        file.write('\n], "categories": [{"id": 1, "name": "salient object"}]}\n')
+        file.write('\n], "categories": [{"id": 1, "name": "salient object"}]')
+    close_boxes(draft)

@@ -59,6 +59,8 @@ def describe_inputs(
         )
         kept = update.inherit_settings(given, target, sources, SilentReporter())
         inputs.masks, inputs.classes, inputs.maps = kept.masks, [*kept.classes], [*kept.maps]
+        if not given.force:
+            inputs.removed_names = update.list_left_out(target, sources)
     elif stores.locate_metadata(target).is_file():
         _plan_update(inputs, values, Target.inspect(str(target)), settings, client or ClientFiles())
     labels = [inputs.masks or "", *inputs.maps]

@@ -97,7 +97,8 @@ def test_a_missing_merged_mask_is_recreated(official: Path, quiet: Reporter) -> 
     mask = root / "DAVIS_train/bear/GT/00001.png"
     mask.rename(mask.with_name("other.png"))
     import_dataset("davis", official, root, quiet)
-    assert {path.name for path in mask.parent.glob("*.png")} == {"00000.png", "00001.png"}
+    names = {path.name for path in mask.parent.glob("*.png")}
+    assert names == {"00000.png", "00001.png", "other.png"}
 
 
 def test_frames_are_read_as_the_catalogue_reads_them(official: Path, quiet: Reporter) -> None:

@@ -486,7 +486,7 @@ def test_what_a_stride_or_a_second_call_drops_is_counted(capsys):
     assert "3 masks left out" in said and "1 edge map left out" in said and "lost" not in said
     assert "lost" not in write_masks(0, 2, 4)
     said = write_masks(2, 6)
-    assert "2 frames lost the mask that was stored (in cat)" in said and said.count("lost") == 1
+    assert "sets aside 2 masks (of cat)" in said and said.count("sets aside") == 1
 
 
 @pytest.mark.parametrize(("frames_in_memory", "block"), [(100, 6), (4, 3), (0, 1)])

@@ -1,0 +1,200 @@
+"""Replace the folders of an imported video that hold *labels*: masks, object IDs and maps.
+
+Users paint in these folders, and a converted label outlasts its source. So `LabelFolders` tells
+`io.replacement` which files the import wrote, and which of them it could not write again. The
+record of a folder has a fingerprint of the source files of each label.
+"""
+
+import os
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
+from contextlib import contextmanager, suppress
+from dataclasses import dataclass, replace
+from functools import cached_property, partial
+from pathlib import Path
+
+from vsodpipe import record_files
+from vsodpipe.datasets.importing import source_record
+from vsodpipe.datasets.importing.import_record import MASK_RULE
+from vsodpipe.datasets.naming import folders
+from vsodpipe.errors import DataError
+from vsodpipe.io import derived, replacement
+from vsodpipe.io.files import remove_atomically
+from vsodpipe.io.fingerprints import combine_digests, compute_digests
+from vsodpipe.io.images import VIDEO_SUFFIXES
+from vsodpipe.io.inventory import KEY, Inventory, index_files
+from vsodpipe.io.replacement import OldResult
+from vsodpipe.io.set_aside import FileKeeper, Reason
+from vsodpipe.runtime.progress import Reporter
+
+MAP_INPUT = "the map"
+"""The key among the inputs of a record that marks the folder of a given map."""
+_PARTS = "parts"
+"""The key in `made` with the digests of the source files of each label that has several."""
+
+Sources = Mapping[str, Sequence[Path]]
+"""The file name of each label -> the files that it is made from."""
+
+
+@dataclass(frozen=True)
+class LabelFolders:
+    """Writes and deletes the labels of one dataset during an import."""
+
+    dataset: Path
+    keeper: FileKeeper
+    force: bool
+    list_sources: Callable[[], Iterable[Path | str]]
+    """Returns the source files of all labels of this command, including those that it skips."""
+    is_resumed: bool = False
+    """Whether an import of the dataset was interrupted, perhaps in the middle of a video."""
+
+    @contextmanager
+    def build_folder(
+        self,
+        folder: Path,
+        record: derived.Record,
+        inputs: Callable[[], Mapping[str, str]],
+        sources: Sources,
+        is_whole: Callable[[derived.Record], bool],
+        *,
+        is_quiet: bool = False,
+    ) -> Iterator[Path | None]:
+        """Yield a folder to fill as `derived.build_result` does; None if `folder` is up to date."""
+        record_file = folder / record_files.CONVERTED_MASKS
+        replacement.recover_folder(folder)
+        with derived.build_result(
+            record_file,
+            record,
+            inputs,
+            anew=self.force or not record_file.is_file(),  # the user may have made the folder
+            is_whole=is_whole,
+            say=(lambda _: None) if is_quiet else self.keeper.reporter.say,
+            keeper=self.keeper,
+            describe_old=partial(self._describe_old, folder, record),
+        ) as draft:
+            yield draft
+            if draft is not None and any(len(files) > 1 for files in sources.values()):
+                digests = iter(compute_digests(f for files in sources.values() for f in files))
+                record.made[_PARTS] = {
+                    name: [next(digests) for _ in files] for name, files in sources.items()
+                }
+
+    def clear_folder(self, folder: Path, superseded: Collection[str] = ()) -> None:
+        """Delete what imports have written to a folder.
+
+        The files named in `superseded` come from masks that have been corrected.
+        """
+        replacement.recover_folder(folder)
+        if not folder.is_dir():
+            return
+        old = self._describe_old(folder)
+        is_only_copy = old.is_only_copy
+        old = replace(old, is_only_copy=lambda name: name not in superseded and is_only_copy(name))
+        replacement.clear_folder(folder, record_files.CONVERTED_MASKS, old, self.keeper)
+
+    def drop_folder(self, folder: Path) -> None:
+        """Delete a folder of labels, in which the user's files cannot stay either."""
+        if folder.is_dir():
+            self.release_files(folder, index_files(folder, record_files.CONVERTED_MASKS).values())
+            remove_atomically(folder)
+
+    def release_files(
+        self, folder: Path, files: Iterable[Path], reason: Reason = Reason.EDITED
+    ) -> None:
+        """Make it safe to delete `files` of a folder of labels."""
+        by_name = {file.relative_to(folder).as_posix(): file for file in files}
+        replacement.release_files(by_name, self._describe_old(folder), self.keeper, reason)
+
+    def is_given_map(self, folder: Path) -> bool:
+        """Return whether an existing folder of object IDs or void pixels is not from masks."""
+        record = _read_record(folder)
+        return MAP_INPUT in record.inputs if record else folder.exists()
+
+    def _describe_old(
+        self, folder: Path, new_record: derived.Record | None = None, draft: Path | None = None
+    ) -> OldResult:
+        """Return what is known of the files in `folder`, which `draft` is going to replace."""
+        old = describe_labels(folder)
+        record = _read_record(folder)
+        if record is None:
+            return old
+        if new_record and draft and KEY not in record.made and _has_same_rule(record, new_record):
+            # Where the sources are the same, the draft shows what an earlier release has written.
+            same_names = (name for name, _ in record.inputs.items() & new_record.inputs.items())
+            written = Inventory.take({name: draft / name for name in same_names})
+            old = replace(old, inventory=Inventory(old.inventory.marks | written.marks))
+        superseded = new_record.inputs if new_record else {}
+
+        def is_only_copy(name: str) -> bool:
+            return name not in superseded and not self._has_source(record, name)
+
+        return replace(old, is_only_copy=is_only_copy, keeps_edit=replacement.is_undamaged)
+
+    def _has_source(self, record: derived.Record, name: str) -> bool:
+        """Return whether the files still exist from which the label `name` was made."""
+        with suppress(KeyError, TypeError):
+            return self._source_digests.issuperset(record.made[_PARTS][name])
+        return record.inputs.get(name) in self._source_fingerprints
+
+    @cached_property
+    def _source_digests(self) -> set[str]:
+        recorded = source_record.read_converted_files(self.dataset)
+        files = {file for file in recorded if Path(file).suffix.lower() not in VIDEO_SUFFIXES}
+        files.update(map(str, self.list_sources()))
+        return set(compute_digests(file for file in files if os.access(file, os.R_OK)))
+
+    @cached_property
+    def _source_fingerprints(self) -> set[str]:
+        """Those of a label from each single source file, and of an empty mask from none."""
+        fingerprints = {combine_digests({"0": digest}) for digest in self._source_digests}
+        return fingerprints | {combine_digests({})}
+
+
+@contextmanager
+def open_labels(
+    dataset: Path, force: bool, list_sources: Callable[[], Iterable[Path | str]], reporter: Reporter
+) -> Iterator[LabelFolders]:
+    """Yield the `LabelFolders` of an import, and afterwards tell the user what was set aside."""
+    is_resumed = (dataset / record_files.UNFINISHED_IMPORT).exists()
+    with FileKeeper(dataset, reporter) as keeper:
+        yield LabelFolders(dataset, keeper, force, list_sources, is_resumed)
+
+
+def describe_labels(folder: Path) -> OldResult:
+    """Return which files of a folder of labels an import has written."""
+    record = _read_record(folder)
+    if record and (written := Inventory.parse(record.made)):
+        return OldResult(inventory=written)
+    is_map = folders.guess_kind(folder) not in (None, "gt") or folders.is_flow_name(folder.name)
+    if record is None and not is_map:  # the user has made this folder
+        return OldResult()
+    # Earlier releases wrote no inventory, and for maps no record.
+    links = {name: file for name, file in index_files(folder).items() if file.is_symlink()}
+    doubtful_names = set(record.inputs) if record else set()
+    if not (record or links):
+        doubtful_names = {file.name for file in folders.list_images(folder)}
+    return OldResult(inventory=Inventory.take(links, {}), is_doubtful=doubtful_names.__contains__)
+
+
+def _read_record(folder: Path) -> derived.Record | None:
+    with suppress(DataError):
+        return derived.read_record(folder / record_files.CONVERTED_MASKS)
+    return None
+
+
+def _has_same_rule(old: derived.Record, new: derived.Record) -> bool:
+    return all(old.inputs.get(key) == new.inputs.get(key) for key in (MASK_RULE, "IDs"))
+
+
+def has_all_files(folder: Path, sources: Sources) -> bool:
+    """Return whether `folder` has a file for each label, and its links lead to `sources`."""
+    return all(
+        is_file_or_link_to(folder / name, files[0]) if files else (folder / name).is_file()
+        for name, files in sources.items()
+    )
+
+
+def is_file_or_link_to(file: Path, source: Path) -> bool:
+    """Return whether `file` exists and, if it is a link, points to `source`."""
+    if file.is_symlink():
+        return os.path.realpath(file) == os.path.realpath(source)
+    return file.is_file()

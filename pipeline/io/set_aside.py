@@ -1,0 +1,165 @@
+"""Where the files go that an update takes out of a result but may not destroy, and its warnings.
+
+    with FileKeeper(folder, reporter) as keeper:
+        keeper.set_aside([folder / "00001.png"], Reason.EDITED)
+
+The files keep their paths in `.set-aside/files-N_NAME` beside the result. `io.replacement` decides
+which files these are.
+"""
+
+import os
+import shutil
+import threading
+from collections.abc import Sequence
+from enum import Enum
+from functools import cached_property
+from itertools import count
+from pathlib import Path
+from typing import Self
+
+from vsodpipe import errors, record_files
+from vsodpipe.errors import VsodpipeError, counted, few, shell, unwritable
+from vsodpipe.io import sync
+from vsodpipe.io.files import shorten_path
+from vsodpipe.io.links import share_file
+from vsodpipe.runtime.progress import Reporter
+
+MAX_DATASET_DEPTH = 3
+"""The levels by which a result folder, such as `VIDEO/FLOW`, may lie below its dataset."""
+
+
+class Reason(Enum):
+    """Why a file is set aside. The value describes such files in the warning."""
+
+    EDITED = "that you may have edited or added"
+    ONLY_COPY = "of masks or maps whose source is gone"
+    WITHOUT_FRAME = "of frames that the dataset no longer has"
+    FLOW = "of flow that was computed for another selection of frames"
+
+
+class FileKeeper:
+    """Sets files of one result aside. At the end of its `with` block, it tells the user.
+
+    If `result` is part of an imported dataset, the files go beside that dataset. Several threads
+    may use one keeper.
+    """
+
+    def __init__(self, result: Path, reporter: Reporter | None = None) -> None:
+        self._reporter = reporter
+        self._result = Path(os.path.abspath(result))
+        self._folders: dict[Reason, Path] = {}
+        self._names: dict[Reason, list[str]] = {}
+        self._staying_files: list[Path] = []
+        self._lock = threading.Lock()
+
+    @cached_property
+    def reporter(self) -> Reporter:
+        """The given one, or else one that prints only warnings."""
+        return self._reporter or Reporter(quiet=True)
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self._report()
+
+    def set_aside(self, files: Sequence[Path], reason: Reason) -> None:
+        """Give `files` a second name that outlasts the update. Raises VsodpipeError."""
+        if not files:
+            return
+        try:
+            with self._lock:
+                self._copy_files(files, reason)
+        except OSError as error:
+            cause = unwritable(error.filename or record_files.SET_ASIDE, error)
+            refusal = VsodpipeError(
+                f"{shorten_path(files[0].parent)}: stays as it is, since "
+                f"{counted(len(files), 'file')} ({few([file.name for file in files])}) may exist "
+                f"nowhere else, and cannot be set aside: {cause} Or move these files away yourself."
+            )
+            refusal.exit_code = cause.exit_code
+            raise refusal from error
+
+    def note_staying(self, files: Sequence[Path]) -> None:
+        """Remember files of the user that stay in the result, in order to name them."""
+        self._staying_files += files
+
+    def _copy_files(self, files: Sequence[Path], reason: Reason) -> None:
+        if not self._folders:
+            self._result = _find_dataset(self._result)
+        if reason not in self._folders:
+            self._folders[reason] = create_aside_folder(self._result)
+        copies = []
+        for file in files:
+            name = self._name_file(file)
+            copy = self._folders[reason] / name
+            sync.make_folders(copy.parent)
+            if os.path.lexists(copy):
+                continue
+            if file.is_symlink() and file.is_file():  # the user may overwrite what it leads to
+                shutil.copyfile(file, copy)
+            elif file.is_symlink():
+                copy.symlink_to(os.path.realpath(file))
+            else:
+                share_file(file, copy)
+            copies += [copy, copy.parent]
+            self._names.setdefault(reason, []).append(name)
+        sync.sync_paths(copies)
+
+    def _name_file(self, file: Path) -> str:
+        path = Path(os.path.abspath(file))
+        return path.name if path == self._result else path.relative_to(self._result).as_posix()
+
+    def _report(self) -> None:
+        result = shorten_path(self._result)
+        for reason, names in self._names.items():
+            folder = shorten_path(self._folders[reason])
+            remedy = "Delete that if you do not need them."
+            command = format_restoring_copy(folder, result)
+            if reason is Reason.ONLY_COPY:
+                remedy += f" To restore them: {command}"
+            elif reason is not Reason.EDITED:
+                remedy += f" Once the dataset has their frames, this restores them: {command}"
+            self.reporter.warn(
+                f"{result}: sets aside {counted(len(names), 'file')} {reason.value} "
+                f"({few(names, 3)}) in {folder}. {remedy}"
+            )
+        if staying := [self._name_file(file) for file in self._staying_files if file.exists()]:
+            self.reporter.say(
+                f"note: {result} keeps {counted(len(staying), 'file')} that you have edited or "
+                f"added: {few(staying, 3)}"
+            )
+
+
+def _find_dataset(folder: Path) -> Path:
+    """Return the imported dataset that `folder` is a part of, or else `folder` itself."""
+    for parent in folder.parents[:MAX_DATASET_DEPTH]:
+        if (parent / record_files.IMPORT).is_file():
+            return parent
+    return folder
+
+
+def create_aside_folder(result: Path) -> Path:
+    """Create a new folder for files of `result`, beside it. Raises OSError."""
+    sync.make_folders(result.parent / record_files.SET_ASIDE)
+    for number in count(1):
+        folder = result.parent / name_aside_folder(result.name, number)
+        try:
+            folder.mkdir()
+        except FileExistsError:
+            continue
+        sync.sync_path(folder.parent)
+        return folder
+    raise AssertionError("the numbers have no end")
+
+
+def name_aside_folder(result_name: str, number: int) -> str:
+    """Return a folder for files of a result, relative to the folder in which that result lies."""
+    return f"{record_files.SET_ASIDE}/files-{number}_{result_name}"
+
+
+def format_restoring_copy(aside: Path, folder: Path) -> str:
+    """Return the shell command that gives `folder` the files below `aside` that it lacks."""
+    if errors.IS_WINDOWS:
+        return shell("robocopy", aside, folder, "/E", "/XC", "/XN", "/XO")
+    return shell("cp", "-Rn", f"{aside}/.", folder)
