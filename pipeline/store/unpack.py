@@ -14,7 +14,7 @@ from vsodpipe.flows.files import STEPS, write_flo
 from vsodpipe.flows.flow_options import FLOW_FORMATS
 from vsodpipe.flows.records import record as flow_record
 from vsodpipe.flows.records.record import FlowAtCuts
-from vsodpipe.io import derived
+from vsodpipe.io import derived, inventory
 from vsodpipe.io.files import write_bytes
 from vsodpipe.manifest import inheritance
 from vsodpipe.runtime.background import map_in_threads
@@ -153,4 +153,5 @@ def _write_flow_metadata(
         settings |= {"format": FLOW_FORMATS[form].description, "store": store.fingerprint}
         note = flow_record.make_derived_record(flow_record.add_fingerprint(settings))
         note.made.update(at_cuts.to_record_entry())
+        note.made[inventory.KEY] = inventory.Inventory.take(inventory.index_files(folder)).dump()
         (folder / record_files.FLOW).write_bytes(note.dump())

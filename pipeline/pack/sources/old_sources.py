@@ -22,6 +22,7 @@ from vsodpipe.pack.sources.copied import CopiedSource
 from vsodpipe.pack.sources.dataset.file_source import FileSource
 from vsodpipe.pack.sources.decoded.decoded_source import DecodedSource
 from vsodpipe.pack.sources.decoded.recordings import has_unchanged_source
+from vsodpipe.pack.sources.memory.source import MemorySource
 from vsodpipe.pack.writer.request import PackRequest
 from vsodpipe.provenance.records import source_list
 from vsodpipe.provenance.records.relocation import Relocator
@@ -47,6 +48,16 @@ class OldSources:
 
     request: PackRequest[Any]
     attributes: Mapping[str, Any]
+
+    @property
+    def is_from_arrays(self) -> bool:
+        """Whether `write_store` makes the update."""
+        return isinstance(self.request.source, MemorySource)
+
+    @property
+    def is_decoded(self) -> bool:
+        """Whether the update decodes videos, and so takes `--masks`."""
+        return isinstance(self.request.source, DecodedSource)
 
     def has_frames(self, name: str) -> bool:
         """Return whether the stored frames of a video can be made again."""

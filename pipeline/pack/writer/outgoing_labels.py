@@ -27,8 +27,6 @@ from vsodpipe.io.files import shorten_location, shorten_path
 from vsodpipe.io.output import OutputFolder
 from vsodpipe.io.set_aside import format_restoring_copy
 from vsodpipe.pack.source import PackVideo
-from vsodpipe.pack.sources.decoded.decoded_source import DecodedSource
-from vsodpipe.pack.sources.memory.source import MemorySource
 from vsodpipe.pack.sources.old_sources import OldSources
 from vsodpipe.pack.writer.layout import ShardLayout
 from vsodpipe.pack.writer.rows import resize_frame
@@ -72,7 +70,7 @@ def list_dropped_labels(
     if not any(is_label(get_array(array)) for array in store.arrays):
         return []
     settings = layout.settings
-    is_written = isinstance(sources.request.source, MemorySource)
+    is_written = sources.is_from_arrays
     settled = {
         video.name
         for video in outgoing
@@ -226,13 +224,13 @@ def _propose_restoring(sources: OldSources, array: Array, aside: str, dataset: P
             else dataset.parent
         )
         return f"{copy} && {format_pack_command(dataset.name, data=data, **options)}"
-    if isinstance(request.source, MemorySource):
+    if sources.is_from_arrays:
         return f"pass these files to write_store as {array.key}."
     names = sources.list_arguments()
     if names and array.name != "gt":
         role = f":{array.role.name}" if array.is_own else ""
         maps = [f"{array.key}{role}={aside}"]
         return format_pack_command(*names, maps=maps, **options)
-    if names and isinstance(request.source, DecodedSource):
+    if names and sources.is_decoded:
         return format_pack_command(*names, masks=aside, **options)
     return "copy these files to the place of the originals, and pack again."
