@@ -7,6 +7,7 @@ from pathlib import Path
 import numpy as np
 import pytest
 
+from helpers import write_video
 from helpers.stores import add_vectors, make_dataset
 from vsodpipe import commands
 from vsodpipe.errors import DataError
@@ -71,6 +72,16 @@ def list_differences(store, split, is_part=False, **need):
 )
 def test_a_store_is_compared_with_the_requirements(store, dataset, need, expected):
     assert list_differences(store, dataset.split, **need) == expected
+
+
+def test_copied_frames_do_not_make_lossy_flow_images_exact(tmp_path):
+    write_video(tmp_path / "lab/cat", 1, 2)
+    commands.flow("lab", engine="dis", format="png", data=tmp_path, quiet=True)
+    commands.pack("lab", size="native", compression="jpeg", data=tmp_path, quiet=True)
+    split = list_datasets(open_source("lab", data=tmp_path))[0].split
+    store = Store(str(tmp_path / "lab.zarr"))
+    assert list_differences(store, split) == []
+    assert list_differences(store, split, arrays=["flow_picture"]) == [(Kind.LOSSY, ("jpeg",))]
 
 
 def test_a_store_is_compared_with_the_dataset(store, dataset):

@@ -21,6 +21,7 @@ from vsodpipe.io.files import write_bytes
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.service import client, local_inputs, part_size, senders
 from vsodpipe.service.data import inputs, upload
+from vsodpipe.service.input_files import InputFile
 from vsodpipe.service.jobs.requests import validate_request
 from vsodpipe.service.server.app import assemble_app
 from vsodpipe.store.reader import Store
@@ -173,3 +174,25 @@ def test_no_job_follows_the_paths_in_a_sent_file(tmp_path, name):
     write_bytes(settings.inputs / FOLDER / "store/zarr.json", b"{}")
     with pytest.raises(UsageError, match="could name any file|not inside the folder manifests"):
         validate_request("pack", {"name": f"{settings.inputs}/{FOLDER}/{name}"}, settings)
+
+
+def test_flow_that_is_computed_anew_comes_back_and_an_edit_is_set_aside(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    write_video(Path("here"), 1, 2)
+    vp.commands.flow("here/RGB", engine="dis", out="flow", quiet=True)
+    Path("flow/00001.jpg").write_bytes(b"edited")
+    vp.commands.flow("here/RGB", engine="dis", out="on_server", colour="video", quiet=True)
+
+    def describe_files(folder):
+        paths = {local_inputs._to_sent_path(f"flow/{f.name}"): f for f in Path(folder).iterdir()}
+        return {path: InputFile.describe(path, file) for path, file in paths.items()}
+
+    server = Mock(sender=Mock(id="0" * 16), retry=lambda _, download: download())
+    server.ask.return_value = {
+        "files": [f.model_dump() for f in describe_files("on_server").values()]
+    }
+    server.download = lambda url, draft: shutil.copy(Path("on_server", Path(url).name), draft)
+    folder = local_inputs._InputFolder(server, "mine", Reporter(quiet=True))
+    folder.fetch_results(describe_files("flow"), ["here/RGB", "flow"], True, ["flow"])
+    assert read_files("flow") == read_files("on_server")
+    assert read_files(".set-aside") == {Path("files-1_flow/00001.jpg"): b"edited"}

@@ -52,10 +52,11 @@ def test_the_index_finds_the_closest_relation_of_all_pairs():
     def draw_video():
         start = draw.randrange(60)
         span = None if draw.random() < 0.05 else (start, start + draw.choice([1, 2, 15]))
-        name = draw.choice(["a", "a_part1", "a_part2", "b"])
-        return place_video(draw.choice("xy"), Extent(name, span))
+        name = "a" if is_crowded else draw.choice(["a", "a_part1", "a_part2", "b"])
+        return place_video("x" if is_crowded else draw.choice("xy"), Extent(name, span))
 
-    for _ in range(200):
+    # Only among many segments of one recording does a long one contain later ones.
+    for is_crowded in [False, True] * 150:  # noqa: B007
         known, video = [draw_video() for _ in range(draw.randint(1, 25))], draw_video()
         relatives = RecordingIndex(enumerate(known)).find_relatives(video)
         closest = relatives[0][1] if relatives else Relation.NONE

@@ -141,6 +141,13 @@ def test_flops_include_attention_also_in_fused_layers():
         inputs = [torch.ones(1, tokens, width, device=device)]
         assert flops.count_flops(layer.to(device), inputs) == (2 * multiply_adds, ())
 
+    class CrossAttention(nn.Module):
+        def forward(self, query, key):
+            return nn.functional.scaled_dot_product_attention(query, key, key)
+
+    query, key = torch.ones(1, 2, tokens, width), torch.ones(1, 2, 3, width)
+    assert flops.count_flops(CrossAttention(), [query, key]) == (2 * 2 * tokens * 3 * 2 * width, ())
+
 
 def test_flops_name_the_layers_that_they_leave_out():
     class Uncounted(DeformConv2d):
