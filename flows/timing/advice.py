@@ -10,7 +10,7 @@ give the *same flow* (precision, tolerance), which the end-point error (EPE) ver
 
 import math
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import TYPE_CHECKING, cast
@@ -119,12 +119,14 @@ def estimate_and_advise(
     return replace(advice, trials=runner.run(), gpus=gpu_hint)
 
 
-def propose_max_side(engine: Engine, work: Workload) -> SizeProposal | None:
+def propose_max_side(
+    engine: Engine, frames_by_size: Mapping[trials.Size, float], stored_side: int | None
+) -> SizeProposal | None:
     """Return a `--max-side` if `engine` would compute far more vectors than a store keeps."""
-    if work.stored_side is None or "max_side" in engine.fingerprint:
+    if stored_side is None or "max_side" in engine.fingerprint:
         return None
-    max_side = max(MIN_PROPOSED_SIDE, 8 * math.ceil(OVERSAMPLING * work.stored_side / 8))
-    frame_counts = work.pending_counts.items()
+    max_side = max(MIN_PROPOSED_SIDE, 8 * math.ceil(OVERSAMPLING * stored_side / 8))
+    frame_counts = frames_by_size.items()
     native_pixels = sum(count * math.prod(size) for size, count in frame_counts)
     reduced_pixels = sum(
         count * math.prod(fit_size(*size, max_side)) for size, count in frame_counts
@@ -181,7 +183,9 @@ class _TrialRunner:
             )
             yield self._run_trial(hints.CPU_RAFT, create_small, CPU_ENGINE_COST)
             yield self._run_trial("--engine dis", partial(flows.create, "dis"), CPU_ENGINE_COST)
-        if proposal := propose_max_side(self.engine, self.work):
+        if proposal := propose_max_side(
+            self.engine, self.work.pending_counts, self.work.stored_side
+        ):
             create_resized = partial(self._create_variant, max_side=proposal.max_side)
             yield self._run_trial(
                 f"--max-side {proposal.max_side}", create_resized, 1 - proposal.saving

@@ -38,7 +38,7 @@ def propose_max_side(
         work = workload.describe_source(source, workload.SAMPLED_FRAMES if with_timing else 1)
     except DataError:
         return None  # packing reports the video, with its remedy
-    proposal = advice.propose_max_side(engine, work)
+    proposal = advice.propose_max_side(engine, work.pending_counts, work.stored_side)
     if proposal is not None and with_timing:
         proposal = advice.time_proposal(engine, work, proposal)
     if proposal is not None:

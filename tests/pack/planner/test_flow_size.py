@@ -5,7 +5,7 @@ import pytest
 import torch
 
 from helpers.raft_clips import network
-from vsodpipe import commands
+from vsodpipe import commands, write_store
 from vsodpipe.flows.engines.raft.engine import Raft
 from vsodpipe.io.files import write_bytes
 from vsodpipe.io.images import encode_png
@@ -60,3 +60,21 @@ def test_nothing_is_proposed_without_a_gain_or_against_a_choice(widths, options)
 def test_every_engine_gets_the_proposal(widths, dry_run):
     proposal = pack(engine="dis", weights=None, dry_run=dry_run)["proposal"]
     assert proposal == {"max_side": 960, "saving": 0.75, "seconds": None}
+
+
+@pytest.mark.slow
+def test_iterators_get_the_proposal_once_and_before_their_flow(tmp_path, capsys):
+    said = []
+
+    def read_frames():
+        yield np.zeros((64, 1920, 3), np.uint8)
+        said.append(capsys.readouterr().err.count("max_side=960 suits it"))
+        yield np.zeros((64, 1920, 3), np.uint8)
+
+    def write(*names):
+        videos = {name: {"img": read_frames()} for name in names}
+        write_store(tmp_path / "a.zarr", videos, engine="dis", size=64, manifest=False)
+
+    write("a", "b")
+    write("c")
+    assert said == [1, 0, 0]

@@ -72,6 +72,8 @@ class VideoEncoder:
     """Returns for a stored size how many frames precede the video, and how many a shard has."""
     advance: Callable[[str, int], None]
     """Is called after each frame, with its key and the frames of that key so far."""
+    announce_size: Callable[[Size], None]
+    """Is called with the size of the frames, before any is encoded."""
     has_stored_images: bool = False
     """Whether the store has these images and their flow, which then need no encoding."""
     _has_warned: bool = field(default=False, init=False)
@@ -84,6 +86,7 @@ class VideoEncoder:
         if self.has_stored_images:
             deque(images, maxlen=0)
             return
+        self.announce_size(size)
         has_engine = arrays != ("img",)
 
         def collect_blocks() -> Iterator[RowReader]:

@@ -20,6 +20,7 @@ from vsodpipe.arrays import sort_names
 from vsodpipe.datasets import given_flow, keeping
 from vsodpipe.datasets.removal import Removal
 from vsodpipe.errors import DataError, VsodpipeError, counted, few
+from vsodpipe.flows.timing import advice
 from vsodpipe.io.files import get_partial_path, remove, shorten_location
 from vsodpipe.pack.options import PackOptions
 from vsodpipe.pack.source import BadVideo
@@ -101,6 +102,17 @@ class Recorder:
                     check_same_keys([staying, replace(staying, name=name, hashes=arrays)])
             return columns
 
+        has_proposed = False
+
+        def propose(size: Size) -> None:
+            nonlocal has_proposed
+            if source.engine is None or store is not None or has_proposed:
+                return  # the options have to match the flow of an existing store
+            stored_side = max(source.settings.choose_size(size))
+            if proposal := advice.propose_max_side(source.engine, {size: 1}, stored_side):
+                self._reporter.say(proposal.format_line())
+                has_proposed = True
+
         for name in self.given.names:
             places.arrays.update(list_columns(name, self.given.mapping[name]))
         example_by_arrays = {}
@@ -125,7 +137,7 @@ class Recorder:
                 chunks.file = self._file
                 locate = partial(places.locate, clean_name(name))
                 encoder = VideoEncoder(
-                    name, source.context, chunks, cluster, locate, partial(advance, name)
+                    name, source.context, chunks, cluster, locate, partial(advance, name), propose
                 )
                 result = self._encode_video(source, video, encoder, old)
                 if isinstance(result, MemoryVideo):
