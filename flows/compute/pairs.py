@@ -146,7 +146,7 @@ def _compute_tail_flows(
             yield FrameFlow(way, frame, pending, None)
 
 
-def add_backward_flow(results: Iterable[FrameFlow], gap: int) -> Generator[FrameFlow, None, None]:
+def add_backward_flow(results: Iterable[FrameFlow], gap: int) -> Iterator[FrameFlow]:
     """Fill in `FrameFlow.backward` without running the engine again.
 
     `results` must be the forward flows of consecutive frames, with `reverse`. The backward flow of

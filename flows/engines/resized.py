@@ -5,7 +5,7 @@
 The flow has the size and pixel units of the original frames.
 """
 
-from collections.abc import Callable, Generator, Iterable, Iterator
+from collections.abc import Callable, Generator, Iterator
 from contextlib import closing
 from functools import partial
 from typing import Any
@@ -14,7 +14,7 @@ import cv2
 import numpy as np
 
 from vsodpipe.errors import check_whole
-from vsodpipe.flows.interface import Engine, Flow, Image, MemoryPlan, validate_frames
+from vsodpipe.flows.interface import Engine, Flow, Image, MemoryPlan
 from vsodpipe.flows.pipeline import (
     PendingFlow,
     PendingPair,
@@ -83,13 +83,6 @@ class Resized(StagedEngine):
 def unwrap_engine(engine: Engine) -> Engine:
     """Return the engine that does the work: `engine`, or the one that it wraps."""
     return engine.engine if isinstance(engine, Resized) else engine
-
-
-def bypass_upscaling(engine: Engine, frames: Iterable[Image]) -> tuple[Engine, Iterable[Image]]:
-    """Return the engine that does the work, and its frames; their flow is in their own pixels."""
-    if isinstance(engine, Resized):
-        return engine.engine, (downscale_frame(f, engine.max_side) for f in validate_frames(frames))
-    return engine, frames
 
 
 def skip_upscaling(engine: Engine) -> Engine:

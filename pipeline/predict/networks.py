@@ -42,6 +42,7 @@ def load_predictors(
     for label, predictor in predictors.items():
         saved = predictor.saved
         predictor.say = reporter.warn
+        predictor.is_strict = options.engine_settings.get("precision") == "fp32"
         if predictor.takes_flow:
             predictor.look = flow_settings.choose_options(saved, options.colour, options.tail)
             engine = flow_settings.prepare_engine(

@@ -114,6 +114,7 @@ class Predictor(FramePredictor):
             stop=threading.Event(),
             say=Reporter().warn,
             stretches=False,
+            is_strict=engine_options.get("precision") == "fp32",
             keeps_bars=bool(saved.provenance.get("keeps_bars")),
         )
         self.saved = saved

@@ -140,22 +140,41 @@ def start_copy_to_host(tensor: torch.Tensor) -> Callable[[], torch.Tensor]:
 
 
 class Stopwatch:
-    """Adds up the time that `device` takes for some calls, without the work queued before them."""
+    """Adds up the time that `device` takes for some calls, without the work queued before them.
+
+    On CUDA, it waits for the device only when `seconds` is read.
+    """
 
     def __init__(self, device: str) -> None:
         self._device = torch.device(device)
-        self.seconds = 0.0
+        self._intervals: list[tuple[Any, Any]] = []
 
     def wrap(self, function: Callable[..., T]) -> Callable[..., T]:
         """Return `function` with its calls timed; those that fail do not count."""
+        mark_time = (
+            self._record_event if self._device.type == "cuda" else self._read_clock_when_idle
+        )
 
         def call_timed(*arguments: Any) -> T:
-            start = self._read_clock_when_idle()
+            start = mark_time()
             result = function(*arguments)
-            self.seconds += self._read_clock_when_idle() - start
+            self._intervals.append((start, mark_time()))
             return result
 
         return call_timed
+
+    @property
+    def seconds(self) -> float:
+        if self._device.type != "cuda":
+            return float(sum(end - start for start, end in self._intervals))
+        for _, end in self._intervals:
+            end.synchronize()
+        return float(sum(start.elapsed_time(end) for start, end in self._intervals)) / 1000
+
+    def _record_event(self) -> Any:
+        event = torch.cuda.Event(enable_timing=True)
+        event.record(torch.cuda.current_stream(self._device))
+        return event
 
     def _read_clock_when_idle(self) -> float:
         if self._device.type == "mps":

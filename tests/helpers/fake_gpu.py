@@ -8,6 +8,7 @@ limits of the real one.
 from __future__ import annotations
 
 import threading
+import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Any
@@ -132,6 +133,22 @@ class _ComputedOnHost(TorchFunctionMode):
         return value
 
 
+class Event:
+    """A CUDA event of a GPU that computes at once."""
+
+    def __init__(self, **_):
+        self._seconds = None
+
+    def record(self, stream):
+        self._seconds = time.perf_counter()
+
+    def synchronize(self):
+        assert self._seconds is not None
+
+    def elapsed_time(self, end):
+        return 1000 * (end._seconds - self._seconds)
+
+
 @contextmanager
 def computing():
     """Give this thread an NVIDIA GPU that `auto` chooses, and whose tensors stay on the CPU."""
@@ -146,6 +163,7 @@ def computing():
         "is_bf16_supported": True,
         "mem_get_info": (2**33, 2**33),
         "reset_peak_memory_stats": None,
+        "current_stream": None,
     }
     with pytest.MonkeyPatch.context() as patch, _ComputedOnHost() as gpu:
         for name, answer in answers.items():
@@ -154,6 +172,7 @@ def computing():
         patch.setattr(Tensor, "pin_memory", lambda self: self)
         empty = torch.empty
         patch.setattr(torch, "empty", lambda *a, pin_memory=False, **k: empty(*a, **k))
+        patch.setattr(torch.cuda, "Event", Event)
         patch.setattr(devices, "find_best_device", lambda: "cuda")
         yield gpu
 

@@ -2,6 +2,7 @@
 
 import math
 from types import SimpleNamespace
+from unittest import mock
 
 import numpy as np
 import pytest
@@ -9,6 +10,7 @@ import torch
 from torch import nn
 
 import vsodpipe as vp
+from helpers import fake_gpu
 from vsodpipe.flows.engines.raft import memory
 from vsodpipe.predict.flow import settings
 from vsodpipe.predict.inference import frame_predictor
@@ -63,7 +65,18 @@ def test_a_stopwatch_counts_only_what_its_call_queues_on_a_gpu(monkeypatch):
     queued = [7]
     finished = []
     monkeypatch.setattr(devices, "time", SimpleNamespace(perf_counter=lambda: sum(finished)))
-    monkeypatch.setattr(torch.cuda, "synchronize", lambda _: finished.append(queued.pop()))
-    stopwatch = devices.Stopwatch("cuda:1")
+    monkeypatch.setattr(torch.xpu, "synchronize", lambda _: finished.append(queued.pop()))
+    stopwatch = devices.Stopwatch("xpu:1")
     stopwatch.wrap(queued.append)(2)
     assert stopwatch.seconds == 2
+
+
+def test_a_stopwatch_does_not_stop_an_nvidia_gpu(monkeypatch):
+    queued = [7]
+    monkeypatch.setattr(fake_gpu, "time", SimpleNamespace(perf_counter=lambda: sum(queued)))
+    with fake_gpu.computing(), mock.patch.object(torch.cuda, "synchronize", None):
+        stopwatch = devices.Stopwatch("cuda:1")
+        for seconds in (2, 3):
+            stopwatch.wrap(queued.append)(seconds)
+            queued.append(11)
+        assert stopwatch.seconds == 5

@@ -14,6 +14,7 @@ from helpers.batches import make_debug_batch
 from helpers.fake_gpu import GPU, place, present, watched
 from vsodpipe import models
 from vsodpipe.models.recipe import Stage
+from vsodpipe.predict.inference import frame_predictor
 from vsodpipe.predict.inference.frame_predictor import FramePredictor, ReferenceEncoder, eval_mode
 
 
@@ -25,11 +26,11 @@ class Read(Exception):
 @pytest.mark.slow
 @pytest.mark.parametrize("name", [name for name in models.names() if name != "objects"])
 def test_maps_have_one_device_and_no_waiting(name: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    def read(self: Tensor) -> Tensor:
-        assert self.device == GPU and self.shape[-2:] == (50, 70)
+    def read(maps: Tensor) -> Tensor:
+        assert maps.device == GPU and maps.shape[-2:] == (50, 70)
         raise Read
 
-    monkeypatch.setattr(Tensor, "cpu", read)
+    monkeypatch.setattr(frame_predictor, "start_copy_to_host", read)
     stage = models.stages(name)["debug"]
     network = models.load(name).build(stage.network)
     with FakeTensorMode(), present():

@@ -5,6 +5,7 @@ The frames are noise, and the network is a weighted sum of its inputs. So numpy 
 
 import itertools
 import threading
+from contextlib import closing
 from dataclasses import replace
 from types import SimpleNamespace
 
@@ -14,13 +15,15 @@ import torch
 from PIL import Image
 from scipy.special import expit
 
+from helpers import fake_gpu
 from vsodpipe import flows, models
 from vsodpipe.flows.colour import flow_to_picture
 from vsodpipe.flows.flow_options import FlowOptions
 from vsodpipe.models.recipe import Data, Maps
 from vsodpipe.predict import crf
+from vsodpipe.predict.flow import live
 from vsodpipe.predict.flow.live import LiveFlow
-from vsodpipe.predict.inference import frame_pass, video_pass
+from vsodpipe.predict.inference import frame_pass, frame_predictor, video_pass
 from vsodpipe.predict.inference.frame_pass import NetworkTask
 from vsodpipe.predict.inference.frame_predictor import FramePredictor
 from vsodpipe.predict.inputs.scene import are_bars_common
@@ -349,3 +352,61 @@ def test_the_crf_works_at_the_size_of_its_paper(name):
         np.testing.assert_array_equal(levels, np.floor(255 * crf.refine(image, saliency, name)))
     else:
         assert np.abs(levels - 255 * saliency).max() <= 0.5 and levels.shape == (32, 48)
+
+
+@pytest.mark.parametrize("is_live", [False, True])
+def test_the_callers_frames_and_engine_stay_in_its_thread(monkeypatch, is_live):
+    threads = {}
+
+    def watch(name, function):
+        def note_thread(*arguments):
+            threads.setdefault(name, set()).add(threading.current_thread())
+            return function(*arguments)
+
+        return note_thread
+
+    class Frames:
+        def __iter__(self):
+            return map(watch("frames", np.copy), FRAMES)
+
+    task = make_task(("img", "flow"), clip=1)
+    stage = task.predictor.stage
+    task.predictor.stage = replace(stage, data=replace(stage.data, flow="picture"))
+    task = replace(task, flow=LiveFlow(flows.create(watch("engine", subtract)), FlowOptions()))
+    monkeypatch.setattr(live, "flow_to_picture", watch("colours", flow_to_picture))
+    monkeypatch.setattr(SceneCheck, "add_frame", watch("check", SceneCheck.add_frame))
+    source = wrap_frames(iter(Frames()) if is_live else Frames())
+    assert len(list(video_pass.predict_video(source, [task], Reporter(quiet=True)))) == len(FRAMES)
+    caller = threading.current_thread()
+    assert threads["frames"] == threads["engine"] == {caller}
+    assert (caller in threads["colours"]) == is_live and caller not in threads["check"]
+
+
+def test_live_frames_are_read_only_as_needed():
+    frames = iter(list(FRAMES))
+    source = wrap_frames(frames)
+    task = make_task(("img", "flow"), clip=1)
+    task = replace(task, flow=replace(task.flow, options=FlowOptions()))
+    stage = task.predictor.stage
+    task.predictor.stage = replace(stage, data=replace(stage.data, flow="picture"))
+    given = (source, source.frames(), [task], Reporter(quiet=True), None, 0)
+    with closing(frame_pass.predict_frames(*given)) as predicted:
+        next(predicted)
+        unread = len(list(frames))
+    assert unread == len(FRAMES) - 4, "two groups may overlap, and each frame needs the next"
+
+
+def test_a_gpu_gets_the_next_batch_before_it_is_awaited(monkeypatch):
+    events = []
+
+    def start_copy(maps):
+        events.append("launch")
+        return lambda: events.append("wait") or maps
+
+    monkeypatch.setattr(frame_predictor, "start_copy_to_host", start_copy)
+    task = make_task(("img",), clip=5)
+    task.predictor.device = "cuda"
+    with fake_gpu.computing():
+        found = [frame.maps[0] for frame in predict_frames([task])]
+    assert events == ["launch", "launch", "wait", "launch", "wait", "wait"]
+    np.testing.assert_allclose(found, compute_maps(("img",), clip=5), atol=1e-5)

@@ -3,7 +3,8 @@
 The flow images that `vsodpipe flow` has written for the video are read instead.
 """
 
-from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Collection, Generator, Iterable, Mapping, Sequence
+from contextlib import closing
 from dataclasses import dataclass, field, replace
 from itertools import islice, repeat, tee
 from pathlib import Path
@@ -18,19 +19,20 @@ from vsodpipe.flows import Engine, Flow, shots
 from vsodpipe.flows.colour import flow_to_picture, measure_largest_motion
 from vsodpipe.flows.compute import pairs as flow_pairs
 from vsodpipe.flows.compute import video_plan as flow_video
-from vsodpipe.flows.engines.resized import bypass_upscaling
+from vsodpipe.flows.engines.resized import skip_upscaling
 from vsodpipe.flows.flow_options import JPEG_QUALITY
+from vsodpipe.flows.pipeline import finish_ahead
 from vsodpipe.flows.records import record as flow_record
 from vsodpipe.flows.records.record import FlowMetadata
 from vsodpipe.io import images as io_images
 from vsodpipe.io.image_arrays import Image
 from vsodpipe.predict.flow import shot_vectors
 from vsodpipe.predict.inputs.video_source import VideoSource
-from vsodpipe.runtime.background import read_ahead
+from vsodpipe.runtime.cores import choose_threads
 from vsodpipe.runtime.progress import Reporter
 
-PREFETCH_FRAMES = 4
-"""Frames decoded in advance."""
+MAX_FINISHING_THREADS = 4
+"""Threads that finish flow for the networks. A flow image of 1080p takes one up to 0.1 s."""
 MIN_MOTION = 1 / 448
 """Motion per frame below which it counts as slow, as a fraction of the frame width."""
 MAX_GAP = 8
@@ -106,6 +108,7 @@ class VideoFlowStream:
         self._source = source
         self._engine = flow.engine
         self._options = flow.options
+        self._threads = 0 if source.is_stream else min(choose_threads(), MAX_FINISHING_THREADS)
         self._folder: Path | None = None
         self._has_backward = flow.options.direction == "both"
         self._stops_at_cuts = flow.stops_at_cuts
@@ -130,13 +133,14 @@ class VideoFlowStream:
         if flow.options.colour == "video" and self._folder is None:
             with (
                 reporter.task(f"measure {video.name}", source.length, "frame") as counter,
-                read_ahead(source.frames(), PREFETCH_FRAMES) as frames,
+                source.decode_ahead(source.frames()) as frames,
             ):
-                for motion in self._compute_vectors(frame.img for frame in frames):
-                    self._max_motion = max(self._max_motion, measure_largest_motion(motion.flow))
+                launched = self._launch_flows(frame.img for frame in frames)
+                for motion in finish_ahead(_measure_motion, launched, self._threads):
+                    self._max_motion = max(self._max_motion, motion)
                     counter.advance()
 
-    def stream(self, images: Iterable[Image], start: int = 0) -> Iterator[FlowInputs]:
+    def stream(self, images: Iterable[Image], start: int = 0) -> Generator[FlowInputs]:
         """Yield the flow of the frames from number `start` on; `images` are read as needed."""
         options = self._options
         flags: Iterable[FlowInputs] = repeat({})
@@ -145,14 +149,23 @@ class VideoFlowStream:
             flags = shot_vectors.flag_measured((shot for shot, _ in for_flags), options.gap)
             images = (image for _, image in numbered)
         if self._is_by_shot:
-            flows = shot_vectors.compute_vectors(
-                self._engine, numbered, options, self._stops_at_cuts, self._check_length
+            vectors = shot_vectors.compute_vectors(
+                self._engine,
+                numbered,
+                options,
+                self._stops_at_cuts,
+                self._check_length,
+                self._source.is_stream,
             )
+            flows = finish_ahead(_finish_vectors, vectors, self._threads)
         elif self._folder is None:
-            flows = map(self._make_inputs, self._compute_vectors(images))
+            flows = finish_ahead(self._make_inputs, self._launch_flows(images), self._threads)
         else:
-            flows = (self._read_stored(number, image) for number, image in enumerate(images, start))
-        return (flow | frame_flags for flow, frame_flags in zip(flows, flags, strict=False))
+            frames = (frame for frame in enumerate(images, start))
+            flows = finish_ahead(lambda frame: self._read_stored(*frame), frames, self._threads)
+        with closing(flows):
+            for flow, frame_flags in zip(flows, flags, strict=False):
+                yield flow | frame_flags
 
     def read_by_number(self, numbers: Collection[int]) -> dict[int, tuple[Image, FlowInputs]]:
         """Return some frames of a video of known length, each with its flow."""
@@ -173,20 +186,18 @@ class VideoFlowStream:
         images = self._source.read_by_number({number for part in parts.values() for number in part})
         pairs = {}
         for number, part in parts.items():
-            flows = self.stream(images[n] for n in part)
-            (flow,) = islice(flows, number - part.start, number - part.start + 1)
+            with closing(self.stream(images[n] for n in part)) as flows:
+                (flow,) = islice(flows, number - part.start, number - part.start + 1)
             pairs[number] = images[number], flow
         return pairs
 
     def _check_length(self, length: int) -> None:
         flow_video.check_length(self._source.video, length, self._options)
 
-    def _compute_vectors(self, images: Iterable[Image]) -> Iterator[flow_pairs.FrameFlow]:
+    def _launch_flows(self, images: Iterable[Image]) -> Generator[flow_pairs.FrameFlow]:
         options = self._options
-        engine = self._engine
-        if not options.is_flow_image:
-            # a network resizes vectors anyway, so leave them as small as they are computed
-            engine, images = bypass_upscaling(engine, images)
+        # a network resizes vectors anyway, so leave them as small as they are computed
+        engine = self._engine if options.is_flow_image else skip_upscaling(self._engine)
         gap = options.gap
         flows = flow_pairs.compute_frame_flows(
             engine,
@@ -196,9 +207,10 @@ class VideoFlowStream:
             options.tail,
             self._check_length,
             with_reverse=self._has_backward,
-            is_live=True,
+            is_live=self._source.is_stream,
         )
-        return flow_pairs.add_backward_flow(flows, gap) if self._has_backward else flows
+        with closing(flows):
+            yield from flow_pairs.add_backward_flow(flows, gap) if self._has_backward else flows
 
     def _make_inputs(self, motion: flow_pairs.FrameFlow) -> FlowInputs:
         inputs = {"flow": self._to_network_input(motion.flow)}
@@ -228,6 +240,14 @@ class VideoFlowStream:
         if flow_image.shape != image.shape:
             raise DataError(f"{path}: differs in size from its frame. Delete {self._folder}.")
         return {"flow": flow_image}
+
+
+def _measure_motion(motion: flow_pairs.FrameFlow) -> float:
+    return measure_largest_motion(motion.flow)
+
+
+def _finish_vectors(vectors: shot_vectors.PendingInputs) -> FlowInputs:
+    return {key: finish() for key, finish in vectors.items()}
 
 
 def choose_probe_frames(length: int) -> Sequence[int]:

@@ -5,7 +5,9 @@ stored flow of the training, which follow from the tail rule of that flow.
 """
 
 from collections import deque
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Generator, Iterable, Iterator
+from contextlib import closing
+from functools import partial
 from itertools import chain, groupby, islice, repeat, tee
 from typing import Any
 
@@ -13,11 +15,12 @@ import numpy as np
 from numpy.typing import NDArray
 
 from vsodpipe.flows import Engine, Flow, Image
-from vsodpipe.flows.engines.resized import bypass_upscaling
+from vsodpipe.flows.engines.resized import get_flow_size, skip_upscaling
 from vsodpipe.flows.flow_options import FlowOptions, Tail
-from vsodpipe.flows.pipeline import launch_flows
+from vsodpipe.flows.pipeline import PendingFlow, launch_flows
 
 Inputs = dict[str, NDArray[Any]]
+PendingInputs = dict[str, PendingFlow]
 
 
 def flag_measured(shot_numbers: Iterable[int], gap: int) -> Iterator[Inputs]:
@@ -38,7 +41,8 @@ def compute_vectors(
     options: FlowOptions,
     stops_at_cuts: bool,
     check_length: Callable[[int], None],
-) -> Iterator[Inputs]:
+    is_live: bool,
+) -> Generator[PendingInputs]:
     """Yield `flow` of each frame, and `flow_backward` if `options` has both directions.
 
     Args:
@@ -47,6 +51,7 @@ def compute_vectors(
         options: The gap, directions and tail rule of the training.
         stops_at_cuts: Whether the training had the tail rule at cuts too.
         check_length: Is called with the length of the video; raises if it is too short.
+        is_live: Whether the frames may come from a camera, so that none is read ahead.
     """
     length = 0
     has_ended = False
@@ -63,10 +68,18 @@ def compute_vectors(
         return options.tail if is_end_of_video or stops_at_cuts else "repeat"
 
     for shot, numbered in groupby(count_images(), key=lambda pair: pair[0]):
-        inner_engine, images = bypass_upscaling(engine, (image for _, image in numbered))
         yield from _compute_shot(
-            inner_engine, images, options, choose_tail(shot == 0), lambda: choose_tail(has_ended)
+            skip_upscaling(engine),
+            (image for _, image in numbered),
+            options,
+            choose_tail(shot == 0),
+            lambda: choose_tail(has_ended),
+            is_live,
         )
+
+
+def _negate_flow(pending: PendingFlow) -> Flow:
+    return 0 - pending()
 
 
 def _compute_shot(
@@ -75,12 +88,13 @@ def _compute_shot(
     options: FlowOptions,
     start_tail: Tail,
     choose_end_tail: Callable[[], Tail],
-) -> Iterator[Inputs]:
+    is_live: bool,
+) -> Iterator[PendingInputs]:
     """Yield the vectors of one shot. Only its last frame shows whether the video ends with it."""
     gap = options.gap
     has_backward = options.direction == "both"
     recent_images: deque[Image] = deque(maxlen=2 * gap)
-    reverses: deque[Flow] = deque(maxlen=gap)
+    reverses: deque[PendingFlow] = deque(maxlen=gap)
     """The backward flow of the next `gap` frames."""
     length = 0
 
@@ -91,27 +105,33 @@ def _compute_shot(
             recent_images.append(image)
             yield image
 
-    def make_zeros() -> Flow:
-        return np.zeros((*recent_images[-1].shape[:2], 2), np.float32)
+    def make_zeros() -> PendingFlow:
+        size = get_flow_size(engine, *recent_images[-1].shape[:2])
+        return np.zeros((*size, 2), np.float32).view
 
     last_flow = None
     first_reverse = None
     direction = "both" if has_backward else "forward"
-    for pending in launch_flows(engine, remember_images(), direction, gap, is_live=True):
-        flow = pending[0]()
-        inputs = {"flow": flow}
-        if has_backward:
-            reverse = pending[1]()
-            first_reverse = reverse if first_reverse is None else first_reverse
-            if len(reverses) == gap:
-                inputs["flow_backward"] = reverses[0]
-            elif start_tail == "backward":
-                inputs["flow_backward"] = 0 - flow
-            else:
-                inputs["flow_backward"] = make_zeros() if start_tail == "zero" else first_reverse
-            reverses.append(reverse)
-        last_flow = flow
-        yield inputs
+    launched = launch_flows(
+        engine, remember_images(), direction, gap, is_live=is_live, in_parallel=not is_live
+    )
+    with closing(launched):
+        for pending in launched:
+            flow = pending[0]
+            inputs = {"flow": flow}
+            if has_backward:
+                reverse = pending[1]
+                first_reverse = first_reverse or reverse
+                if len(reverses) == gap:
+                    inputs["flow_backward"] = reverses[0]
+                elif start_tail == "backward":
+                    inputs["flow_backward"] = partial(_negate_flow, flow)
+                else:
+                    is_zero = start_tail == "zero"
+                    inputs["flow_backward"] = make_zeros() if is_zero else first_reverse
+                reverses.append(reverse)
+            last_flow = flow
+            yield inputs
 
     end_tail = choose_end_tail()
     for back in range(min(gap, length), 0, -1):  # counted from the end of the shot
@@ -121,7 +141,7 @@ def _compute_shot(
         elif end_tail == "backward" and has_previous:
             pair = [recent_images[-back], recent_images[-back - gap]]
             (pending,) = launch_flows(engine, pair, "forward", 1, is_live=True)
-            inputs = {"flow": 0 - pending[0]()}
+            inputs = {"flow": partial(_negate_flow, pending[0])}
         else:
             inputs = {"flow": last_flow}
         if has_backward:

@@ -1,4 +1,7 @@
-"""Run networks side by side on the same frames, which are decoded and get their flow only once."""
+"""Run networks side by side on the same frames, which are decoded and get their flow only once.
+
+The calling thread launches both the flow engines and the networks; see `flows.pipeline`.
+"""
 
 import math
 from collections import deque
@@ -10,7 +13,6 @@ from itertools import chain, islice, tee
 from vsodpipe.flows import Flow
 from vsodpipe.io.image_arrays import Image
 from vsodpipe.predict.flow.live import (
-    PREFETCH_FRAMES,
     LiveFlow,
     VideoFlowStream,
     choose_probe_frames,
@@ -20,8 +22,6 @@ from vsodpipe.predict.inference.frame_window import FrameWindow, FrameWithFlow, 
 from vsodpipe.predict.inference.tracking_state import StateRelay
 from vsodpipe.predict.inputs.scene_check import SceneLog
 from vsodpipe.predict.inputs.video_source import TimedFrame, VideoSource
-from vsodpipe.runtime.background import read_ahead
-from vsodpipe.runtime.devices import is_thread_safe
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.stream.sampling import clip_samplers
 
@@ -90,11 +90,12 @@ def predict_frames(
     video_flows = {flow: VideoFlowStream(source, flow, reporter) for flow in flows}
     references = _read_references(source, tasks, video_flows)
     start = _find_resume_frame(finished, source.length, tasks, flows)
-    # flow is computed by whichever thread reads the window
-    reads_ahead = not flows or all(is_thread_safe(task.predictor.device) for task in tasks)
+    reads_ahead = not source.is_stream
     with ExitStack() as stack:
-        stream = _attach_flow(frames, video_flows, start)
+        stream = _attach_flow(source, frames, video_flows, start)
         window = FrameWindow(source, stack.enter_context(closing(stream)), references, start)
+        if reads_ahead:  # else a reading thread might run the engine, to see if this is a video
+            window.reach(2)
         streams = []
         for task in tasks:
             reader = WindowReader(window, task.flow)
@@ -183,14 +184,18 @@ def _read_references(
 
 
 def _attach_flow(
-    frames: Iterable[TimedFrame], video_flows: Mapping[LiveFlow, VideoFlowStream], start: int
+    source: VideoSource,
+    frames: Iterable[TimedFrame],
+    video_flows: Mapping[LiveFlow, VideoFlowStream],
+    start: int,
 ) -> Generator[FrameWithFlow]:
     """Yield the `frames` from number `start` on, with their flow of all kinds."""
     first = max(0, start - max((flow.lead_in for flow in video_flows.values()), default=0))
-    with read_ahead(islice(frames, first, None), PREFETCH_FRAMES) as decoded:
+    with ExitStack() as stack:
+        decoded = stack.enter_context(source.decode_ahead(islice(frames, first, None)))
         own, *copies = tee(decoded, len(video_flows) + 1)
         streams = [
-            video_flow.stream((frame.img for frame in copy), first)
+            stack.enter_context(closing(video_flow.stream((frame.img for frame in copy), first)))
             for video_flow, copy in zip(video_flows.values(), copies, strict=True)
         ]
         for frame, *flows in islice(zip(own, *streams, strict=False), start - first, None):

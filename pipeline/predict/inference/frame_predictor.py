@@ -1,7 +1,8 @@
 """Predict the saliency maps of one video.
 
 The video is split into `groups` of consecutive frames, and several groups form a batch. Networks
-with references also get frames spread over the video. Threads read the next batch.
+with references also get frames spread over the video. Threads read the next batch, and a GPU gets
+it before the saliency maps of the last one are awaited.
 
 Legend: B groups, T frames per group, N references, H x W pixels.
 """
@@ -12,7 +13,7 @@ import threading
 from collections import deque
 from collections.abc import Callable, Generator, Iterator, Sequence
 from concurrent.futures import Future
-from contextlib import closing, contextmanager
+from contextlib import AbstractContextManager, closing, contextmanager
 from copy import deepcopy
 from dataclasses import dataclass, field, replace
 from functools import partial
@@ -40,7 +41,7 @@ from vsodpipe.predict.inference.groups import (
     split_into_uneven_groups,
 )
 from vsodpipe.predict.inference.tracking_state import StateRelay, track_clip
-from vsodpipe.runtime.background import map_ahead, read_ahead
+from vsodpipe.runtime.background import map_ahead, map_lazily
 from vsodpipe.runtime.cores import THREAD_BYTES_PER_PIXEL, choose_threads
 from vsodpipe.runtime.cuda import OCCUPIED_REMEDY
 from vsodpipe.runtime.devices import (
@@ -50,6 +51,7 @@ from vsodpipe.runtime.devices import (
     free_cache,
     is_out_of_memory,
     quote_ambiguous_error,
+    start_copy_to_host,
     torch_thread_pool,
 )
 from vsodpipe.score.map_records import InferenceCost
@@ -60,6 +62,8 @@ from vsodpipe.stream.sampling import clip_samplers
 Saliency = NDArray[np.float32]
 BatchMaps = NDArray[np.float32]
 """The saliency maps of a batch, (frames, H, W)."""
+PendingMaps = Callable[[], BatchMaps]
+"""Waits for the saliency maps of a batch, and returns them."""
 Forward = Callable[[Sample], outputs.Output]
 """Maps a batch on the device to logits."""
 Load = Callable[[], tuple[Group, Sample]]
@@ -92,7 +96,7 @@ class Stopped(VsodpipeError):
 @dataclass(frozen=True)
 class _RunningBatch:
     batch: Batch
-    maps: Future[BatchMaps]
+    wait_for_maps: PendingMaps
 
 
 class _MapCollector:
@@ -104,14 +108,16 @@ class _MapCollector:
 
     def add(self, running: _RunningBatch) -> None:
         """Wait for a batch, and keep its saliency maps."""
-        for frame, saliency in zip(running.batch.frames, running.maps.result(), strict=True):
+        for frame, saliency in zip(running.batch.frames, running.wait_for_maps(), strict=True):
             self._maps.setdefault(frame, []).append(saliency)
 
     def release(self, before: float) -> Iterator[tuple[int, Saliency]]:
         """Yield the frames `before` this one in order, each with its first map or their mean."""
         for frame in sorted(frame for frame in self._maps if frame < before):
             maps = self._maps.pop(frame)
-            yield frame, maps[0] if self._keeps_first else np.mean(maps, axis=0)
+            takes_first = self._keeps_first or len(maps) == 1
+            # a view would keep the pinned memory of its batch
+            yield frame, maps[0].copy() if takes_first else np.mean(maps, axis=0)
 
 
 @dataclass
@@ -137,6 +143,8 @@ class FramePredictor:
     """Whether the network is trained afterwards; see `eval_mode`."""
     keeps_bars: bool = False
     """Whether the network was trained with letterbox bars, so that they are not cropped for it."""
+    is_strict: bool = False
+    """Whether the user has asked for fp32 here, whatever the precision of the recipe."""
     _returns_probabilities: bool | None = field(default=None, init=False)
     """Whether the network returns probabilities instead of logits; None before the first batch."""
     rates: list[float] = field(default_factory=list, init=False)
@@ -175,16 +183,24 @@ class FramePredictor:
         return self.device != "cpu"
 
     @property
+    def _is_cuda(self) -> bool:
+        return self.device.startswith("cuda")
+
+    @property
     def _traits(self) -> models.InferenceTraits:
         return models.get_inference_traits(self.model)
 
+    def _use_precision(self) -> AbstractContextManager[None]:
+        """Let convolutions follow torch's setting for TF32, unless the precision is fp32."""
+        is_strict = self.is_strict or self.stage.precision == "fp32"
+        return convolution_precision(self.device, tf32=False if is_strict else None)
+
     def cost(self) -> InferenceCost:
         """Return parameters, device and, if measured, frames per second since the last call."""
-        cuda = self.device.startswith("cuda")
         weights = (weight for part in self._load_networks() for weight in part.parameters())
         figures: InferenceCost = {
             "parameters": sum(weight.numel() for weight in weights),
-            "device": torch.cuda.get_device_name(self.device) if cuda else self.device,
+            "device": torch.cuda.get_device_name(self.device) if self._is_cuda else self.device,
         }
         if self.rates:
             figures["frames_per_second"] = round(statistics.median(self.rates), 2)
@@ -263,19 +279,18 @@ class FramePredictor:
             files: Reads the frames and their flow.
             video: Index of the video in `files`.
             step: Distance between the frames of a group, like the gap of their flow.
-            reach: Needed for a video of unknown length.
+            reach: Needed for a video of unknown length. It is called in this thread.
             start: First frame, a multiple of `span`.
             relay: The tracking states. A network that `follows` needs them restored at `start`.
-            reads_ahead: Whether threads read `files`. With a `reach`, one reads them in order.
+            reads_ahead: Whether threads read `files` in advance, which would delay live frames.
 
         Raises DataError for a frame that cannot be decoded, and Stopped.
         """
         assert relay or not (start and self.follows), "it would wait for the clip before forever"
-        readers = int(reads_ahead)
-        if reach is None:
-            readers *= self._count_readers(files.size(video))
-            reach = partial(min, len(files.frames(video)))
+        readers = self._count_readers(files.size(video)) if reads_ahead else 0
+        reach = reach or partial(min, len(files.frames(video)))
         parallel = self._count_parallel_batches()
+        queued = 2 if reads_ahead and self._is_cuda else parallel
         predict = partial(
             self._predict_batch,
             forward=self._bind_forward(files, video),
@@ -294,7 +309,7 @@ class FramePredictor:
                 if self.stop.is_set():
                     raise Stopped("stopped.")
                 running.append(_RunningBatch(batch, submit(batch)))
-                if len(running) >= parallel:
+                if len(running) >= queued:
                     collector.add(running.popleft())
             while running:
                 yield from collector.release(before=running[0].batch.first)
@@ -308,7 +323,10 @@ class FramePredictor:
         traits = self._traits
 
         def load_group(group: Group, frames: Sequence[int]) -> tuple[Group, Sample]:
-            return group, load_sample(files, video, frames, self.stage.data, traits.any_flow_size)
+            sample = load_sample(files, video, frames, self.stage.data, traits.any_flow_size)
+            if self._is_cuda:
+                sample = {key: tensor.pin_memory() for key, tensor in sample.items()}
+            return group, sample
 
         split = split_into_uneven_groups if traits.any_clip_length else split_into_full_groups
         for group in split(reach, self.span(step) // step, step, start):
@@ -341,7 +359,7 @@ class FramePredictor:
         references = layout.lay_out_inputs(self.model, references)
         if isinstance(network, ReferenceEncoder):
             try:
-                with eval_mode(network, self.is_in_training), convolution_precision(self.device):
+                with eval_mode(network, self.is_in_training), self._use_precision():
                     memory = network.remember(*references.values())
             except RuntimeError as error:
                 if not is_out_of_memory(error):
@@ -364,26 +382,29 @@ class FramePredictor:
         relay: StateRelay,
         size: tuple[int, int],
         parallel: int,
-    ) -> BatchMaps:
-        """Return the saliency maps of a `batch`, and note the throughput of `parallel` of them."""
+    ) -> PendingMaps:
+        """Launch a `batch`. Waiting for it notes the throughput of `parallel` of them."""
         is_warm_up = self._returns_probabilities is None
         stopwatch = Stopwatch(self.device)
         if self.follows:
-            frames = batch.groups[0].frames
-            with relay.exchange(frames) as (before, after):
+            with relay.exchange(batch.groups[0].frames) as (before, after):
                 track = partial(track_clip, self.network, before=before, after=after)
-                maps = self._predict_or_split(batch.samples, stopwatch.wrap(track), size)
-            maps = maps[: len(frames)]  # the last frame belongs to the next clip
+                pending = self._predict_or_split(batch.samples, stopwatch.wrap(track), size)
         else:
-            maps = self._predict_or_split(batch.samples, stopwatch.wrap(forward), size)
-        if not is_warm_up:
-            self.rates.append(parallel * len(maps) / stopwatch.seconds)
-        return maps
+            pending = self._predict_or_split(batch.samples, stopwatch.wrap(forward), size)
+
+        def wait_for_maps() -> BatchMaps:
+            maps = pending()[: len(batch.frames)]  # a tracker's last frame belongs to the next clip
+            if not is_warm_up and (seconds := stopwatch.seconds) > 0:
+                self.rates.append(parallel * len(maps) / seconds)
+            return maps
+
+        return wait_for_maps
 
     def _predict_or_split(
         self, samples: Sequence[Sample], forward: Forward, size: tuple[int, int]
-    ) -> BatchMaps:
-        """Return the saliency maps of some `samples`; halves the batch size if memory runs out."""
+    ) -> PendingMaps:
+        """Launch some `samples`; halves the batch size if memory runs out."""
         try:
             return self._predict_samples(samples, forward, size)
         except RuntimeError as error:
@@ -397,7 +418,8 @@ class FramePredictor:
             self.batch = half
             self.say(f"{self.device}: out of memory; continuing with --batch {self.batch}")
         halves = (samples[:half], samples[half:])
-        return np.concatenate([self._predict_or_split(part, forward, size) for part in halves])
+        parts = [self._predict_or_split(part, forward, size)() for part in halves]
+        return partial(np.concatenate, parts)
 
     def _make_memory_error(self, cause: RuntimeError) -> VsodpipeError:
         height, width = self.stage.data.size
@@ -410,21 +432,22 @@ class FramePredictor:
 
     def _predict_samples(
         self, samples: Sequence[Sample], forward: Forward, size: tuple[int, int]
-    ) -> BatchMaps:
+    ) -> PendingMaps:
         batch = {
-            key: copy_to_device(_stack([sample[key] for sample in samples]), self.device)
+            key: _stack([copy_to_device(sample[key], self.device) for sample in samples])
             for key in samples[0]
         }
         batch = layout.lay_out_inputs(self.model, batch)
         if models.load(self.model).SAMPLING != "clip":
             batch = {key: value.flatten(0, 1) for key, value in batch.items()}
-        with eval_mode(self.network, self.is_in_training), convolution_precision(self.device):
+        with eval_mode(self.network, self.is_in_training), self._use_precision():
             if self._returns_probabilities is None:
                 self._returns_probabilities = self._gives_probabilities(forward, batch)
             frames = len(batch["img"].flatten(0, -4))
             logits = outputs.extract_logits(forward(batch), frames, self._returns_probabilities)
             maps = to_maps(logits, self.maps, size)
-        return maps[:, 0].cpu().numpy()
+        wait_for_copy = start_copy_to_host(maps[:, 0])
+        return lambda: wait_for_copy().numpy()
 
     def _gives_probabilities(self, forward: Forward, batch: Sample) -> bool:
         """Return whether the network ends with a sigmoid, as only those of users may."""
@@ -461,10 +484,8 @@ def _run_loads(
     loads: Iterator[Load], threads: int, batch: int
 ) -> Iterator[Iterator[tuple[Group, Sample]]]:
     """Yield the results of `loads` in order; so many `threads` run them, a `batch` ahead."""
-    if threads == 0:
-        yield map(call, loads)
-    elif threads == 1:
-        with read_ahead(map(call, loads), batch) as samples:
+    if threads <= 1:
+        with closing(map_lazily(call, loads, threads, batch, "read")) as samples:
             yield samples
     else:
         with (
@@ -476,20 +497,14 @@ def _run_loads(
 
 @contextmanager
 def _open_executor(
-    predict: Callable[[Batch], BatchMaps], parallel: int
-) -> Iterator[Callable[[Batch], Future[BatchMaps]]]:
+    predict: Callable[[Batch], PendingMaps], parallel: int
+) -> Iterator[Callable[[Batch], PendingMaps]]:
     """Yield a function that starts `predict`, in one of `parallel` threads if there are several."""
-    if parallel > 1:
-        with torch_thread_pool(parallel, "clips", torch.get_num_threads() // parallel) as pool:
-            yield lambda batch: pool.submit(predict, batch)
+    if parallel == 1:
+        yield predict
         return
-
-    def run_now(batch: Batch) -> Future[BatchMaps]:
-        done: Future[BatchMaps] = Future()
-        done.set_result(predict(batch))
-        return done
-
-    yield run_now
+    with torch_thread_pool(parallel, "clips", torch.get_num_threads() // parallel) as pool:
+        yield lambda batch: pool.submit(lambda: predict(batch)()).result
 
 
 def _stack(tensors: list[Tensor]) -> Tensor:

@@ -29,7 +29,11 @@ class FrameWithFlow:
 
 
 class FrameWindow:
-    """A window that moves over the frames of a video; may be used by several threads."""
+    """A window that moves over the frames of a video.
+
+    One thread moves it with `reach`, which runs the flow engine. Others read the frames that it has
+    reached, without waiting for that thread.
+    """
 
     def __init__(
         self,
@@ -50,6 +54,8 @@ class FrameWindow:
 
     def reach(self, count: int) -> int:
         """Return the number of frames, or `count` if there are more; reads them up to there."""
+        if count <= self._next:
+            return count
         with self._lock:
             if self._error is not None and not isinstance(self._error, StopIteration):
                 raise self._error
@@ -72,6 +78,8 @@ class FrameWindow:
 
     def get_frame(self, number: int, flow: LiveFlow | None = None) -> FrameWithFlow:
         """Return a frame that is not yet released, or a reference with this `flow`."""
+        if (frame := self._window.get(number)) is not None:
+            return frame
         with self._lock:
             reference = self._references.get(number)
             if reference is not None and number not in self._window:

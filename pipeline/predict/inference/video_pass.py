@@ -10,6 +10,7 @@ import bisect
 from collections.abc import Generator, Iterator, Sequence
 from contextlib import ExitStack, closing
 from dataclasses import replace
+from functools import partial
 from itertools import accumulate, chain, dropwhile
 from typing import Literal
 
@@ -28,7 +29,11 @@ from vsodpipe.predict.inputs import scene
 from vsodpipe.predict.inputs.repeats import DeduplicatedSource
 from vsodpipe.predict.inputs.scene_check import SceneCheck
 from vsodpipe.predict.inputs.video_source import TimedFrame, VideoSource
+from vsodpipe.runtime.background import run_behind
 from vsodpipe.runtime.progress import Reporter
+
+QUEUED_CHECKS = 8
+"""Frames that may wait for the thread of the `SceneCheck`: a GPU delivers a batch at once."""
 
 FrameKind = Literal["original", "scene", "scene with bars"]
 """The frames that a network gets."""
@@ -139,6 +144,7 @@ def _run_pass(
         if check and first.number:
             _check_skipped_frames(check, distinct, run_lengths[: first.number], tasks)
         backgrounds = stack.enter_context(closing(estimate_backgrounds(cropped, number)))
+        check_behind = stack.enter_context(run_behind(1, QUEUED_CHECKS))
         for frame in chain([first], predictions):
             # the frames of the video that show this frame of the scene
             run = range(number, number + (run_lengths[frame.number] if flows else 1))
@@ -147,7 +153,8 @@ def _run_pass(
                 for _ in run[1:]:
                     next(backgrounds)
             if check:
-                check.add_frame(run, frame.img, [saliency > 0.5 for saliency in frame.maps])
+                masks = [saliency > 0.5 for saliency in frame.maps]
+                check_behind(partial(check.add_frame, run, frame.img, masks))
             yield from _restore_frames(frame, run, cropped.bars, originals)
             number = run.stop
     if check:

@@ -1,6 +1,7 @@
 """The frames of any video with their times: a file, a folder of images, or images in memory."""
 
 from collections.abc import Collection, Iterable, Iterator, Sized
+from contextlib import AbstractContextManager, nullcontext
 from dataclasses import dataclass, replace
 from fractions import Fraction
 from math import isfinite
@@ -10,6 +11,7 @@ from typing import Any, NamedTuple, Self
 from vsodpipe.datasets.catalogue import VideoFiles
 from vsodpipe.datasets.video_frames import read_frames
 from vsodpipe.errors import DataError
+from vsodpipe.flows import pipeline
 from vsodpipe.io import images as io_images
 from vsodpipe.io import video as video_files
 from vsodpipe.io.image_arrays import Image
@@ -71,6 +73,13 @@ class VideoSource:
             yield TimedFrame(time, self.crop(image))
         if not size:
             raise DataError("video: expected at least one frame, got none.")
+
+    def decode_ahead(
+        self, frames: Iterator[TimedFrame]
+    ) -> AbstractContextManager[Iterator[TimedFrame]]:
+        """Have a thread read its `frames` during the block, unless they are the caller's."""
+        is_on_disk = self.video.file is not None or self.video.frames
+        return pipeline.decode_ahead(frames) if is_on_disk else nullcontext(frames)
 
     def read_by_number(self, numbers: Collection[int]) -> dict[int, Image]:
         """Return the frames with these `numbers`, reading no further than needed."""
