@@ -61,9 +61,20 @@ def choose_stages(
     if begun:
         with suppress(UsageError):  # the options may need the present defaults
             former = _build_stages(*choice, has_former_defaults=True)
-            if _list_settings(former) == _list_settings(begun):
+            if _list_settings(keep_precisions(former, begun)) == _list_settings(begun):
                 return former
     return _build_stages(*choice, has_former_defaults=False)
+
+
+def keep_precisions(stages: Sequence[Stage], begun: Sequence[Stage]) -> tuple[Stage, ...]:
+    """Return `stages` for a run that has `begun`; recipes with `torch` had `fp32` until 0.7."""
+    strict_names = {stage.name for stage in begun if stage.precision == "fp32"}
+    return tuple(
+        replace(stage, precision="fp32")
+        if stage.precision == "torch" and stage.name in strict_names
+        else stage
+        for stage in stages
+    )
 
 
 def _list_settings(stages: Sequence[Stage]) -> list[dict[str, Any]]:

@@ -287,9 +287,10 @@ class Stage:
     (none: off). Label files stay unchanged."""
     loss_weights: dict[str, float] = field(default_factory=dict)
     """Loss term -> weight, to change the defaults."""
-    precision: Literal["auto", "fp32", "tf32", "bf16", "fp16"] = "auto"
+    precision: Literal["auto", "torch", "fp32", "tf32", "bf16", "fp16"] = "auto"
     """Mixed precision (AMP): bf16, or fp16 with loss scaling; fp32: off; tf32: off, but with TF32
-    convolutions. auto: bf16 on CUDA, fp16 on GPUs without bf16, and fp32 on other devices."""
+    convolutions; torch: one of these two, as PyTorch is set. auto: bf16 on CUDA, fp16 on GPUs
+    without bf16, and fp32 on other devices."""
     sync_bn: bool = False
     """Synchronised batch norm across the ranks of multi-GPU training (DDP, CUDA only)."""
     find_unused_parameters: bool = False

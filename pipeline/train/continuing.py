@@ -11,7 +11,7 @@ from pathlib import Path
 from vsodpipe import record_files
 from vsodpipe.errors import VsodpipeError, few
 from vsodpipe.io import derived
-from vsodpipe.models import recipe
+from vsodpipe.models import choose, recipe
 from vsodpipe.models.provenance import read_run_json
 from vsodpipe.runtime import locks
 from vsodpipe.train import initial_weights, run_folder, run_provenance
@@ -29,6 +29,7 @@ def describe_recipe_mismatch(
     new_names = ", ".join(stage.name for stage in new_stages)
     if old_names != new_names:
         return f"stages {old_names}, not {new_names}"
+    new_stages = choose.keep_precisions(new_stages, saved_stages)
     for old_stage, new_stage in zip(saved_stages, new_stages, strict=True):
         old = recipe.to_dict(old_stage)
         new = recipe.to_dict(new_stage)

@@ -21,7 +21,7 @@ from vsodpipe.errors import UsageError
 from vsodpipe.models import frozen, optimisers
 from vsodpipe.models.networks._strided_convolutions import protect_layers
 from vsodpipe.models.recipe import Optim, Stage
-from vsodpipe.runtime.devices import has_tf32
+from vsodpipe.runtime.devices import has_tf32, uses_tf32
 from vsodpipe.train.a2s.relabel import RefinedLabels
 from vsodpipe.train.distributed import Distributed
 
@@ -77,6 +77,8 @@ class TrainState:
     @property
     def allows_tf32(self) -> bool:
         """Whether convolutions in float32 may use TF32; the precision `fp32` is exact."""
+        if self.stage.precision == "torch":
+            return uses_tf32(self.device)
         return self.is_mixed_precision or self.stage.precision == "tf32"
 
     @property

@@ -514,6 +514,6 @@ def test_the_recipes_are_the_published_ones() -> None:
             1e-5,
             "cosine",
         )
-        assert (optim.weight_decay, optim.clip_norm, stage.precision) == (0, 0, "fp32")
+        assert (optim.weight_decay, optim.clip_norm, stage.precision) == (0, 0, "torch")
         assert (stage.epochs, stage.batch, stage.data.size) == (200, 12, (512, 512))
         assert (augment.crop, augment.rotate_probability, augment.sharpness) == (30, 0.2, (0, 3))
