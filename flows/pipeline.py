@@ -16,6 +16,7 @@ from collections.abc import Callable, Generator, Iterable, Iterator
 from contextlib import AbstractContextManager, closing
 from dataclasses import dataclass
 from functools import cache, partial
+from inspect import signature
 from itertools import chain
 from typing import Any, TypeVar
 
@@ -153,12 +154,21 @@ def _run_all_stages(
 def _compute_clip(
     engine: Engine, direction: str, gap: int, frames: Iterator[Image]
 ) -> Generator[PendingPair, None, None]:
-    # simple engines may lack the argument `gap`
-    results = engine.clip(frames, direction, gap) if gap > 1 else engine.clip(frames, direction)
+    # a simple engine may lack the argument `gap`, or its default
+    omits_gap = gap == 1 and _takes_two_arguments(engine.clip)
+    results = engine.clip(frames, direction) if omits_gap else engine.clip(frames, direction, gap)
     for result in results:
         flows = result if direction == "both" else [result]
         # copies, since the engine may reuse its arrays
         yield tuple(partial(np.asarray, np.array(flow)) for flow in flows)
+
+
+def _takes_two_arguments(function: Callable[..., Any]) -> bool:
+    try:
+        signature(function).bind(None, None)
+    except TypeError:
+        return False
+    return True
 
 
 def _compute_pairs_in_threads(

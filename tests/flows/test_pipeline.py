@@ -127,6 +127,14 @@ def test_an_engine_may_reuse_its_array_before_the_flow_is_finished():
     assert [finish()[0, 0, 0] / 2 for (finish,) in launched] == list(LEVELS[:-1])
 
 
+def test_an_engine_may_require_the_gap(tmp_path):
+    class Strict:
+        def clip(self, frames, direction, gap):
+            return flows.pairwise(read_levels, frames, direction, gap, least=1)
+
+    assert len(list(vp.optical_flow(write_video(tmp_path / "clip"), Strict()))) == len(LEVELS) - 1
+
+
 def test_the_flow_before_a_corrupt_frame_comes_before_its_error(tmp_path):
     video = write_video(tmp_path / "clip")
     (video / "00006.png").write_bytes((video / "00006.png").read_bytes()[:60])
