@@ -1,5 +1,7 @@
 """Every parameter that should learn gets a gradient, or the training says so."""
 
+from contextlib import nullcontext
+
 import pytest
 import torch
 from torch import nn
@@ -65,10 +67,12 @@ def test_mixed_precision_does_not_cache_a_weight_that_was_used_without_gradient(
 def test_a_loss_is_read_without_waiting_for_later_work(monkeypatch):
     queue = []
 
-    class Stream:
-        def record_event(self):
-            queue.append("event")
-            return self
+    class Event:
+        def __init__(self, blocking):
+            assert blocking
+
+        def record(self, stream):
+            queue.append(f"event on {stream}")
 
         def synchronize(self):
             queue.append("wait for the event")
@@ -81,8 +85,10 @@ def test_a_loss_is_read_without_waiting_for_later_work(monkeypatch):
             queue.append(f"copy to {device}" if non_blocking else "wait for all")
             return 0.5
 
-    monkeypatch.setattr(torch.cuda, "current_stream", lambda _: Stream())
+    monkeypatch.setattr(torch.cuda, "current_stream", lambda device: device)
+    monkeypatch.setattr(torch.cuda, "Event", Event)
+    monkeypatch.setattr(torch.cuda, "device", nullcontext)
     read_loss = devices.start_copy_to_host(Loss())
     queue.append("next step")
     assert read_loss() == 0.5
-    assert queue == ["copy to cpu", "event", "next step", "wait for the event"]
+    assert queue == ["copy to cpu", "event on cuda:0", "next step", "wait for the event"]
