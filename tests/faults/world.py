@@ -206,7 +206,8 @@ def tree(folder: Path) -> Tree:
         elif path.name == "events.jsonl":
             found[name] = [_untimed(row) for row in path.read_text().splitlines()]
         elif path.name in ("provenance.json", "scores-a2s.json"):
-            found[name] = re.sub(r'_sha256": "\w+"', "", path.read_text())  # of a .pt
+            # The hash of a .pt varies, and so does an inventory that covers the speed in maps.json.
+            found[name] = re.sub(r'(_sha256|written)": "[^"]*"', "", path.read_text())
         elif path.name == record_files.MAPS:
             found[name] = re.sub(r',\s*"frames_per_second": [\d.]+', "", path.read_text())
         elif path.suffix == ".pt":  # the bytes that torch writes depend on shared string objects
