@@ -109,12 +109,12 @@ If deleted: `unpack` refuses the folder.
 """
 
 INHERITED = ".inherited.json"
-"""Beside copied frames: their cuts, and the selection that they came from.
+"""Beside copied frames: their times, their cuts, and the selection that they came from.
 
-Writer: `store.unpack` and `curate.export`.
+Writer: `store.unpack` and `curate.export`; for the times of a video file, `datasets.importing`.
 Reader: `manifest.inheritance`.
 If deleted: **results change**, since clips span the gaps of a selection, and `eval` takes it for
-    the whole dataset.
+    the whole dataset. The times are unknown until the next import.
 """
 
 PSEUDO_LABELS = "provenance.json"

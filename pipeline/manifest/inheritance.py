@@ -11,6 +11,7 @@ There are three kinds of copies:
 - A store keeps a `StoredPart` among its attributes: see `make_stored_part` and `read_part`.
 - A folder from `unpack` or `export` has a `FolderRecord` beside its frames. `make_folder_record`
   makes the record, and `apply_records` restores the metadata when the folder's manifest is built.
+  `import` writes one with only the times.
 - A txt list gets the metadata from its manifest: see `copy_inherited_metadata`.
 """
 
@@ -24,6 +25,7 @@ from urllib.parse import unquote
 from pydantic import BaseModel, ConfigDict, FiniteFloat
 
 from vsodpipe import record_files
+from vsodpipe.errors import RefusedError
 from vsodpipe.io import remote
 from vsodpipe.io.files import read_json
 from vsodpipe.io.validation import valid
@@ -178,10 +180,17 @@ def make_folder_record(
 def read_folder_record(folder: Path | str) -> FolderRecord:
     """Return the record of a folder of frames; an empty one if it has none. Raises DataError."""
     file = f"{folder}/{record_files.INHERITED}"
-    if not (remote.is_file(file) if "://" in file else os.path.isfile(file)):
+    if not _is_readable(file):
         return FolderRecord()
     with valid(f"{file}: corrupt", "Delete it."):
         return FolderRecord.model_validate(read_json(file, "Delete it."))
+
+
+def _is_readable(file: str) -> bool:
+    try:
+        return remote.is_file(file) if "://" in file else os.path.isfile(file)
+    except RefusedError:  # which many servers answer for every hidden or missing file
+        return False
 
 
 def find_times(

@@ -17,7 +17,7 @@ import numpy as np
 
 from vsodpipe.arrays import VECTOR_ARRAYS
 from vsodpipe.datasets.naming import frame_names
-from vsodpipe.errors import DataError, UsageError
+from vsodpipe.errors import DataError, RefusedError, UsageError
 from vsodpipe.flows import shot_ends
 from vsodpipe.flows.records.record import CUTS, FlowAtCuts, is_given
 from vsodpipe.flows.shot_ends import FlowRule, Status, Statuses, VideoFlow
@@ -108,7 +108,8 @@ def classify_files(dataset: Dataset, video: Video, key: str, *, of_vectors: bool
     flow_json = None
     if _may_be_partial(dataset) or "store" in (record or {}):
         folder = dataset.vector_folders.folders[video.name] if of_vectors else None
-        with suppress(DataError):  # it only tells more about the ends; a server may not have it
+        # It only tells more about the ends, and a server need not offer it.
+        with suppress(DataError, RefusedError):
             flow_json = flow_at_cuts.read_flow_record(video, dataset.root, folder)
     details = flow_json.made if flow_json else {}
     at_cuts = FlowAtCuts.parse(details)

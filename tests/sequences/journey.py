@@ -192,7 +192,7 @@ class Journey:
     @property
     def times(self) -> list[str]:
         """The key `time`, unless the user's frames are images."""
-        return ["time"] * (self.choices.form in ("video files", "write_store"))
+        return ["time"] * (self.choices.form in ("imported videos", "video files", "write_store"))
 
     @property
     def engine(self) -> dict[str, str]:

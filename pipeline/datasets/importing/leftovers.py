@@ -5,6 +5,7 @@ All that the user has made there is set aside first. `target` is the folder of t
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
+from dataclasses import replace
 from pathlib import Path
 
 from vsodpipe import record_files
@@ -145,7 +146,11 @@ def describe_frames(folder: Path) -> OldResult:
     """Return what is known of the files in a folder of frames that is about to be replaced."""
     record_file = folder / record_files.DECODED_FRAMES
     if record_file.is_file():
-        return derived.describe_old_result(record_file, [".jpg"])
+        old = derived.describe_old_result(record_file, [".jpg"])
+        # The times may have been added later, and must not stay for other frames.
+        return replace(
+            old, is_doubtful=lambda name: name == record_files.INHERITED or old.is_doubtful(name)
+        )
     # Links lose nothing, and `outgoing.release_replaced` has dealt with the other images.
     images = {file.name: file for file in folders.list_images(folder)}
     copies = {name: file for name, file in images.items() if not file.is_symlink()}

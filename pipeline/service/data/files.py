@@ -221,7 +221,9 @@ def _format_etag(status: os.stat_result) -> str:
 
 
 def _is_hidden(path: str) -> bool:
-    return any(part.startswith(".") and part != "." for part in use_slashes(path).split("/"))
+    """Return whether a path is hidden. The cuts and times of frames belong to their dataset."""
+    parts = use_slashes(path).removesuffix(f"/{record_files.INHERITED}").split("/")
+    return any(part.startswith(".") and part != "." for part in parts)
 
 
 class _ChunkBuffer(list[bytes]):

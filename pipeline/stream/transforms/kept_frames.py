@@ -8,6 +8,7 @@ Shapes: T frames of a clip.
 """
 
 from collections.abc import Callable
+from contextlib import suppress
 
 import torch
 from torch import Tensor
@@ -78,7 +79,9 @@ class FrameTracer:
         if not (self._reorders or self._trials_left):
             return in_order
         self._trials_left = max(0, self._trials_left - 1)
-        positions = _trace_by_altering(replay, sample, frame_count)
+        positions = None
+        with suppress(Exception):  # it cannot be copied, or refuses such frames; `probe` warns
+            positions = _trace_by_altering(replay, sample, frame_count)
         # Any other result comes from frames that were erased or mixed.
         if positions is None or not positions.sort().values.equal(in_order):
             return in_order

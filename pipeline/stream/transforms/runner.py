@@ -243,7 +243,10 @@ class TransformRunner:
             values["frame_index"] = batch["frame_index"][position]
             kept = self._trace_positions(transform, sample, len(result["valid"]), rng_state)
         elif has_mixed_values:
-            replay = partial(self._replay_on_copy, transform, rng_state)
+            # The order is only tried, on a copy; a transform that picks frames has to be traced.
+            has_same_length = len(result["valid"]) == len(batch["valid"][position])
+            run = self._replay_on_copy if has_same_length else self._replay
+            replay = partial(run, transform, rng_state)
             kept = self._tracer.find_positions(transform, replay, sample, len(result["valid"]))
         elif values:
             kept = torch.zeros(len(result["valid"]), dtype=torch.int64)
@@ -262,6 +265,15 @@ class TransformRunner:
                 types = self._choose_types(sample)
                 result = typed_call.call_with_types(duplicate, sample, types, self._create_state())
         return _remove_types(result)
+
+    def _replay(
+        self, transform: Transform, rng_state: RandomState | None, sample: dict[str, Tensor]
+    ) -> dict[str, Tensor]:
+        """Do the same with `transform` itself."""
+        assert rng_state is not None
+        with keep_random_state():
+            rng_state.restore()
+            return _remove_types(self._call_transform(transform, sample))
 
     def _trace_positions(
         self,

@@ -11,7 +11,9 @@ import zarr
 from PIL import Image
 
 import vsodpipe as vp
+from helpers.serving import serving
 from helpers.videos import SIZE, render_shot, write_file
+from vsodpipe import record_files
 from vsodpipe.io.video.recording import measure_times
 from vsodpipe.pack.sources.decoded import decode, scan
 
@@ -91,6 +93,45 @@ def test_a_repeated_pack_adds_times_and_changes_nothing_else(run, monkeypatch, o
     assert vp.Store("s.zarr").fingerprint == fingerprint
     assert Path("manifests/s.json").read_bytes() == manifest
     assert "already up to date" in run(*words)
+
+
+@pytest.mark.slow
+def test_a_repeated_import_adds_times_and_changes_nothing_else(run, trusted_hdf5):
+    write_recording()
+    steps = [
+        ("import", "--own", "mine", "clips", "--stride", 2),
+        ("flow", "mine", "--engine", "dis"),
+        ("manifest", "mine"),
+        ("pack", "mine", "--size", 16, "--format", "hdf5"),
+        ("pack", "mine", "--size", 16, "--engine", "dis", "--out", "s.zarr"),
+    ]
+    run(*steps[0])
+    Path("datasets/mine/walk/RGB", record_files.INHERITED).unlink()  # as an earlier version
+    for step in steps[1:]:
+        run(*step)
+    with pytest.raises(vp.VsodpipeError, match="has no times. .* repeat its vsodpipe import"):
+        read_times("manifests/mine.json")
+    files = {file: file.stat().st_mtime_ns for file in Path("datasets/mine").rglob("*.jpg")}
+    for step in steps:
+        run(*step)
+    assert files == {file: file.stat().st_mtime_ns for file in files}
+    for source in "manifests/mine.json", "datasets/mine.h5", "s.zarr":
+        assert read_times(source) == TIMES[::2]
+    run("unpack", "s.zarr", "--out", "copy")
+    run("import", "--own", "linked", "copy/mine")
+    assert read_times("linked") == TIMES[::2]
+
+
+@pytest.mark.slow
+def test_a_server_gives_the_times_of_files_and_stores(run, tmp_path):
+    write_recording()
+    Path("served").mkdir()
+    with serving(tmp_path / "served", log=tmp_path / "log") as server:
+        run("import", "--own", "mine", "./clips", "--server", server.url)
+        run("pack", "./clips", "--size", 16, "--out", "s.zarr", "--server", server.url)
+        run("manifest", "mine", "--data", "served", "--out", "served")
+        assert read_times(f"{server.url}/data/s.zarr") == TIMES
+        assert read_times(f"{server.url}/data/mine.json") == TIMES
 
 
 def test_no_frame_rate_is_invented(run):

@@ -440,8 +440,8 @@ def test_a_kill_loses_neither_the_store_nor_finished_shards(monkeypatch):
     assert np.array_equal(read("img"), videos["cat"]["img"])
     write(videos, f"fresh/{URL}", **DIS)
     rendered = []
-    render = decode.flow_to_picture
-    monkeypatch.setattr(decode, "flow_to_picture", lambda flow: rendered.append(1) or render(flow))
+    render = decode.make_flow_cells
+    monkeypatch.setattr(decode, "make_flow_cells", lambda *a: rendered.append(1) or render(*a))
     write({"dog": videos["dog"]})
     assert 0 < len(rendered) < 10 and have_same_files(Path(URL), Path("fresh", URL))
 

@@ -122,6 +122,20 @@ def test_flags_and_times_follow_a_transform_that_picks_frames(transform):
         assert sample["flow_valid"].tolist() == [frame != 4 for frame in frames]
 
 
+@pytest.mark.parametrize(("start", "flags"), [(0, [1, 1, 1, 1, 0]), (3, [1, 0])])
+def test_a_transform_need_not_be_copyable(start, flags):
+    class Logging:
+        def __init__(self):
+            self.numbers = (number for number in range(99))
+
+        def __call__(self, sample):
+            return {key: value[start:] for key, value in sample.items()}
+
+    write()
+    dataset = open_dataset(frames_per_clip=5, transform=Logging(), check_transform=False)
+    assert dataset[0]["flow_valid"].tolist() == flags
+
+
 def test_a_look_at_the_frames_does_not_shift_their_flow():
     frames = vp.read_frames(FRAMES)
     video = {"img": frames, "flow": vp.optical_flow(FRAMES, lambda a, b: make_flow([1])[0])}

@@ -12,10 +12,10 @@ from itertools import islice
 
 import numpy as np
 
+from vsodpipe.arrays import get_array
 from vsodpipe.datasets.discovery import locations
 from vsodpipe.errors import DataError
 from vsodpipe.flows import Flow, Image
-from vsodpipe.flows.colour import flow_to_picture
 from vsodpipe.flows.compute.pairs import FrameFlow, compute_shot_flows
 from vsodpipe.flows.engines.resized import upscale_flow
 from vsodpipe.flows.occlusion import find_occlusion
@@ -29,8 +29,8 @@ from vsodpipe.pack.writer.rows import (
     ReadContext,
     Row,
     RowReader,
+    make_flow_cells,
     resize_frame,
-    scale_flow,
 )
 from vsodpipe.provenance.records.scanned import Frames, ScannedVideo, compress, decompress
 from vsodpipe.runtime.background import map_in_threads
@@ -90,20 +90,15 @@ class ComputedRows(RowReader):
             return row
         native_size = image.shape[:2]
         flow = _restore_size(motion.flow, native_size, size)
-        flow_size = flow.shape[:2]
-        resized_flow = resize_frame(flow, size)
-        if "flow" in self.arrays:
-            row["flow"] = Cell(scale_flow(resized_flow, flow_size))
-        if "flow_picture" in self.arrays:  # before scaling, which would change directions
-            row["flow_picture"] = Cell(
-                flow_to_picture(resized_flow), is_still=is_still(flow, native_size)
-            )
+        row |= make_flow_cells(flow, [a for a in self.arrays if get_array(a).key == "flow"], size)
+        if "flow_picture" in row:
+            row["flow_picture"] = row["flow_picture"]._replace(is_still=is_still(flow, native_size))
         if motion.backward is not None:
             backward = _restore_size(motion.backward, native_size, size)
-            row["flow_backward"] = Cell(scale_flow(resize_frame(backward, size), flow_size))
+            row |= make_flow_cells(backward, ["flow_backward"], size)
         if "occlusion" in self.arrays and motion.reverse is not None:
             reverse = _restore_size(motion.reverse, native_size, size)
-            occluded = find_occlusion(flow, reverse, max(flow_size) / max(native_size))
+            occluded = find_occlusion(flow, reverse, max(flow.shape[:2]) / max(native_size))
             row["occlusion"] = Cell(resize_frame(occluded.view(np.uint8), size, is_discrete=True))
         return row
 
