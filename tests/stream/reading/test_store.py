@@ -97,7 +97,7 @@ def test_frames_are_flipped_in_place() -> None:
 
 
 @pytest.mark.slow
-def test_a_frame_without_flow_is_an_error(with_flow: Path, tmp_path: Path, quiet: Reporter) -> None:
+def test_a_missing_tail_is_extrapolated(with_flow: Path, tmp_path: Path, quiet: Reporter) -> None:
     options = flow_job.FlowOptions(formats=("raw",), tail="none")
     dataset = catalogue.find("TINY_train", with_flow)
     flow_job.compute_dataset_flow(dataset, flows.create("dis", preset="ultrafast"), options, quiet)
@@ -108,11 +108,9 @@ def test_a_frame_without_flow_is_an_error(with_flow: Path, tmp_path: Path, quiet
     data = replace(STAGE.data, flow="vectors")
     for augment in (Augment(), Augment(flip=1.0)):
         found = loader.Clips([reader], replace(STAGE, data=data, augment=augment))
-        assert found.sample((0, 0, 3))["flow"].shape == (2, 32, 40)
-        with pytest.raises(
-            DataError, match="TINY_train/ball/00004 has no flow. Add it to the data"
-        ):
-            found.sample((0, 0, 4))
+        before, last = found.sample((0, 0, 3)), found.sample((0, 0, 4))
+        assert before["flow"].shape == (2, 32, 40) and last["flow"].equal(before["flow"])
+        assert before["flow_valid"] and not last["flow_valid"]
 
 
 def test_memory_is_kept_for_whole_batches_only(source: Source) -> None:
