@@ -161,7 +161,7 @@ def warn_of_full_disk(tasks: Sequence[FlowTask], reporter: Reporter) -> None:
     shortage = describe_shortage("the flow", sum(sizes), free_bytes)
     if not shortage:
         return
-    remedy = "Free some space, or choose another disk with --out."
+    remedy = "Free some space."
     directions = {output.way for task in tasks for output in task.pending_outputs}
     image_bytes = round(sum(pixel_counts.values()) * len(directions) * PIXEL_BYTES["jpg"])
     if image_bytes <= free_bytes:

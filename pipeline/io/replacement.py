@@ -61,9 +61,11 @@ def sort_out_files(old_files: Files, new_files: Files, old: OldResult, keeper: F
     only_copies = []
     for name, file in old_files.items():
         successor = name if name in new_files else successors.get(_identify_file(name))
-        if name not in regular_files and (old.inventory.has_link(name, file) or not file.exists()):
+        is_link = name not in regular_files
+        if is_link and not file.exists():
             continue
-        if old.inventory.has_content(name, digests.get(name)):
+        is_own_link = is_link and old.inventory.has_link(name, file)
+        if is_own_link or old.inventory.has_content(name, digests.get(name)):
             if successor is None and old.is_only_copy(name):
                 only_copies.append(file)
         elif successor is None:

@@ -34,6 +34,7 @@ class Reason(Enum):
     EDITED = "that you may have edited or added"
     ONLY_COPY = "of masks or maps whose source is gone"
     WITHOUT_FRAME = "of frames that the dataset no longer has"
+    OLD_FRAME = "that you had painted for frames which are replaced now"
     FLOW = "of flow that was computed for another selection of frames"
 
 
@@ -115,9 +116,12 @@ class FileKeeper:
         for reason, names in self._names.items():
             folder = shorten_path(self._folders[reason])
             remedy = "Delete that if you do not need them."
-            command = format_restoring_copy(folder, result)
+            is_painted = reason in (Reason.WITHOUT_FRAME, Reason.OLD_FRAME)
+            command = format_restoring_copy(folder, result, replaces=is_painted)
             if reason is Reason.ONLY_COPY:
                 remedy += f" To restore them: {command}"
+            elif reason is Reason.OLD_FRAME:
+                remedy += f" Only if the new frames show the same, this restores them: {command}"
             elif reason is not Reason.EDITED:
                 remedy += f" Once the dataset has their frames, this restores them: {command}"
             self.reporter.warn(
@@ -158,8 +162,12 @@ def name_aside_folder(result_name: str, number: int) -> str:
     return f"{record_files.SET_ASIDE}/files-{number}_{result_name}"
 
 
-def format_restoring_copy(aside: Path, folder: Path) -> str:
-    """Return the shell command that gives `folder` the files below `aside` that it lacks."""
+def format_restoring_copy(aside: Path, folder: Path, *, replaces: bool = False) -> str:
+    """Return the shell command that gives `folder` the files below `aside` that it lacks.
+
+    If it `replaces` the others too, it renames them first, and so writes through no link.
+    """
     if errors.IS_WINDOWS:
         return shell("robocopy", aside, folder, "/E", "/XC", "/XN", "/XO")
-    return shell("cp", "-Rn", f"{aside}/.", folder)
+    options = ("-R", "--backup=numbered") if replaces else ("-Rn",)
+    return shell("cp", *options, f"{aside}/.", folder)

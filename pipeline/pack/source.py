@@ -157,6 +157,8 @@ class SourceSample:
     """Native size of the frames that `readers` read."""
     readers: Sequence[RowReader]
     """Readers for a few frames of one video."""
+    names: Collection[str] = ()
+    """The names of the videos, where a store will have the same."""
 
 
 class PackSource(Protocol[V]):

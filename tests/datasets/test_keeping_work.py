@@ -126,21 +126,69 @@ def test_masks_join_a_folder_that_the_user_has_made():
     assert not read_aside()
 
 
-def test_a_painted_mask_in_another_colour_is_refused(monkeypatch):
+@pytest.mark.parametrize("style", ["red", "transparent", "inverted"])
+def test_a_painted_mask_in_another_style_is_refused(monkeypatch, style):
     record("a", 0, as_images=True)
     succeed(IMPORT)
-    save(GT / "00001.png", draw(3, (0, 0, 200)))
+    layer = np.dstack([np.full((*SIZE, 3), 255, np.uint8), draw(3)])
+    styles = {"red": draw(3, (0, 0, 200)), "transparent": layer, "inverted": 255 - draw(3)}
+    save(GT / "00001.png", styles[style])
     survey_one = partial(mask_survey.survey_masks, sample_size=1)  # which misses that mask
     monkeypatch.setattr(mask_survey, "survey_masks", survey_one)
     save(GT / "00002.png", draw(3))
-    assert "a/GT/00001.png: would count as empty" in refuse("manifest lab").text
+    assert "a/GT/00001.png: would count as" in refuse("manifest lab").text
+    succeed("manifest lab --masks-as white")
 
 
-def test_painted_masks_do_not_label_another_video():
+def test_painting_over_void_and_under_another_class():
+    record("a", 0, masks=())
+    save("masks/a/00000.png", draw(1, 1) + np.roll(draw(0, 2), 24, 1) + np.roll(draw(0, 9), 40, 1))
+    succeed(f"{IMPORT} --class 1 --void 9")
+    painted = save(GT / "00000.png", draw(11))
+    assert "IGNORED_PIXELS/00000.png" in refuse("manifest lab").text
+    save("datasets/lab/a/IGNORED_PIXELS/00000.png", draw(0, 0))
+    succeed(f"{IMPORT} --class 2")
+    succeed("manifest lab")
+    assert (GT / "00000.png").read_bytes() == painted and not read_aside()
+
+
+def test_a_painted_mask_gives_way_to_a_new_source_mask_of_another_format():
     record("a", 0)
     succeed(IMPORT)
+    painted = save(GT / "00002.bmp", draw(7))
+    save("masks/a/00002.png", draw(6))
+    succeed(IMPORT)
+    assert read_aside() == {"a/GT/00002.bmp": painted} and not (GT / "00002.bmp").exists()
+
+
+@pytest.mark.parametrize("source", ["twins", "objects", "archive"])
+def test_a_mask_that_only_seems_to_have_a_source_is_set_aside(source):
+    record("a", 0, masks=())
+    files = {"00000.png": draw(1, 1), "00001.png": draw(1, 1)}
+    masks = "masks"
+    if source == "objects":
+        files = {f"{n}/0000{t}.png": np.roll(draw(t), 20 * n, 1) for n in (1, 2) for t in (0, 1)}
+        masks = "'masks/{video}/{object}/{frame}.png'"
+    elif source == "archive":
+        files, masks = {"00000.png": draw(1), "00001.png": draw(2)}, "drawn.zip"
+    for name, mask in files.items():
+        save(f"masks/a/{name}", mask)
+    for deleted in ([], [name for name in files if "00001" in name]):
+        for name in deleted[: 1 if source != "objects" else 2]:
+            Path("masks/a", name).rename("elsewhere.png")
+        if deleted and source == "objects":  # one object lives on in the mask of another frame
+            Path("elsewhere.png").rename("masks/a/2/00002.png")
+        shutil.make_archive("drawn", "zip", "masks")
+        succeed(f"import --own lab clips --masks {masks}")
+    assert "a/GT/00001.png" in read_aside()
+
+
+@pytest.mark.parametrize("as_images", [False, True])
+def test_painted_masks_do_not_label_another_video(as_images):
+    record("a", 0, as_images=as_images)
+    succeed(IMPORT)
     painted = save(GT / "00002.png", draw(7))
-    record("a", 1)
+    record("a", 1, as_images=as_images)
     text = succeed(f"{IMPORT} --force").text
     assert not (GT / "00002.png").exists() and read_aside() == {"a/GT/00002.png": painted}
     restore(text)
@@ -184,12 +232,13 @@ def test_another_stride_sets_nothing_aside_that_has_a_source(as_images, is_conve
 def test_a_stride_sets_flow_and_painted_masks_aside():
     record("a", 0, as_images=True)
     succeed(IMPORT), succeed(FLOW)
-    save(GT / "00001.png", draw(7))
+    painted = save(GT / "00001.png", draw(7))
     text = succeed(f"{IMPORT} --stride 2").text
     assert len(read_aside()) == 6 and not Path("datasets/lab/a/FLOW").exists()
     succeed(f"{IMPORT} --stride 1")
     restore(text)
     assert "already done" in succeed(FLOW).text
+    assert (GT / "00001.png").read_bytes() == painted != Path("masks/a/00001.png").read_bytes()
 
 
 def test_remove_takes_only_what_vsodpipe_wrote():
@@ -257,6 +306,53 @@ def test_a_store_of_videos_sets_aside_a_deleted_label(option, deleted):
     assert read_store("lab.zarr") != first and "sets aside" in text
     restore(text)
     assert read_store("lab.zarr") == first
+
+
+@pytest.mark.parametrize("options", ["", "--masks-as black", "--class 255", "--segments rows.csv"])
+def test_restoring_keeps_corrections_and_the_reading(options):
+    def draw_soft(number):
+        mask = cv2.blur(draw(number), (3, 3)) if not options else draw(number)
+        return 255 - mask if "black" in options else mask
+
+    def pack_masks(*numbers):
+        for frame, number in enumerate(numbers):
+            save(f"drawn/b/{frame:05d}.png", draw_soft(number))
+        return succeed(f"pack clips --masks drawn --size native --out {url} {options}").text
+
+    record("a", 0, masks=()), record("b", 1, masks=())
+    save("drawn/a/00000.png", 255 - draw(0) if "black" in options else draw(0))
+    Path("rows.csv").write_text("video,start_frame,end_frame\na,0,4\nb,0,2\nb,2,4\n")
+    url = "expected.zarr"
+    pack_masks(5, 2, 3, 4)
+    url = "lab.zarr"
+    pack_masks(1, 2, 3, 4)
+    Path("drawn/b/00001.png").unlink()
+    restore(pack_masks(5))
+    for name, video in read_store("expected.zarr").items():
+        restored = read_store(url)[name]
+        assert [restored.get(key) for key in ("gt", "gt.soft")] == [
+            video["gt"],
+            video.get("gt.soft"),
+        ]
+
+
+def test_a_copy_sets_aside_the_mask_that_its_original_has_lost():
+    record("a", 0, masks=range(4)), record("b", 1)
+    for _ in range(2):
+        succeed("pack clips --masks masks --size 16 --out lab.zarr")
+        text = succeed("pack lab.zarr --out copy.zarr").text
+        Path("masks/b/00001.png").unlink(missing_ok=True)
+    assert "copy.zarr: sets aside 1 mask (of b)" in text
+
+
+def test_a_shared_flow_folder_sets_aside_an_image_of_the_user():
+    for name, seed in (("a", 0), ("b", 1)):
+        for number, frame in enumerate(render_shot(seed, 3)):
+            save(f"datasets/flat/RGB/{name}_{number:05d}.jpg", frame)
+    succeed("flow flat --engine dis --tail none")
+    added = save("datasets/flat/FLOW/a_00002.jpg", draw(1))
+    succeed("flow flat --engine dis --tail none --gap 2 --force")
+    assert read_aside() == {"a_00002.jpg": added}
 
 
 def test_a_store_keeps_what_the_user_has_put_there():

@@ -64,3 +64,10 @@ def test_write_store_warns(monkeypatch, capsys):
     report_free(monkeypatch, 10**6)
     vp.write_store("a.zarr", {"a": {"img": render_shot(0, 12)}}, size="384x384")
     assert re.search(SHORTAGE, capsys.readouterr().err)
+
+
+def test_a_dry_run_counts_a_second_folder_in_full(monkeypatch):
+    succeed("pack clips --out a.zarr")
+    write_file("more/b.mp4", render_shot(1, 12))
+    report_free(monkeypatch, 2 * 10**6)
+    assert "would take 5.3 MB" in succeed("pack more --out a.zarr --dry-run").text

@@ -93,6 +93,7 @@ def index_images_by_name(frames: Sequence[ImportFrame]) -> dict[str, Path]:
 
 def import_maps(target: Path, frames: Sequence[ImportFrame], labels: LabelFolders) -> None:
     """Link the maps of `frames` into a folder of `target` for each kind. Other maps are kept."""
+    labels = labels.select_video(frames)
     files_of: dict[str, dict[str, Path]] = {}
     for frame in frames:
         for kind, file in frame.maps.items():

@@ -6,6 +6,7 @@ record of a folder has a fingerprint of the source files of each label.
 """
 
 import os
+from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, replace
@@ -15,6 +16,7 @@ from pathlib import Path
 from vsodpipe import record_files
 from vsodpipe.datasets.importing import source_record
 from vsodpipe.datasets.importing.import_record import MASK_RULE
+from vsodpipe.datasets.importing.import_types import ImportFrame
 from vsodpipe.datasets.naming import folders
 from vsodpipe.errors import DataError
 from vsodpipe.io import derived, replacement
@@ -36,16 +38,66 @@ Sources = Mapping[str, Sequence[Path]]
 
 
 @dataclass(frozen=True)
+class LabelSources:
+    """The source files of a dataset's labels, which are read only if a label is dropped."""
+
+    dataset: Path
+    list_files: Callable[[], Iterable[Path | str]]
+    """Returns the source files of all labels of this command, including those that it skips."""
+
+    def has_source(self, record: derived.Record, name: str, has_frame: bool) -> bool:
+        """Return whether the files still exist from which the label `name` was made.
+
+        Files are recognised by content. Empty masks are all alike, so a content of several files
+        proves nothing for a label that has left its source while its frame stays.
+        """
+        with suppress(KeyError, TypeError):
+            return all(self._has_file(digest, has_frame) for digest in record.made[_PARTS][name])
+        fingerprint = record.inputs.get(name, "")
+        is_from_nothing = fingerprint == combine_digests({})  # as with --unlabelled empty
+        return is_from_nothing or self._has_file(self._by_fingerprint.get(fingerprint), has_frame)
+
+    def _has_file(self, digest: str | None, must_be_unique: bool) -> bool:
+        return digest in self._existing and not (must_be_unique and self._counts[digest] > 1)
+
+    @cached_property
+    def _recorded(self) -> dict[str, str]:
+        recorded = source_record.read_converted_files(self.dataset).items()
+        return {f: digest for f, digest in recorded if Path(f).suffix.lower() not in VIDEO_SUFFIXES}
+
+    @cached_property
+    def _digests(self) -> dict[str, str]:
+        named = {*map(os.path.realpath, self.list_files()), *self._recorded}
+        files = [file for file in named if os.access(file, os.R_OK)]
+        return dict(zip(files, compute_digests(files), strict=True))
+
+    @cached_property
+    def _existing(self) -> set[str]:
+        return set(self._digests.values())
+
+    @cached_property
+    def _counts(self) -> Counter[str | None]:
+        return Counter(digest for _, digest in self._digests.items() | self._recorded.items())
+
+    @cached_property
+    def _by_fingerprint(self) -> dict[str, str]:
+        return {combine_digests({"0": digest}): digest for digest in self._existing}
+
+
+@dataclass(frozen=True)
 class LabelFolders:
     """Writes and deletes the labels of one dataset during an import."""
 
-    dataset: Path
     keeper: FileKeeper
     force: bool
-    list_sources: Callable[[], Iterable[Path | str]]
-    """Returns the source files of all labels of this command, including those that it skips."""
+    sources: LabelSources
     is_resumed: bool = False
     """Whether an import of the dataset was interrupted, perhaps in the middle of a video."""
+    frames: Collection[str] = ()
+    """The names of the frames that the video at hand is going to have."""
+
+    def select_video(self, frames: Sequence[ImportFrame]) -> "LabelFolders":
+        return replace(self, frames={frame.stem for frame in frames})
 
     @contextmanager
     def build_folder(
@@ -117,36 +169,25 @@ class LabelFolders:
         record = _read_record(folder)
         if record is None:
             return old
-        if new_record and draft and KEY not in record.made and _has_same_rule(record, new_record):
-            # Where the sources are the same, the draft shows what an earlier release has written.
+        if new_record and draft and (KEY in record.made or _has_same_rule(record, new_record)):
+            # An edit stays where the sources are the same, even if they are read in another way.
+            # Without an inventory, only a draft of the same reading shows what was written.
             same_names = (name for name, _ in record.inputs.items() & new_record.inputs.items())
             written = Inventory.take({name: draft / name for name in same_names})
             old = replace(old, inventory=Inventory(old.inventory.marks | written.marks))
         superseded = new_record.inputs if new_record else {}
 
         def is_only_copy(name: str) -> bool:
-            return name not in superseded and not self._has_source(record, name)
+            file = folder / name
+            # Nobody would look for the original of a link among unpacked or received files.
+            has_original = (
+                file.is_symlink() and record_files.SOURCES_FOLDER not in file.resolve().parts
+            )
+            if name in superseded or has_original:
+                return False
+            return not self.sources.has_source(record, name, file.stem in self.frames)
 
         return replace(old, is_only_copy=is_only_copy, keeps_edit=replacement.is_undamaged)
-
-    def _has_source(self, record: derived.Record, name: str) -> bool:
-        """Return whether the files still exist from which the label `name` was made."""
-        with suppress(KeyError, TypeError):
-            return self._source_digests.issuperset(record.made[_PARTS][name])
-        return record.inputs.get(name) in self._source_fingerprints
-
-    @cached_property
-    def _source_digests(self) -> set[str]:
-        recorded = source_record.read_converted_files(self.dataset)
-        files = {file for file in recorded if Path(file).suffix.lower() not in VIDEO_SUFFIXES}
-        files.update(map(str, self.list_sources()))
-        return set(compute_digests(file for file in files if os.access(file, os.R_OK)))
-
-    @cached_property
-    def _source_fingerprints(self) -> set[str]:
-        """Those of a label from each single source file, and of an empty mask from none."""
-        fingerprints = {combine_digests({"0": digest}) for digest in self._source_digests}
-        return fingerprints | {combine_digests({})}
 
 
 @contextmanager
@@ -156,7 +197,7 @@ def open_labels(
     """Yield the `LabelFolders` of an import, and afterwards tell the user what was set aside."""
     is_resumed = (dataset / record_files.UNFINISHED_IMPORT).exists()
     with FileKeeper(dataset, reporter) as keeper:
-        yield LabelFolders(dataset, keeper, force, list_sources, is_resumed)
+        yield LabelFolders(keeper, force, LabelSources(dataset, list_sources), is_resumed)
 
 
 def describe_labels(folder: Path) -> OldResult:

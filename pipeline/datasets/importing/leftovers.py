@@ -3,6 +3,7 @@
 All that the user has made there is set aside first. `target` is the folder of the video.
 """
 
+import os
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import replace
@@ -10,6 +11,7 @@ from pathlib import Path
 
 from vsodpipe import record_files
 from vsodpipe.datasets import keeping
+from vsodpipe.datasets.importing import source_record
 from vsodpipe.datasets.importing.label_folders import LabelFolders, describe_labels
 from vsodpipe.datasets.naming import folders
 from vsodpipe.errors import DataError, counted
@@ -102,6 +104,21 @@ def _drop_flow(
     remove_atomically(folder)
 
 
+def list_overwritten_videos(dataset: Path, sources: Mapping[str, Sequence[Path]]) -> set[str]:
+    """Return the videos whose linked images have changed, by one recorded image of each folder."""
+    samples = source_record.read_samples(dataset)
+    by_folder = {file.parent: file for file in samples if os.access(file, os.R_OK)}
+    sample_by_video = {
+        name: by_folder[folder]
+        for name, files in sources.items()
+        if (folder := files[0].resolve().parent) in by_folder
+        and by_folder[folder].name in {file.name for file in files}
+    }
+    digests = compute_digests(sample_by_video.values())
+    pairs = zip(sample_by_video.items(), digests, strict=True)
+    return {name for (name, file), digest in pairs if samples[file] != digest}
+
+
 def drop_painted_labels(target: Path, keeper: FileKeeper) -> None:
     """Set aside the masks and maps that the user has painted for frames that are being replaced."""
     frames = _list_frame_names(target)
@@ -110,7 +127,7 @@ def drop_painted_labels(target: Path, keeper: FileKeeper) -> None:
         old = describe_labels(folder)
         files = {name: file for name, file in files.items() if not old.is_doubtful(name)}
         painted = [*replacement.sort_out_files(files, {}, old, keeper).values()]
-        keeper.set_aside(painted, Reason.WITHOUT_FRAME)
+        keeper.set_aside(painted, Reason.OLD_FRAME)
         for file in painted:
             remove_atomically(file)
 

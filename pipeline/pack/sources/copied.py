@@ -205,7 +205,8 @@ class CopiedSource(FileSource):
             counts[video.size] += video.count
         first = self.videos[0]
         readers = self.plan_readers(first, 0, frames, first.present)
-        return SourceSample(len(self.videos), counts, tuple(self._arrays), first.size, readers)
+        names = [video.name for video in self.videos]
+        return SourceSample(len(names), counts, tuple(self._arrays), first.size, readers, names)
 
 
 @dataclass(frozen=True, slots=True)

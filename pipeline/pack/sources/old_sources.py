@@ -95,13 +95,29 @@ class OldSources:
         """Return whether a video has got its masks from `--masks`, and not with its frames."""
         return name in self._scans and not self._scans[name].labels.has_layout_masks
 
+    def has_chosen_reading(self, names: Sequence[str]) -> bool:
+        """Return whether options such as `--class` have said how to read masks of these videos."""
+        scans = (self._scans[name] for name in names if name in self._scans)
+        return any(scan.labels.chosen_reading.reading_arguments for scan in scans)
+
+    def name_recording(self, name: str) -> str:
+        """Return the name by which a video finds its masks and maps."""
+        segment = self._scans[name].segment if name in self._scans else None
+        return segment.recording if segment else name
+
+    def list_recordings(self, names: Sequence[str]) -> list[str]:
+        """Return the files and folders from which these videos were decoded."""
+        scans = (self._scans[name] for name in names if name in self._scans)
+        return [*dict.fromkeys(scan.pattern or shorten_location(scan.url) for scan in scans)]
+
     def list_arguments(self) -> Sequence[str]:
         """Return arguments of `pack` that name the videos of this update; none if unknown."""
         names = self.request.arguments
         if [name.rstrip("/") for name in names] != [self.request.url.rstrip("/")]:
             return names
-        urls = dict.fromkeys(shorten_location(video.url) for video in self._scans.values())
-        return [*urls] or ([self._dataset_name] if self.dataset_folder else [])
+        return self.list_recordings([*self._scans]) or (
+            [self._dataset_name] if self.dataset_folder else []
+        )
 
     def is_removed_from_dataset(self, name: str) -> bool:
         """Return whether `import --remove` has given up exactly the stored frames of a video."""

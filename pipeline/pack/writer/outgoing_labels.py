@@ -5,7 +5,8 @@ writes those that may exist nowhere else as image files, at the size of their fr
 
     .set-aside/gt-HASH_STORE/VIDEO/GT/00000.png
 
-`outgoing` does the same for whole videos.
+`report_labels` follows the commit, and says how to restore them. `outgoing` does the same for whole
+videos.
 """
 
 import os
@@ -44,8 +45,6 @@ class DroppedLabels(NamedTuple):
     """Those that may exist nowhere else."""
     unlabelled_count: int
     """How many of the others belong to frames that stay in the store."""
-    staying: Sequence[int]
-    """The frames that have this array both before and after the update."""
     has_frames: bool
     """Whether the frames of all `lost` labels stay in the store."""
 
@@ -125,51 +124,98 @@ def _compare_video(
         if array.name == "gt":
             lost_masks = set(lost)
         unlabelled = {old_names[frame] for frame in {*dropped} - {*lost}} & new_frames
-        staying = [frame for frame in frames if old_names[frame] in labelled]
         has_frames = {old_names[frame] for frame in lost} <= new_frames
-        yield DroppedLabels(name, array.name, lost, len(unlabelled), staying, has_frames)
+        yield DroppedLabels(name, array.name, lost, len(unlabelled), has_frames)
+
+
+class AsideLabels(NamedTuple):
+    """The labels of one array that are set aside."""
+
+    array: Array
+    videos: Sequence[DroppedLabels]
+    folder: OutputFolder
+    dataset: Path | None
+    """The imported dataset from which the store takes these labels, if there is one."""
+    has_ids: bool
+    """Whether the files of masks show their object IDs."""
+
+    def describe(self) -> str:
+        noun = "mask" if self.array.name == "gt" else f"{self.array.key} map"
+        count = counted(sum(len(labels.lost) for labels in self.videos), noun)
+        return f"{count} (of {few([labels.video for labels in self.videos])})"
 
 
 def release_labels(
     sources: OldSources, dropped: Sequence[DroppedLabels], reporter: Reporter
-) -> None:
+) -> list[AsideLabels]:
     """Make it safe to drop labels from a store. Raises VsodpipeError if it has to stay as it is."""
     counts = (
         ArrayCount(labels.video, get_array(labels.array).key, deleted=labels.unlabelled_count)
         for labels in dropped
     )
     report_losses(counts, reporter)
-    url = sources.request.url.rstrip("/")
+    asides = []
     for name in dict.fromkeys(labels.array for labels in dropped if labels.lost):
-        array = get_array(name)
         videos = [labels for labels in dropped if labels.array == name and labels.lost]
-        noun = "mask" if name == "gt" else f"{array.key} map"
-        count = counted(sum(len(labels.lost) for labels in videos), noun)
-        subject = f"{count} (of {few([labels.video for labels in videos])})"
-        dataset = _find_dataset_for(sources, array, videos)
+        aside = _plan_aside(sources, get_array(name), videos)
         try:
-            # `--masks` and `--map` replace all labels of a video, so they need the others too.
-            aside = _write_files(sources.store, url, array, videos, with_staying=dataset is None)
+            for labels in videos:
+                _write_files(sources, sources.store, aside, labels.video, labels.lost)
         except VsodpipeError as error:
             refusal = VsodpipeError(
-                f"{url}: stays as it is, since {subject} may exist nowhere else, and cannot be set "
-                f"aside: {error}"
+                f"{sources.request.url}: stays as it is, since {aside.describe()} may exist "
+                f"nowhere else, and cannot be set aside: {error}"
             )
             refusal.exit_code = error.exit_code
             raise refusal from error
-        remedy = _propose_restoring(sources, array, aside, dataset)
-        are_frames_there = all(labels.has_frames for labels in videos)
+        asides.append(aside)
+    return asides
+
+
+def report_labels(sources: OldSources, asides: Sequence[AsideLabels], reporter: Reporter) -> None:
+    """Tell the user where labels are set aside, once the store is updated."""
+    url = sources.request.url.rstrip("/")
+    for aside in asides:
+        are_frames_there = all(labels.has_frames for labels in aside.videos)
         purpose = "To restore them" if are_frames_there else "With their frames, this restores them"
         reporter.warn(
-            f"{url}: sets aside {subject} that may exist nowhere else, in {aside}. Delete that if "
-            f"you do not need them. {purpose}: {remedy}"
+            f"{url}: sets aside {aside.describe()} that may exist nowhere else, in "
+            f"{shorten_location(aside.folder.url)}. Delete that if you do not need them. "
+            f"{purpose}: {_propose_restoring(sources, aside)}"
         )
+        if aside.dataset is None:
+            _add_present_labels(sources, Store(url, allow_damage=True), aside)
+
+
+def _add_present_labels(sources: OldSources, store: Store, aside: AsideLabels) -> None:
+    """Complete the files, since `--masks` and `--map` replace all labels of a recording."""
+    recordings = {sources.name_recording(labels.video) for labels in aside.videos}
+    for number, video in enumerate(store.videos):
+        if sources.name_recording(video) in recordings:
+            has_label = store.has(aside.array.name)[
+                store.offsets[number] : store.offsets[number + 1]
+            ]
+            _write_files(sources, store, aside, video, np.flatnonzero(has_label).tolist())
+
+
+def _plan_aside(sources: OldSources, array: Array, videos: Sequence[DroppedLabels]) -> AsideLabels:
+    """Choose a folder beside the store, whose name depends on the content of the labels."""
+    store = sources.store
+    rows = [store.rows(store.video_numbers[labels.video], labels.lost) for labels in videos]
+    checksums = store.checksums(array.name)[np.concatenate(rows)].tolist()
+    content_hash = keeping.hash_content([videos, checksums])
+    url = sources.request.url.rstrip("/")
+    parent, file_name = os.path.split(url if "://" in url else os.path.abspath(url))
+    name = keeping.name_aside(PurePath(file_name).stem, content_hash, array.key)
+    dataset = _find_dataset_for(sources, array, videos)
+    shows_ids = array.name == "gt" and dataset is None and "object_ids" not in sources.stored_maps
+    has_ids = shows_ids and bool(store.has("object_ids")[np.concatenate(rows)].any())
+    return AsideLabels(array, videos, OutputFolder(f"{parent}/{name}"), dataset, has_ids)
 
 
 def _find_dataset_for(
     sources: OldSources, array: Array, videos: Sequence[DroppedLabels]
 ) -> Path | None:
-    """Return the imported dataset from which the store takes these labels, if there is one."""
     folder = sources.dataset_folder
     if folder is None or not is_imported(folder) or array.name in sources.stored_maps:
         return None
@@ -180,57 +226,45 @@ def _find_dataset_for(
 
 
 def _write_files(
-    store: Store, url: str, array: Array, videos: Sequence[DroppedLabels], *, with_staying: bool
-) -> str:
-    """Write labels to a folder beside the store, whose name depends on their content."""
-    frames_by_video = {
-        labels.video: sorted([*labels.lost, *(labels.staying if with_staying else ())])
-        for labels in videos
-    }
-    checksums = store.checksums(array.name)
-    contents = [
-        (video, frames, checksums[store.rows(store.video_numbers[video], frames)].tolist())
-        for video, frames in frames_by_video.items()
-    ]
-    parent, file_name = os.path.split(url if "://" in url else os.path.abspath(url))
-    name = keeping.name_aside(PurePath(file_name).stem, keeping.hash_content(contents), array.key)
-    aside = OutputFolder(f"{parent}/{name}")
-    for video, frames in frames_by_video.items():
-        number = store.video_numbers[video]
-        names = store.frames(number)
-        is_soft = store.has(SOFT_MASKS)[store.offsets[number] :] if array.name == "gt" else None
-        for frame in frames:
-            stored = get_array(SOFT_MASKS) if is_soft is not None and is_soft[frame] else array
-            try:
-                values = store.read(number, frame, stored.name)
-            except DataError:  # it is damaged, and so is lost already
-                continue
-            values = resize_frame(values, store.size(number), stored.role.is_discrete)
-            suffix, data = array_files.encode_array(stored, values)
-            aside.write(f"{video}/{array.folder}/{names[frame]}{suffix}", data)
-    return shorten_location(aside.url)
+    sources: OldSources, store: Store, aside: AsideLabels, video: str, frames: Sequence[int]
+) -> None:
+    number = store.video_numbers[video]
+    names = store.frames(number)
+    richer_array = "object_ids" if aside.has_ids else SOFT_MASKS
+    has_richer = store.has(richer_array)[store.rows(number, frames)] & (aside.array.name == "gt")
+    folder = f"{sources.name_recording(video)}/{aside.array.folder}"
+    for frame, is_richer in zip(frames, has_richer, strict=True):
+        stored = get_array(richer_array) if is_richer else aside.array
+        try:
+            values = store.read(number, frame, stored.name)
+        except DataError:  # it is damaged, and so is lost already
+            continue
+        values = resize_frame(values, store.size(number), stored.role.is_discrete)
+        suffix, data = array_files.encode_array(stored, values)
+        aside.folder.write(f"{folder}/{names[frame]}{suffix}", data)
 
 
-def _propose_restoring(sources: OldSources, array: Array, aside: str, dataset: Path | None) -> str:
-    request = sources.request
-    store = shorten_location(request.url.rstrip("/"))
-    container = "hdf5" if sources.store.url.endswith(hdf5_format.SUFFIXES) else None
-    options = {"out": store, "container": container}
-    if dataset is not None and "://" not in aside:
-        copy = format_restoring_copy(Path(aside), shorten_path(dataset))
-        data = (
-            None
-            if dataset.parent.resolve() == catalogue.data_root(None).resolve()
-            else dataset.parent
-        )
-        return f"{copy} && {format_pack_command(dataset.name, data=data, **options)}"
+def _propose_restoring(sources: OldSources, aside: AsideLabels) -> str:
+    array, dataset = aside.array, aside.dataset
+    folder = shorten_location(aside.folder.url)
+    url = sources.request.url.rstrip("/")
+    container = "hdf5" if url.endswith(hdf5_format.SUFFIXES) else None
+    options: dict[str, Any] = {"out": shorten_location(url), "container": container}
+    if dataset is not None and "://" not in folder:
+        if dataset.parent.resolve() != catalogue.data_root(None).resolve():
+            options["data"] = dataset.parent
+        copy = format_restoring_copy(Path(folder), shorten_path(dataset))
+        return f"{copy} && {format_pack_command(dataset.name, **options)}"
     if sources.is_from_arrays:
-        return f"pass these files to write_store as {array.key}."
-    names = sources.list_arguments()
-    if names and array.name != "gt":
+        values = " (white is True)" if array.role.name == "mask" and not aside.has_ids else ""
+        key = "object_ids" if aside.has_ids else array.key
+        return f"read these images, and pass their values{values} to write_store as {key}."
+    if array.name != "gt" and (names := sources.list_arguments()):
         role = f":{array.role.name}" if array.is_own else ""
-        maps = [f"{array.key}{role}={aside}"]
-        return format_pack_command(*names, maps=maps, **options)
-    if names and sources.is_decoded:
-        return format_pack_command(*names, masks=aside, **options)
+        return format_pack_command(*names, maps=[f"{array.key}{role}={folder}"], **options)
+    videos = [labels.video for labels in aside.videos]
+    if sources.is_decoded and (urls := sources.list_recordings(videos)):
+        if sources.has_chosen_reading(videos):
+            options["masks_as"] = "objects" if aside.has_ids else "white"
+        return format_pack_command(*urls, masks=folder, **options)
     return "copy these files to the place of the originals, and pack again."

@@ -29,7 +29,7 @@ from vsodpipe.pack.transaction.journal import PackJournal
 from vsodpipe.pack.writer import review
 from vsodpipe.pack.writer.layout import ShardLayout, StoredState, describe_stored
 from vsodpipe.pack.writer.outgoing import copy_aside, list_outgoing, release_edited_files
-from vsodpipe.pack.writer.outgoing_labels import list_dropped_labels, release_labels
+from vsodpipe.pack.writer.outgoing_labels import list_dropped_labels, release_labels, report_labels
 from vsodpipe.pack.writer.request import PackRequest, PackResult
 from vsodpipe.pack.writer.shard_writer import ShardWriter, TaskPlanner
 from vsodpipe.provenance.records import removed_videos, store_record
@@ -97,8 +97,9 @@ def pack_store(request: PackRequest[V], cluster: Cluster, reporter: Reporter) ->
                 write_copy = partial(pack_store, cluster=cluster, reporter=reporter)
                 set_aside = partial(copy_aside, name, write_copy)
                 keeping.release_videos(name, outgoing, set_aside, reporter)
-                release_labels(sources, dropped_labels, reporter)
+                aside_labels = release_labels(sources, dropped_labels, reporter)
                 release_edited_files(sources, stored, reporter)
+            report_labels(sources, aside_labels, reporter)
             attributes = store_record.read_attributes(target.url) or {}
 
         update.source.report_videos(layout.videos, reporter)

@@ -181,3 +181,17 @@ def test_real_davis(davis: Path, tmp_path: Path, quiet: Reporter) -> None:
         [mask_decoding.read_mask(str(f.gt), WHITE_ON_BLACK).mean() for f in dog.frames[:5]]
     )
     assert 0.05 < share < 0.15
+
+
+def test_a_painted_mask_leaves_with_the_copied_frames_that_it_shows(official: Path, quiet) -> None:
+    root = official.parent / "datasets"
+    import_dataset("davis", official, root, quiet)
+    video = root / "DAVIS_train/bear"
+    painted = video / "GT/00000.png"
+    for file, other in ((video / "RGB/00000.jpg", b"another frame"), (painted, b"painted")):
+        content = file.read_bytes() + other
+        file.unlink()
+        file.write_bytes(content)
+    import_dataset("davis", official, root, quiet)
+    assert not painted.read_bytes().endswith(b"painted")
+    assert [file.read_bytes() for file in root.glob(".set-aside/files-*/*/GT/*")] == [content]

@@ -415,7 +415,9 @@ class FileSource:
             names, files, first.size, self.listed.mask_encoding, self._given_arrays
         )
         arrays = sort_names(present)
-        return SourceSample(len(self.listed.videos), counts, arrays, first.size, [reader])
+        return SourceSample(
+            len(self.listed.videos), counts, arrays, first.size, [reader], self._by_name
+        )
 
 
 @dataclass(frozen=True)

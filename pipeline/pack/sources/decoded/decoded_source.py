@@ -397,7 +397,8 @@ class DecodedSource:
             raise faults[0]
         videos = round(len(self.videos) * len(measured) / len(sample))
         size, reader = measured[0]
-        return SourceSample(videos, counts, self.settings.computed_arrays, size, [reader])
+        names = [video.name for video in self.videos]
+        return SourceSample(videos, counts, self.settings.computed_arrays, size, [reader], names)
 
     def _measure_video(self, video: FoundVideo, max_frames: int) -> tuple[float, Size, RowReader]:
         """Look at the header of a video, without scanning it.
