@@ -250,14 +250,14 @@ def test_checkpoints_side_by_side(
 ) -> None:
     """Flow is computed once for all networks, and existing maps are reused."""
     runs = [write_run(tmp_path / m, m, {"A_train": record()}) for m in ("plainnet", "dpa")]
-    pairs = []
+    starts = []  # of the passes over the video; the short clips of references have none
     real = live.VideoFlowStream.stream
     monkeypatch.setattr(
-        live.VideoFlowStream, "stream", lambda *given: pairs.append(1) or real(*given)
+        live.VideoFlowStream, "stream", lambda *given: starts.extend(given[2:]) or real(*given)
     )
     call = ["predict", clip, "--checkpoint", runs[0], "--checkpoint", f"refs={runs[1]}"]
     code, out, err = vsodpipe(*call, "--json")
-    assert code == 0 and len(pairs) == 1, err
+    assert code == 0 and starts == [0], err
     result = json.loads(out)["videos"][0]
     assert set(result["maps"]) == {"plainnet", "refs"} and result["frames"] == 6
     folders = [tmp_path / "clip_maps-plainnet", tmp_path / "clip_maps-refs"]
@@ -429,7 +429,7 @@ def test_kept_flow_is_that_of_the_flow_command(
     assert vsodpipe(*call, "--out", "o")[0] == 0
     assert not list(tmp_path.rglob("*FLOW*"))
     monkeypatch.setattr(
-        live.VideoFlowStream, "_compute_vectors", None
+        live.VideoFlowStream, "_launch_flows", None
     )  # saved flow is read, not computed again
     code, _, err = vsodpipe(*call, "--keep-flow")
     assert code == 0, err
