@@ -105,7 +105,11 @@ def digests(data: vp.VideoDataset) -> list[dict[str, str]]:
             return str(value)
         return hashlib.sha256(np.ascontiguousarray(value.numpy()).tobytes()).hexdigest()[:16]
 
-    return [{key: digest(value) for key, value in data[i].items()} for i in (0, len(data) - 1)]
+    samples = (data[0], data[len(data) - 1])
+    new_keys = ("flow_valid", "flow_backward_valid")  # which earlier releases lacked
+    return [
+        {key: digest(sample[key]) for key in sample if key not in new_keys} for sample in samples
+    ]
 
 
 @pytest.mark.slow
