@@ -5,6 +5,7 @@ This J says nothing about other videos. It only shows whether the network has le
 
 from vsodpipe import models
 from vsodpipe.errors import counted
+from vsodpipe.io.files import summarise_error
 from vsodpipe.io.images import sample_evenly
 from vsodpipe.train import validate
 from vsodpipe.train.settings import StageRun
@@ -25,7 +26,11 @@ def report_training_j(run: StageRun, state: TrainState) -> None:
     stage = run.stage
     if run.data.validation or not stage.data.labels or not run.job.ranks.is_main:
         return
-    overlaps = _measure_overlaps(run, state)
+    try:
+        overlaps = _measure_overlaps(run, state)
+    except Exception as error:  # a network's own objective may need other samples or calls
+        run.reporter.say(f"note: J on training frames is not measured: {summarise_error(error)}.")
+        return
     if not overlaps:
         return
     j = sum(overlaps) / len(overlaps)

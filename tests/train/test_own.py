@@ -257,3 +257,15 @@ def test_a_training_without_validation_ends_with_j_on_its_frames(
     j = float(re.search(r"J on 8 training frames: ([0-9.]+)\. This is no validation", err)[1])
     assert code == 0 and (0.01 < j < 0.5 if bias > 0 else j == 0)
     assert ("--set min_steps=400 --set optim.lr=0.001" in err) == (bias < 0)
+
+
+def test_a_training_succeeds_if_its_j_cannot_be_measured(
+    vsodpipe: Run, source: Source, tmp_path: Path
+) -> None:
+    only_trains = NET.replace(
+        "        x = ", "        assert self.training, 'no eval'\n        x = "
+    )
+    (tmp_path / "mine.py").write_text(only_trains.format(extra=""))
+    words = ("train", "mine.py", "--manifest", str(source.file), *SMALL[:2], "--set", "epochs=1")
+    code, _, err = vsodpipe(*words)
+    assert code == 0 and "J on training frames is not measured: no eval." in err, err
