@@ -6,7 +6,7 @@ its store, and files ask their `flow.json`. A copy of a selection keeps the answ
 `flow_status`. That table also has the status of flow that a user has supplied for the last frame.
 """
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from functools import cached_property
@@ -15,10 +15,10 @@ from typing import Any
 
 import numpy as np
 
-from vsodpipe.arrays import VECTOR_ARRAYS
+from vsodpipe.arrays import STEPS, VECTOR_ARRAYS
 from vsodpipe.datasets.naming import frame_names
 from vsodpipe.errors import DataError, RefusedError, UsageError
-from vsodpipe.flows import shot_ends
+from vsodpipe.flows import Flow, shot_ends
 from vsodpipe.flows.records.record import CUTS, FlowAtCuts, is_given
 from vsodpipe.flows.shot_ends import FlowRule, Status, Statuses, VideoFlow
 from vsodpipe.io.text import LIST_SUFFIXES
@@ -86,6 +86,12 @@ class StoredFlow:
         ):
             column = recorded[:, VECTOR_ARRAYS.index(key)]
             np.copyto(statuses, column, where=column > 0)
+        elif of_vectors and rule.tail is None and key in whole.arrays:
+
+            def read_field(frame: int) -> Flow:
+                return np.moveaxis(whole.read(number, frame, key), 0, -1) / np.float32(STEPS)
+
+            _find_reversed_end(statuses, key, whole.cuts(number), read_field)
         if rule.tail == "none" and of_vectors:
             statuses[~whole.has(key)[rows]] = Status.UNUSABLE
         if positions is not None:
@@ -134,7 +140,22 @@ def classify_files(dataset: Dataset, video: Video, key: str, *, of_vectors: bool
         statuses = _classify_part(rule, numbers, cuts, at_cuts is None or bool(at_cuts.videos))
     else:
         statuses = rule.classify_frames(len(names), cuts)
+    if of_vectors and rule.tail is None and key == "flow" and "store" in (record or {}):  # unpacked
+        _find_reversed_end(
+            statuses, key, cuts, lambda frame: dataset.vector_folders.read_flow(video, names[frame])
+        )
     return VideoFlow(statuses, rule.stride, cuts)
+
+
+def _find_reversed_end(
+    statuses: Statuses, key: str, cuts: Sequence[int], read_field: Callable[[int], Flow]
+) -> None:
+    """Mark the end of supplied flow that has no recorded status, if it leads back."""
+    frames = shot_ends.list_end_frames(key, len(statuses), cuts)
+    if len(frames) == 2 and statuses[frames[0]] == Status.FILLED:
+        with suppress(DataError):  # reading the sample reports it
+            if shot_ends.classify_supplied_end(*map(read_field, frames)) == Status.REVERSED:
+                statuses[frames[0]] = Status.REVERSED
 
 
 def _may_be_partial(dataset: Dataset) -> bool:

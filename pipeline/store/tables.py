@@ -263,8 +263,9 @@ class StoreTables:
         times = self.get_table(schema.TIME, video)
         if times is None or np.isnan(times[0]):
             remedy = self.choose_remedy(
-                f"If it comes from a video file, repeat the vsodpipe pack of that file, or else "
-                f"its import and then the pack; no flow is computed again. {schema.GIVE_TIMES}",
+                "If an earlier version has packed it from a video file with timestamps, repeat the "
+                "vsodpipe pack of that file, or else its import and then the pack; no flow is "
+                f"computed again. Raw streams have no timestamps. {schema.GIVE_TIMES}",
                 "the key time, which has the seconds of each frame",
             )
             raise DataError(f"{self.url}: {self.videos[video]} has no times. {remedy}")

@@ -166,7 +166,7 @@ def test_flow_that_crosses_cuts_gets_one_warning(run):
         run(command)
     assert "crosses" not in run(f"{TEST} s.zarr")
     assert run(f"{TEST} s --out maps").count("it crosses the cuts of v0") == 1
-    assert run(f"{PREDICT} --no-overlay").count("The flow crosses them") == 1
+    assert run(f"{PREDICT} --no-overlay").count("Flow images cross them") == 1
 
 
 SELECT = "--where frame!=1 --name part"

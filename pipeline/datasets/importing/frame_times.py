@@ -21,10 +21,10 @@ def record_timestamps(
         yield image
 
 
-def write_times(folder: Path, timestamps: Sequence[float], stride: int) -> None:
+def write_times(folder: Path, file: Path, timestamps: Sequence[float], stride: int) -> None:
     """Record the times of every `stride`-th frame in their `folder`; none without timestamps."""
     numbers = range(0, len(timestamps), stride)
-    seconds = measure_times(order_times(timestamps), numbers)
+    seconds = measure_times(file, order_times(timestamps), numbers)
     times = {f"{number:05d}": time for number, time in zip(numbers, seconds, strict=False)}
     write_bytes(folder / record_files.INHERITED, json.dumps({"times": times}).encode(), b"\n")
 
@@ -32,4 +32,4 @@ def write_times(folder: Path, timestamps: Sequence[float], stride: int) -> None:
 def add_missing_times(folder: Path, file: Path, stride: int) -> None:
     """Record the times of frames that an earlier version has decoded from the video `file`."""
     if not (folder / record_files.INHERITED).is_file():
-        write_times(folder, list(video_files.times(file, video_files.ignore)), stride)
+        write_times(folder, file, list(video_files.times(file, video_files.ignore)), stride)

@@ -162,16 +162,25 @@ def _read_packets(location: Location, *, is_checked: bool = True) -> _Packets:
 
 
 def measure_times(
-    timestamps: Sequence[float] | NDArray[Any], numbers: Iterable[int]
+    location: Location, timestamps: Sequence[float] | NDArray[Any], numbers: Iterable[int]
 ) -> list[float]:
     """Return the seconds from the first frame of a recording to its frames with these `numbers`.
 
     The list is empty if timestamps are missing, or are all the same, as in a TIFF file.
     """
-    if len(timestamps) > 1 and not timestamps[-1] > timestamps[0]:
+    if (len(timestamps) > 1 and not timestamps[-1] > timestamps[0]) or _has_assumed_rate(location):
         return []
     times = [round(float(timestamps[number] - timestamps[0]), 9) for number in numbers]
     return [] if np.isnan(times).any() else times
+
+
+def _has_assumed_rate(location: Location) -> bool:
+    """Return whether a file is only a series of images, which FFmpeg gives 25 frames a second."""
+    if video.is_stack(location):
+        return False
+    with video.open_stream(location) as (container, _):
+        name: str = container.format.name
+    return name in ("mjpeg", "mjpeg_2000", "mpjpeg") or name.endswith("_pipe")
 
 
 def count_dropped_frames(times: Sequence[float] | NDArray[Any]) -> int:

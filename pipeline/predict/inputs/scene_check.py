@@ -138,7 +138,7 @@ class SceneCheck:
         if cuts:
             warnings.append(
                 f"seems to have cuts (at frame {few(cuts)}). Maps next to a cut may be wrong. "
-                "The flow crosses them, unlike the flow that pack computes for training."
+                "Flow images cross them, unlike the flow that pack computes for training."
             )
         if self._frames_with_bars and not self._keeps_bars:
             remedy = (

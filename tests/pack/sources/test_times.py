@@ -14,6 +14,7 @@ import vsodpipe as vp
 from helpers.serving import serving
 from helpers.videos import SIZE, render_shot, write_file
 from vsodpipe import record_files
+from vsodpipe.io import images
 from vsodpipe.io.video.recording import measure_times
 from vsodpipe.pack.sources.decoded import decode, scan
 
@@ -81,7 +82,7 @@ def test_a_repeated_pack_adds_times_and_changes_nothing_else(run, monkeypatch, o
     Path("t.csv").write_text("video,start,end\nwalk.mkv,0,1\n")
     words = ("pack", "clips", "--size", 16, "--engine", "dis", *options, "--out", "s.zarr")
     with monkeypatch.context() as earlier_version:
-        earlier_version.setattr(scan, "add_times", lambda frames, _: frames)
+        earlier_version.setattr(scan, "add_times", lambda frames, *_: frames)
         run(*words)
     with pytest.raises(vp.VsodpipeError, match="has no times. .* repeat the vsodpipe pack"):
         vp.VideoDataset("s.zarr", keys=("time",))
@@ -135,7 +136,9 @@ def test_a_server_gives_the_times_of_files_and_stores(run, tmp_path):
 
 
 def test_no_frame_rate_is_invented(run):
-    assert measure_times([0.0, 0.0, 0.0], [0, 2]) == measure_times([0, np.nan, 2], [0, 1]) == []
+    file = write_file("any.mp4", FRAMES[:3])
+    assert measure_times(file, [0.0, 0.0, 0.0], [0, 2]) == []
+    assert measure_times(file, [0, np.nan, 2], [0, 1]) == []
     Path("clips/walk").mkdir(parents=True)
     for number, frame in enumerate(FRAMES[:3]):
         Image.fromarray(frame).save(f"clips/walk/{number}.png")
@@ -199,3 +202,12 @@ def test_a_map_may_be_named_time(vsodpipe):
     assert vp.Store("s.zarr").read("v", 2, "time").shape == (16, 16)
     with pytest.raises(vp.VsodpipeError, match="would hide the key time"):
         write({"time:float": maps, "time": TIMES})
+
+
+def test_a_series_of_jpegs_gets_no_frame_rate(run):
+    Path("cam.mjpeg").write_bytes(b"".join(map(images.encode_jpeg, FRAMES)))
+    run("pack", "cam.mjpeg", "--size", "16", "--out", "cam.zarr")
+    run("import", "--own", "lab", "cam.mjpeg")
+    for source in ("cam.zarr", "lab"):
+        with pytest.raises(vp.VsodpipeError, match="has no times"):
+            read_times(source)

@@ -177,7 +177,7 @@ def test_a_network_and_its_loss_take_the_flags(monkeypatch):
 def test_flow_without_a_tail_is_extrapolated(gap):
     for number, frame in enumerate(FRAMES[:5]):
         v2.functional.to_pil_image(frame).save(make_parents(f"datasets/d/v/RGB/{number:05d}.png"))
-    vp.commands.flow("d", engine="dis", tail="none", gap=gap, format=["vectors"], quiet=True)
+    vp.commands.flow("d", engine="dis", tail="none", gap=gap, format=["jpg", "vectors"], quiet=True)
     vp.commands.pack("d", size="native", flow="vectors", out="s.zarr", quiet=True)
     video = vp.VideoDataset("s.zarr", flow="vectors").read("v")
     assert video["flow_valid"].tolist() == [True] * (5 - gap) + [False] * gap
@@ -187,3 +187,17 @@ def test_flow_without_a_tail_is_extrapolated(gap):
 def make_parents(file):
     Path(file).parent.mkdir(parents=True, exist_ok=True)
     return file
+
+
+def test_a_reversed_end_of_given_flow_is_corrected_in_copies_that_lack_its_status():
+    vp.write_store(
+        "s.zarr", {"v": {"img": FRAMES[:4], "flow": make_flow([1, 2, 3, -3])}}, size="native"
+    )
+    vp.commands.unpack("s.zarr", out="files")
+    vp.commands.pack("files/s", flow="both", size="native", out="copy.zarr")
+    vp.commands.manifest("files/s", where="frame != 0", name="part")
+    vp.commands.pack("manifests/part.json", flow="both", size="native", out="part.zarr")
+    for source, first in (("copy.zarr", 0), ("part.zarr", 1)):
+        video = vp.VideoDataset(source, flow="vectors").read("v")
+        assert get_speeds(video["flow"]) == [1, 2, 3, 3][first:]
+        assert video["flow_valid"].tolist() == [True, True, True, False][first:]

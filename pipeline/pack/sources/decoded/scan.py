@@ -101,7 +101,7 @@ class Scanner:
             elif not frames.times:  # an earlier version has scanned it
                 location = locations.locate_file(source.url, stamp)
                 times = [time for time, _ in video_files.decode_lazily(location, None)]
-                frames = add_times(frames, video_index.order_times(times))
+                frames = add_times(frames, location, video_index.order_times(times))
         elif source.frames:
             frames = index_frame_folder(source, self.settings)
         else:
@@ -168,12 +168,17 @@ def _index_video_file(location: Location, settings: DecodeSettings) -> Frames:
     index = video_index.index_video(location, shots.THUMBNAIL, MAX_VIDEO_FRAMES)
     numbers = settings.select_frames(index.times, str(location))
     frames = describe_frames(hash_file(location), index, numbers)
-    return replace(add_times(frames, index.times), dropped=count_dropped_frames(index.times))
+    return replace(
+        add_times(frames, location, index.times), dropped=count_dropped_frames(index.times)
+    )
 
 
-def add_times(frames: Frames, timestamps: Sequence[float] | NDArray[np.float64]) -> Frames:
+def add_times(
+    frames: Frames, location: Location, timestamps: Sequence[float] | NDArray[np.float64]
+) -> Frames:
     """Return `frames` with their times, given the timestamps of all frames of their recording."""
-    return replace(frames, times=compress_times(measure_times(timestamps, frames.list_numbers())))
+    times = measure_times(location, timestamps, frames.list_numbers())
+    return replace(frames, times=compress_times(times))
 
 
 def add_recorded_times(frames: Frames) -> Frames:

@@ -89,7 +89,9 @@ class RecordingScanner:
         elif not all(frames.times for frames in frames_of.values()):  # of an earlier version
             location = locations.locate_file(source.url, stamp)
             times = self._read_times(location, max(frames.total for frames in frames_of.values()))
-            frames_of = {key: scan.add_times(frames, times) for key, frames in frames_of.items()}
+            frames_of = {
+                key: scan.add_times(frames, location, times) for key, frames in frames_of.items()
+            }
         locator = RowLocator(self.skip_bad)
         if new_rows := [row for row in rows if row.segment not in frames_of]:
             if source.frames:
@@ -158,7 +160,7 @@ class RecordingScanner:
             frames = scan.describe_frames(
                 content, index, self.settings.select_frames(index.times, source.url)
             )
-            frames = scan.add_times(_place_in_recording(frames, span, len(times)), times)
+            frames = scan.add_times(_place_in_recording(frames, span, len(times)), location, times)
             yield segment, replace(frames, dropped=dropped, has_nearest_bounds=segment.is_timed)
 
     def _index_folder(
