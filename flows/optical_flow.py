@@ -88,11 +88,7 @@ def optical_flow(
     if not isinstance(video, str | os.PathLike):  # the caller's frames may be live
         return PairFlows(engine.clip(frames, direction, gap))
     flows.check_clip(direction, gap)
-    return PairFlows(_compute_recorded(cast(flows.Engine, engine), frames, direction, gap))
-
-
-def _compute_recorded(
-    engine: flows.Engine, frames: Iterator[flows.Image], direction: str, gap: int
-) -> Iterator[flows.Flow]:
-    with pipeline.decode_ahead(frames) as decoded:
-        yield from pipeline.compute_flows(engine, decoded, direction, gap)
+    recorded_flows = pipeline.compute_recorded_flows(
+        cast(flows.Engine, engine), frames, direction, gap
+    )
+    return PairFlows(recorded_flows)

@@ -35,6 +35,8 @@ DECODED_AHEAD = PREPARED_AHEAD + 3
 """Frames that are decoded in advance: enough to launch the first pair of a video at once."""
 FINISHED_AHEAD = 2
 """Results that `compute_flows` finishes in advance, each in a thread. One of 1080p takes 17 MB."""
+LARGE_FRAME_PIXELS = 4 * 10**6
+"""The size above which queues are shorter. A flow of 4K takes 66 MB."""
 PAIR_BYTES_PER_PIXEL = 22
 """Memory of a pair of frames and its flow in both directions, besides that of the engine."""
 
@@ -112,6 +114,22 @@ def compute_flows(
     return _run_all_stages(stages, frames, is_live=False)
 
 
+def compute_recorded_flows(
+    engine: Engine, frames: Iterator[Image], direction: str, gap: int
+) -> Generator[Any, None, None]:
+    """Do the same for the frames of a file, which a thread decodes. Few large ones are queued."""
+    first = next(frames, None)
+    if first is None:
+        return
+    is_large = first.shape[0] * first.shape[1] > LARGE_FRAME_PIXELS
+    frames = chain([first], frames)
+    del first
+    with read_ahead(frames, 1 if is_large else DECODED_AHEAD) as decoded:
+        stages = split_into_stages(engine, direction, gap, in_parallel=False)
+        threads = 1 if is_large else FINISHED_AHEAD
+        yield from _run_all_stages(stages, decoded, is_live=False, finishing_threads=threads)
+
+
 def decode_ahead(frames: Iterable[T]) -> AbstractContextManager[Iterator[T]]:
     """Have a thread decode `frames` during the block. They must not come from a user's code."""
     return read_ahead(frames, DECODED_AHEAD)
@@ -140,14 +158,14 @@ def _launch_stages(
 
 
 def _run_all_stages(
-    stages: Stages, frames: Iterable[Image], is_live: bool
+    stages: Stages, frames: Iterable[Image], is_live: bool, finishing_threads: int = FINISHED_AHEAD
 ) -> Generator[Any, None, None]:
     def finish_pair(pair: PendingPair) -> Any:
         flows = tuple(finish() for finish in pair)
         return flows if len(flows) > 1 else flows[0]
 
     has_nothing_to_finish = stages.prepare is None
-    threads = 0 if is_live or has_nothing_to_finish else FINISHED_AHEAD
+    threads = 0 if is_live or has_nothing_to_finish else finishing_threads
     return finish_ahead(finish_pair, _launch_stages(stages, frames, is_live), threads)
 
 

@@ -11,8 +11,9 @@ from concurrent.futures import CancelledError, Executor, Future, ThreadPoolExecu
 from contextlib import closing, contextmanager
 from contextvars import copy_context
 from queue import SimpleQueue
-from typing import Any, Generic, TypeVar
+from typing import Any, Generic, ParamSpec, TypeVar
 
+P = ParamSpec("P")
 T = TypeVar("T")
 R = TypeVar("R")
 Submit = Callable[[Callable[[], Any]], Future[Any]]
@@ -63,11 +64,33 @@ def map_lazily(
         yield from map_ahead(function, items, pool, depth)
 
 
+class _LastingPool(ThreadPoolExecutor):
+    """Once the main thread has ended, Python starts no task. This pool then runs them in place."""
+
+    _is_refused = False
+
+    def submit(self, fn: Callable[P, R], /, *args: P.args, **kwargs: P.kwargs) -> Future[R]:
+        if not self._is_refused:
+            try:
+                return super().submit(fn, *args, **kwargs)
+            except RuntimeError as error:
+                if "interpreter shutdown" not in str(error):
+                    raise
+            self._is_refused = True
+            self.shutdown()  # the earlier tasks come first
+        future: Future[R] = Future()
+        try:
+            future.set_result(fn(*args, **kwargs))
+        except Exception as error:
+            future.set_exception(error)
+        return future
+
+
 @contextmanager
 def _open_pool(threads: int, name: str) -> Iterator[ThreadPoolExecutor]:
     """Yield a pool for a generator, which the garbage collector may close in any thread."""
     members: set[int] = set()
-    pool = ThreadPoolExecutor(threads, name, lambda: members.add(threading.get_ident()))
+    pool = _LastingPool(threads, name, lambda: members.add(threading.get_ident()))
     try:
         yield pool
     finally:

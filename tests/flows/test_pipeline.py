@@ -19,6 +19,7 @@ from vsodpipe.flows.output import writers
 from vsodpipe.flows.records.journal import Journal
 from vsodpipe.io import images
 from vsodpipe.io.files import write_bytes
+from vsodpipe.predict.flow import shot_vectors
 from vsodpipe.runtime.progress import Reporter
 
 LEVELS = (10, 13, 21, 28, 30, 39, 40, 44, 52)
@@ -231,3 +232,29 @@ def test_the_previous_video_is_finished_if_the_next_one_stops(error, tmp_path):
         run_flow(tmp_path, stop)
     assert len(list(tmp_path.glob("S/a/FLOW/*.jpg"))) == 5
     assert [path.name for path in (tmp_path / "S/b").iterdir()] == ["RGB"]
+
+
+@pytest.mark.parametrize("large_pixels", [1, 10**6])
+def test_a_file_gives_the_pairs_of_its_gap(tmp_path, monkeypatch, large_pixels):
+    monkeypatch.setattr(pipeline, "LARGE_FRAME_PIXELS", large_pixels)
+    computed = vp.optical_flow(write_video(tmp_path), read_levels, gap=2)
+    assert [tuple(flow[0, 0]) for flow in computed] == list(zip(LEVELS, LEVELS[2:], strict=False))
+
+
+def test_flow_goes_on_after_the_main_thread_has_ended(tmp_path, monkeypatch):
+    computed = vp.optical_flow(write_video(tmp_path), read_levels)
+    levels = [next(computed)[0, 0, 0]]
+    with monkeypatch.context() as ended:
+        ended.setattr("concurrent.futures.thread._shutdown", True)
+        levels += [flow[0, 0, 0] for flow in computed]
+    assert levels == list(LEVELS[:-1])
+
+
+def test_the_first_backward_flows_of_a_shot_repeat_its_first_pair():
+    options = FlowOptions(direction="both", gap=2, tail="repeat")
+    numbered = [(0, frame) for frame in make_frames()]
+    inputs = shot_vectors.compute_vectors(
+        flows.create(read_levels), numbered, options, True, lambda _: None, is_live=True
+    )
+    backward = [tuple(pending["flow_backward"]()[0, 0]) for pending in inputs]
+    assert backward[:4] == [(21, 10), (21, 10), (21, 10), (28, 13)]

@@ -11,13 +11,14 @@ import torch
 from PIL import Image
 from torch import Tensor, nn
 
-from vsodpipe import Predictor, models, read_frames, synthetic
+from vsodpipe import Predictor, flows, models, read_frames, synthetic
 from vsodpipe.errors import DataError, UsageError, WeightsError
 from vsodpipe.io import images
 from vsodpipe.manifest.schema import Source
 from vsodpipe.models import checkpoint
-from vsodpipe.predict import manifest_maps
+from vsodpipe.predict import manifest_maps, networks
 from vsodpipe.predict.inference import frame_window
+from vsodpipe.predict.options import PredictOptions
 from vsodpipe.runtime.progress import Reporter
 
 
@@ -65,6 +66,19 @@ def test_maps_are_those_of_vsodpipe_test(
         for saliency, image in zip(maps, written, strict=True):
             assert saliency.dtype == np.float32 and saliency.shape == (40, 56)
             assert np.array_equal(np.rint(saliency * 255).astype(np.uint8), image)
+
+
+def test_a_camera_may_reuse_its_buffer() -> None:
+    frames = np.random.default_rng(0).integers(0, 255, (6, 16, 24, 3), np.uint8)
+
+    def read_camera():
+        buffer = np.empty_like(frames[0])
+        for frame in frames:
+            buffer[:] = frame
+            yield buffer
+
+    predict = Predictor(Frames(), size=(16, 24), batch_size=4)
+    np.testing.assert_array_equal(list(predict(read_camera())), list(predict(iter(frames))))
 
 
 def test_pil_images_with_a_palette() -> None:
@@ -141,3 +155,13 @@ def test_weights_learned_from_photographs_take_frames_of_any_shape() -> None:
     frames = np.random.default_rng(0).integers(0, 256, (3, 90, 160, 3), np.uint8)
     maps = list(Predictor("motion_photos", device="cpu")(frames))
     assert [saliency.shape for saliency in maps] == [(90, 160)] * 3
+
+
+@pytest.mark.parametrize("precision", ["fp32", "tf32"])
+def test_precision_fp32_makes_the_network_strict_too(monkeypatch, precision) -> None:
+    monkeypatch.setattr(networks.flow_settings, "prepare_engine", lambda *_: flows.create("dis"))
+    options = PredictOptions(names=["any.mp4"], precision=precision)
+    (predictor,) = networks.load_predictors(
+        ["motion"], "cpu", Reporter(quiet=True), options
+    ).values()
+    assert predictor.is_strict == (precision == "fp32")

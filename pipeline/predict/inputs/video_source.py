@@ -65,6 +65,8 @@ class VideoSource:
             )
         else:
             images = self.video.images() if self.video.frames else read_frames(self.images)
+            if self.is_stream:  # a camera may reuse its buffer
+                images = (image.copy() for image in images)
             timed = ((number / self.fps, image) for number, image in enumerate(images))
         size: tuple[int, ...] = ()
         for number, (time, image) in enumerate(timed):

@@ -135,6 +135,23 @@ def test_a_server_gives_the_times_of_files_and_stores(run, tmp_path):
         assert read_times(f"{server.url}/data/mine.json") == TIMES
 
 
+def test_times_that_are_added_later_are_those_of_a_new_import_or_pack(run, monkeypatch):
+    """AVI has no times of display, so B-frames come with those of their neighbours."""
+    write_file("clips/b.avi", FRAMES, rate=10, codec="mpeg4")
+    commands = [
+        ("import", "--own", "lab", "clips"),
+        ("pack", "clips", "--size", 16, "--out", "s.zarr"),
+    ]
+    with monkeypatch.context() as earlier_version:
+        earlier_version.setattr(scan, "add_times", lambda frames, *_: frames)
+        for words in commands:
+            run(*words)
+    Path("datasets/lab/b/RGB", record_files.INHERITED).unlink()
+    for words in commands:
+        run(*words)
+    assert read_times("lab") == read_times("s.zarr") == [n / 10 for n in range(len(FRAMES))]
+
+
 def test_no_frame_rate_is_invented(run):
     file = write_file("any.mp4", FRAMES[:3])
     assert measure_times(file, [0.0, 0.0, 0.0], [0, 2]) == []
