@@ -284,7 +284,8 @@ class FlowAtCuts:
 
 def read_cuts(video: VideoFiles) -> list[str] | None:
     """Return the frames at which `vsodpipe flow` has found cuts; None if no record tells."""
-    for suffix in ("", *flow_hints.VECTOR_FOLDERS):  # "" is the folder of flow images
+    formats = ("", *flow_hints.VECTOR_FOLDERS)  # "" is the folder of flow images
+    for suffix in (*formats, *(f"_BACKWARD{ending}" for ending in formats)):
         record = derived.read_record(locate_flow_record(video.flow_beside(suffix), video.name))
         if record is not None and isinstance(cuts := record.made.get(CUTS), list):
             return list(map(str, cuts))

@@ -38,6 +38,7 @@ from vsodpipe.provenance.records.removed_videos import RemovedVideo
 from vsodpipe.provenance.records.store_record import check_settings
 from vsodpipe.runtime.cluster import Cluster, split_tasks
 from vsodpipe.runtime.progress import Reporter
+from vsodpipe.store import view
 from vsodpipe.store.settings import Size, check_frame_count
 from vsodpipe.store.updates import COMMIT
 
@@ -331,6 +332,7 @@ class _StoreUpdate(Generic[V]):
             list(self._cluster.map_unordered(commit.commit_store, [pending_commit]))
         else:
             commit.commit_store(pending_commit)
+        view.forget_stores()  # other times leave the fingerprint as it is
         feature_index.register_kept_arrays(output, feature_arrays)
         store = OutputFolder(self._target.name)
         feature_index.report_dropped_arrays(store, feature_arrays, self._reporter)

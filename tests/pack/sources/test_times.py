@@ -228,3 +228,11 @@ def test_a_series_of_jpegs_gets_no_frame_rate(run):
     for source in ("cam.zarr", "lab"):
         with pytest.raises(vp.VsodpipeError, match="has no times"):
             read_times(source)
+
+
+def test_a_copy_gets_the_times_that_were_corrected_in_this_process():
+    for step in (0.25, 0.5):
+        times = [step * n for n in range(len(FRAMES))]
+        write({"time": times})
+        vp.commands.pack("s.zarr", out=f"copy{step}.zarr", quiet=True)
+        assert read_times(f"copy{step}.zarr") == read_times("manifests/s.json") == times

@@ -201,3 +201,11 @@ def test_a_reversed_end_of_given_flow_is_corrected_in_copies_that_lack_its_statu
         video = vp.VideoDataset(source, flow="vectors").read("v")
         assert get_speeds(video["flow"]) == [1, 2, 3, 3][first:]
         assert video["flow_valid"].tolist() == [True, True, True, False][first:]
+
+
+def test_backward_flow_images_know_their_cuts():
+    for number, frame in enumerate(FRAMES):
+        v2.functional.to_pil_image(frame).save(make_parents(f"datasets/d/v/RGB/{number:05d}.png"))
+    vp.commands.flow("d", engine="dis", direction="backward", quiet=True)
+    flags = vp.VideoDataset("d").read("v")["flow_valid"]
+    assert (~flags).nonzero().flatten().tolist() == [0, 5]
