@@ -45,7 +45,7 @@ def test_zarr_reads_the_same_frames(
         np.testing.assert_array_equal(out, np.asarray(theirs[:]))
         assert out.any()
     for name, (dtype, _) in store_schema.TABLES.items():
-        if name == "cut":  # only in stores packed from videos
+        if name in ("cut", "time", "flow_status"):  # optional, and not known of these images
             continue
         values = group[name]
         assert isinstance(values, zarr.Array) and values.dtype == np.dtype(dtype)
