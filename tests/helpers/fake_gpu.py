@@ -97,6 +97,7 @@ def present(bf16: bool = True) -> Iterator[None]:
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(torch.cuda.amp.common, "amp_definitely_not_available", lambda: False)
         patch.setattr(torch.cuda, "is_bf16_supported", lambda **_: bf16)
+        patch.setattr(torch.cuda, "get_device_capability", lambda *_: (8, 6) if bf16 else (7, 0))
         patch.setattr(nn.Module, "to", lambda self, *_, **__: self)
         # a copied fake tensor belongs to the same mode
         patch.setattr(FakeTensorMode, "__deepcopy__", lambda self, _: self, raising=False)
