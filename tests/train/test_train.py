@@ -56,7 +56,8 @@ def test_a_run_folder_records_its_origin(source: Source, tmp_path: Path, monkeyp
     last = train_job.train(job(source, run, "epochs=2"), reporter)
     assert last == run / "checkpoints" / "last.pt" and (run / "checkpoints" / "debug.pt").is_file()
     assert len(losses(run)) == 2 * 4
-    packing, *block, forecast = printed
+    packing, *block, forecast, training_j = printed
+    assert training_j.startswith("J on 8 training frames: ")
     assert "packing TINY_train" in packing
     assert re.fullmatch(r"store       streams from \S+\.zarr", block.pop(4))
     assert block == [
