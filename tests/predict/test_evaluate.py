@@ -119,8 +119,10 @@ def test_folders_with_other_files_are_not_emptied(
     saved: checkpoint.Checkpoint, source: Source, tmp_path: Path, quiet: Reporter
 ) -> None:
     write_bytes(tmp_path / "maps/TINY_test/mine.txt", b"x")
-    with pytest.raises(DataError, match="did not write"):
+    for _ in range(2):  # the second call replaces the maps of the first
         manifest_maps.predict(saved, source, ["TINY_test"], tmp_path / "maps", "cpu", quiet)
+        assert (tmp_path / "maps/TINY_test/mine.txt").read_bytes() == b"x"
+        assert any((tmp_path / "maps/TINY_test").rglob("*.png"))
 
 
 def test_the_test_split_is_the_default(source: Source) -> None:
