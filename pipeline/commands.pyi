@@ -328,7 +328,7 @@ def eval(
         attributes: Metrics per attribute, from the db_info.yml of DAVIS.
         compare: Test the first method against the others, and name what differs between runs.
         wide: One table with the datasets side by side, and means over seeds.
-        quoted: CSV file of published results to show beside yours; see docs/evaluation.md.
+        quoted: CSV file of published results to show beside yours; see docs/formats.md.
         percent: Print 86.8 for 0.868 in tables; MAE stays a fraction.
         class_: The foreground: a number or R,G,B in mask images, or a class of exported labels; or
             a list.
@@ -374,7 +374,7 @@ def report(
         skip_void: Leave void pixels out; by default, they are background.
         partial: Evaluate even if some saliency maps are missing.
         workers: Number of processes (default: one per core).
-        quoted: CSV file of published results to show beside yours; see docs/evaluation.md.
+        quoted: CSV file of published results to show beside yours; see docs/formats.md.
         quiet: Print warnings and errors only.
 
     Returns what `vsodpipe report --json` prints. Raises VsodpipeError.

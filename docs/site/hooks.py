@@ -1,4 +1,4 @@
-"""The menu of the site, its pages from files outside of docs/, and its redirects."""
+"""The pages of the site from files outside of docs/, and its redirects."""
 
 import posixpath
 import re
@@ -10,28 +10,6 @@ from mkdocs.structure.pages import Page
 
 DOCS = Path(__file__).resolve().parents[1]
 ROOT = DOCS.parent
-MENU = {
-    "Begin": ("installation", "tutorial"),
-    "Data": (
-        *("datasets", "objects", "changing", "flow", "python_flow"),
-        *("manifests", "stores", "segments"),
-    ),
-    "Train and evaluate": (
-        "python",
-        "training",
-        "models",
-        "papers",
-        "evaluation",
-        "clusters",
-        "server",
-        "examples",
-    ),
-    "Reference": (
-        *("api", "commands", "environment", "formats"),
-        *("benchmarks", "limits", "upgrading", "changelog"),
-    ),
-}
-"""All pages in the order in which a newcomer needs them."""
 ELSEWHERE = {
     "README.md": "index.md",
     "examples/README.md": "examples.md",
@@ -59,13 +37,11 @@ MOVED = {
     "layouts": "datasets",
     "licences": "limits",
     "offline": "installation",
-    "own_network": "training",
     "own_script": "python",
     "performance": "benchmarks",
     "predict": "evaluation",
-    "protocols": "evaluation",
+    "protocols": "metrics",
     "published_code": "models",
-    "recipes": "training",
     "reliability": "changing",
     "results": "benchmarks",
     "run": "training",
@@ -76,14 +52,6 @@ MOVED = {
     "your_data": "datasets",
 }
 """Former page -> the page that its address leads to."""
-
-
-def on_config(config: Any) -> Any:
-    added = [page.removesuffix(".md") for page in ELSEWHERE.values() if "developers/" in page]
-    menu = {**MENU, "Developers": added}
-    config.nav = [{"Overview": "index.md"}]
-    config.nav += [{title: [f"{page}.md" for page in pages]} for title, pages in menu.items()]
-    return config
 
 
 def on_files(files: Files, config: Any) -> Files:

@@ -7,6 +7,49 @@ exclude_docs: |
   make_figures.py
 use_directory_urls: false  # works from a disk
 hooks: [hooks.py]
+nav:  # hooks.py adds the pages that lie outside of docs/
+  - Overview: index.md
+  - First steps:
+      - installation.md
+      - tutorial.md
+      - examples.md
+  - Guides:
+      - datasets.md
+      - objects.md
+      - flow.md
+      - manifests.md
+      - stores.md
+      - segments.md
+      - python.md
+      - python_flow.md
+      - training.md
+      - own_network.md
+      - papers.md
+      - evaluation.md
+      - changing.md
+      - clusters.md
+      - server.md
+  - Reference:
+      - api.md
+      - commands.md
+      - models.md
+      - recipes.md
+      - metrics.md
+      - formats.md
+      - rules.md
+      - environment.md
+      - benchmarks.md
+      - limits.md
+      - upgrading.md
+      - changelog.md
+      - For developers:
+          - developers/contributing.md
+          - developers/benchmarks.md
+          - developers/add_dataset.md
+          - developers/add_engine.md
+          - developers/add_network.md
+          - developers/weights.md
+not_in_nav: upgrading_earlier.md  # only upgrading.md links to it
 theme:
   name: material
   custom_dir: theme

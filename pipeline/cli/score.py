@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 
 QuotedOption = Annotated[
     Path | None,
-    Option(help="CSV file of published results to show beside yours; see docs/evaluation.md."),
+    Option(help="CSV file of published results to show beside yours; see docs/formats.md."),
 ]
 
 

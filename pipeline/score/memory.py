@@ -32,7 +32,7 @@ class Scores:
 
     Args:
         protocol: davis16, davsod, pysod, a2s, fbms, ytobj or tmo; by object, davis17 or
-            davis17-unsupervised. See docs/evaluation.md.
+            davis17-unsupervised. See docs/metrics.md.
         resize: Resize maps to their masks; by default, different sizes are an error.
         skip_void: Leave out the pixels that `update` gets as `ignore`, as `--skip-void` does.
 

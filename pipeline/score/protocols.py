@@ -2,7 +2,7 @@
 
     protocol = protocols.get("davsod")            # or protocols.of("DAVSOD_easy35"), from its card
 
-They are described in docs/evaluation.md.
+They are described in docs/metrics.md.
 """
 
 from collections.abc import Mapping

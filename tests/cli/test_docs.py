@@ -160,13 +160,13 @@ def test_every_environment_variable_is_declared() -> None:
 
 
 def test_the_manual_names_every_metric_optimiser_and_schedule() -> None:
-    evaluation = (ROOT / "docs/evaluation.md").read_text(encoding="utf-8")
-    headings = ", ".join(re.findall(r"(?m)^\| ([^|]+) \|", evaluation)).split(", ")
+    metrics = (ROOT / "docs/metrics.md").read_text(encoding="utf-8")
+    headings = ", ".join(re.findall(r"(?m)^\| ([^|]+) \|", metrics)).split(", ")
     for metric in METRICS.values():
-        assert re.sub(r"^[JF] ", "", metric.heading) in headings, "add it to docs/evaluation.md"
-    training = (ROOT / "docs/training.md").read_text(encoding="utf-8")
-    missing = [name for name in (*OPTIMISERS, *SCHEDULES) if f"`{name}`" not in training]
-    assert not missing, "add them to docs/training.md"
+        assert re.sub(r"^[JF] ", "", metric.heading) in headings, "add it to docs/metrics.md"
+    recipes = (ROOT / "docs/recipes.md").read_text(encoding="utf-8")
+    missing = [name for name in (*OPTIMISERS, *SCHEDULES) if f"`{name}`" not in recipes]
+    assert not missing, "add them to docs/recipes.md"
 
 
 @pytest.mark.checkout
@@ -197,8 +197,9 @@ def test_site_has_every_page_and_the_api(site: Path) -> None:
     for page in PAGES[1:]:
         name = page.relative_to(ROOT / "docs").with_suffix(".html").as_posix()
         name = name.replace("README.html", "index.html")
-        assert (site / name).is_file()
-        assert f'href="{name}"' in start, f"{name} is not in the menu"
+        assert "<h1" in (site / name).read_text(encoding="utf-8"), f"a redirect replaces {name}"
+        is_in_menu = f'href="{name}"' in start
+        assert is_in_menu == (page.stem != "upgrading_earlier"), f"check the menu for {name}"
     assert (site / "page.webp").is_file() and "vsodpipe demo" in start
     assert "url=stores.html" in (site / "videos.html").read_text(encoding="utf-8")
     assert 'src="pipeline.svg"' in start and (site / "pipeline.svg").is_file()

@@ -2,7 +2,7 @@
 
 A page starts in an empty folder, or in that of the demo if it says so. It gets only the files that
 its prose names.
-A block fenced as `text` has lines that the commands before it print.
+A block fenced as `text` has lines that the block before it prints.
 Blocks below the comment `<!-- not run: REASON -->` are left out; `test_docs.py` checks at least
 that their commands and options exist.
 """
@@ -48,7 +48,7 @@ def read(page: str, folder: Path, patch: pytest.MonkeyPatch, section: str = "") 
     text = (ROOT / page).read_text(encoding="utf-8")
     guides.write_material(text, folder)
     if section:
-        text = text.partition(f"\n## {section}\n")[2].partition("\n## ")[0]
+        text = text.partition(f"# {section}\n")[2].partition("\n## ")[0]
     patch.chdir(folder)
     patch.setenv("HOME", str(folder / "home"))
     patch.delenv("VSODPIPE_DATA", raising=False)
@@ -67,7 +67,9 @@ def read(page: str, folder: Path, patch: pytest.MonkeyPatch, section: str = "") 
             Path(block.file).parent.mkdir(parents=True, exist_ok=True)
             Path(block.file).write_text(block.text + "\n", encoding="utf-8")
         elif block.language == "python":
-            exec(compile(block.text, place, "exec"), names)
+            with redirect_stdout(io.StringIO()) as output:
+                exec(compile(block.text, place, "exec"), names)
+            printed = output.getvalue()
         elif block.language == "sh":
             printed = "".join(run(line, place, patch) for line in block.text.splitlines())
         elif block.language == "text":
@@ -122,14 +124,14 @@ def test_a_page_gets_only_the_files_that_its_prose_names(tmp_path: Path) -> None
 
 
 @pytest.mark.slow
-def test_the_readme_leads_from_a_video_to_batches(tmp_path, monkeypatch, capsys) -> None:
+def test_the_readme_leads_from_a_video_to_batches(tmp_path, monkeypatch) -> None:
     read("README.md", tmp_path, monkeypatch, "Use it from Python")
-    assert re.match(r"\S*\[2, 4, 3, .*\[2, 4, 2, ", capsys.readouterr().out)
+    assert (tmp_path / "clips.zarr").is_dir()
 
 
 @pytest.mark.slow
 def test_the_three_commands_of_the_readme_train_a_network(tmp_path, monkeypatch) -> None:
-    read("README.md", tmp_path, monkeypatch, "Use it from the shell")
+    read("README.md", tmp_path, monkeypatch, "vsodpipe")
     assert list(tmp_path.glob("runs/*/checkpoints/last.pt"))
     assert list(tmp_path.glob("datasets/DAVIS_train.*.zarr"))
     flow = read_manifest(tmp_path / "manifests/davis.json").split("DAVIS_train").flow

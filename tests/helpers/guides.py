@@ -20,7 +20,7 @@ from PIL import Image
 from torchvision.models.optical_flow import raft_small
 
 from helpers import ROOT, backbone, write_video
-from vsodpipe import flows, models, synthetic
+from vsodpipe import demo, flows, models, synthetic
 from vsodpipe.datasets import synthetic_dataset
 from vsodpipe.datasets.masks import objects
 from vsodpipe.io.video.video_writer import VideoWriter
@@ -190,10 +190,10 @@ def write_dog(folder: Path, kind: str) -> None:
         shutil.copytree(Path(scratch, "dog", kind), folder / "dog")
 
 
-def write_mp4(file: Path, seed: int = 7) -> None:
+def write_mp4(file: Path, seed: int = 7, size: tuple[int, int] = SIZE) -> None:
     file.parent.mkdir(exist_ok=True)
-    with closing(VideoWriter(file, SIZE)) as writer:
-        for frame in synthetic.make_clip(seed, FRAMES, size=SIZE).img:
+    with closing(VideoWriter(file, size)) as writer:
+        for frame in synthetic.make_clip(seed, FRAMES, size=size).img:
             writer.write(frame)
         writer.finish()
 
@@ -248,7 +248,7 @@ MATERIAL = {
     "painted/": partial(write_dog, kind="GT"),
     "edges/": partial(write_dog, kind="GT"),
     "surf.mp4": write_mp4,
-    "vsodpipe-demo/video.mp4": write_mp4,
+    "vsodpipe-demo/video.mp4": partial(write_mp4, size=demo.SIZE),
     "raft-small.pth": lambda file: torch.save(raft_small().state_dict(), file),
     "clips/": write_clips,
     "masks/": write_masks_of_clips,

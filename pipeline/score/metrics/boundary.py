@@ -4,7 +4,7 @@
     region_similarity(mask, gt), boundary_f(mask, gt)
     davis_statistics(values_of_a_video)
 
-The definitions follow the DAVIS-2016 code; see docs/evaluation.md.
+The definitions follow the DAVIS-2016 code; see docs/metrics.md.
 """
 
 import math

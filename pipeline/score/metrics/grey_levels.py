@@ -5,7 +5,7 @@
     f_values(thresholds(counts)), e_values(thresholds(counts))     # curves
     f_values(adaptive(counts)), e_values(adaptive(counts))         # one value each
 
-The definitions follow PySODMetrics 1.6.2; see docs/evaluation.md.
+The definitions follow PySODMetrics 1.6.2; see docs/metrics.md.
 
 Notation: H W rows and columns; a level is a grey value 0..255; p is the prediction and g the mask
 in 0..1; "stretched" means scaled so that the frame's minimum and maximum become 0 and 1.

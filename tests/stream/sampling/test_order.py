@@ -125,7 +125,7 @@ def test_a_window_of_shards_is_read_at_a_time() -> None:
 
 
 def test_a_window_shuffles_nearly_as_well_as_a_full_shuffle() -> None:
-    """As in DAVIS: 30 videos of about 70 frames, shards of 128. See docs/training.md."""
+    """As in DAVIS: 30 videos of about 70 frames, shards of 128."""
     lengths = np.random.default_rng(0).integers(40, 105, 30)
     video = np.repeat(np.arange(30), lengths)
     total = len(video)
