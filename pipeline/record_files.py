@@ -111,10 +111,12 @@ If deleted: `unpack` refuses the folder.
 INHERITED = ".inherited.json"
 """Beside copied frames: their times, their cuts, and the selection that they came from.
 
+`unpack` writes the times one level higher, into the folder of the video.
+
 Writer: `store.unpack` and `curate.export`; for the times of a video file, `datasets.importing`.
 Reader: `manifest.inheritance`.
 If deleted: **results change**, since clips span the gaps of a selection, and `eval` takes it for
-    the whole dataset. The times are unknown until the next import.
+    the whole dataset. The times are unknown until the next `import` or `unpack`.
 """
 
 PSEUDO_LABELS = "provenance.json"

@@ -197,10 +197,12 @@ class _DatasetPlanner:
     def _add_records(self) -> None:
         """Plan the files that keep cuts and selections, and note that the loader ignores them."""
         for folder, videos in self.stems.items():
-            record = inheritance.make_folder_record(
-                self.dataset.split, videos, self.dataset.read_times
-            )
-            self.plan.folder_records[f"{folder}/{record_files.INHERITED}"] = record.dump()
+            record = inheritance.make_folder_record(self.dataset.split, videos)
+            file = f"{folder}/{record_files.INHERITED}"
+            self.plan.folder_records[file] = record.dump()
+            if self.plan.folder_records[file]:
+                reason = "hidden records lie among the frames; delete them if the loader lists them"
+                self._note_change(reason, file)
         if self.dataset.split.selections:
             self.plan.notes.append(
                 f"{self.dataset.name}: is a selection, which the loader takes for the whole"

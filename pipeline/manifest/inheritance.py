@@ -11,7 +11,7 @@ There are three kinds of copies:
 - A store keeps a `StoredPart` among its attributes: see `make_stored_part` and `read_part`.
 - A folder from `unpack` or `export` has a `FolderRecord` beside its frames. `make_folder_record`
   makes the record, and `apply_records` restores the metadata when the folder's manifest is built.
-  `import` writes one with only the times.
+  The times have a record of their own; see `list_time_folders`.
 - A txt list gets the metadata from its manifest: see `copy_inherited_metadata`.
 """
 
@@ -25,6 +25,7 @@ from urllib.parse import unquote
 from pydantic import BaseModel, ConfigDict, FiniteFloat
 
 from vsodpipe import record_files
+from vsodpipe.arrays import TABLE
 from vsodpipe.errors import RefusedError
 from vsodpipe.io import remote
 from vsodpipe.io.files import read_json
@@ -137,26 +138,19 @@ class FolderRecord(BaseModel):
 
 
 def make_folder_record(
-    split: Split,
-    videos: Sequence[tuple[Video, Mapping[str, str]]],
-    read_times: Callable[[Video], Sequence[float] | None],
+    split: Split, videos: Sequence[tuple[Video, Mapping[str, str]]]
 ) -> FolderRecord:
     """Return the record for a folder into which some videos of `split` are written.
 
     Args:
         split: The dataset that is copied.
         videos: Pairs of a video and frame name -> new file stem, for the frames that are written.
-        read_times: Returns the seconds of a video's frames; None if they are unknown.
     """
     cuts: list[str] = []
     ends = []
     has_ends = False
     extent_by_stem: dict[str, Extent] = {}
-    times = {}
     for video, stems in videos:
-        for name, time in zip(video.list_names(), read_times(video) or (), strict=False):
-            if name in stems:
-                times[stems[name]] = time
         if (extent := video.extent).is_segment:
             extent_by_stem |= dict.fromkeys(stems.values(), extent)
         for cut in video.cuts or ():
@@ -173,7 +167,6 @@ def make_folder_record(
         ends=tuple(ends) if has_ends else None,
         extent=next(iter(extent_by_stem.values()), None) if len(videos) == 1 else None,
         extent_by_stem=extent_by_stem if len(videos) > 1 else {},
-        times=times,
     )
 
 
@@ -193,16 +186,32 @@ def _is_readable(file: str) -> bool:
         return False
 
 
+def list_time_folders(image: str) -> list[str]:
+    """Return the folders whose record may have the time of an image, given as a path or URL.
+
+    `import` keeps the times with the frames that it decodes. `unpack` writes them one level above
+    `RGB`, since other programs take each entry of that folder for a frame.
+    """
+    folder = os.path.dirname(image)
+    video_folder, name = os.path.split(folder)
+    return [folder, video_folder or "."] if name == TABLE["img"].folder else [folder]
+
+
 def find_times(
     images: Sequence[str], read_record: Callable[[str], FolderRecord] = read_folder_record
 ) -> list[float] | None:
     """Return the seconds of the frames of a video, given as paths or URLs; None if unknown.
 
-    They are recorded in the folder of the frames, or in the folder that they link to.
+    They are recorded for these files, or for the files that they link to.
     """
-    times = read_record(os.path.dirname(images[0])).times
-    if not times and os.path.islink(images[0]):  # as after `import`
-        if times := read_record(os.path.dirname(os.path.realpath(images[0]))).times:
+
+    def read_times(image: str) -> dict[str, float]:
+        records = map(read_record, list_time_folders(image))
+        return next((record.times for record in records if record.times), {})
+
+    times = read_times(images[0])
+    if not times and os.path.islink(images[0]):  # as after `import` or `export`
+        if times := read_times(os.path.realpath(images[0])):
             images = [os.path.realpath(image) for image in images]
     if not times:
         return None

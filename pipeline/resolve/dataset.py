@@ -55,7 +55,7 @@ class Dataset:
     split: Split
     """The dataset's entry in the manifest. `split.split` is train, val or test."""
     _ahead: ReadAhead | None = None
-    _last_record: tuple[str, inheritance.FolderRecord] | None = None
+    _last_records: tuple[tuple[str, inheritance.FolderRecord], ...] = ()
 
     def __post_init__(self) -> None:
         self.source = self.source.of(self.split)
@@ -327,10 +327,12 @@ class Dataset:
 
     def _read_folder_record(self, folder: str) -> inheritance.FolderRecord:
         """Return the record of a folder of frames, which consecutive videos may share."""
-        last = self._last_record
-        if last is None or last[0] != folder:
-            last = self._last_record = folder, inheritance.read_folder_record(folder)
-        return last[1]
+        record = dict(self._last_records).get(folder)
+        if record is None:
+            record = inheritance.read_folder_record(folder)
+            # `find_times` asks for up to four folders
+            self._last_records = (*self._last_records[-3:], (folder, record))
+        return record
 
     def locate_rows(self, video: Video) -> NDArray[np.int64]:
         """Return the indices of a video's frames in `store`. Raises DataError if one is missing."""

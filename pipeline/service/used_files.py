@@ -40,6 +40,7 @@ from vsodpipe.flows.foreign import adoption
 from vsodpipe.io import archive, images
 from vsodpipe.io.files import write_bytes
 from vsodpipe.io.text import make_name_key
+from vsodpipe.manifest.inheritance import list_time_folders
 from vsodpipe.manifest.layouts import read as layouts
 from vsodpipe.pack.planner.kept_segments import add_sources
 from vsodpipe.pack.sources.decoded import listing, recordings
@@ -182,7 +183,8 @@ class _FileSearch:
             for kind, file in frame.files().items():
                 if with_masks or kind != "gt":
                     self._add(_KIND_OF_ARRAY.get(kind, Kind.MAP), [file])
-        self._add(Kind.METADATA, (f.img.with_name(record_files.INHERITED) for f in frames[:1]))
+        for folder in list_time_folders(str(frames[0].img)) if frames else ():
+            self._add(Kind.METADATA, [Path(folder, record_files.INHERITED)])
 
     # flow
 

@@ -57,8 +57,7 @@ def unpack(
     ) as folder:
         if folder is None:
             reporter.say(f"{target}: already exists, from the same store")
-            if store.attributes["has_times"]:  # which it may have gained since
-                _write_records(store, target, stills)
+            _write_times(store, target)  # which the store may have gained since
             return target
         rendered = ["flow_picture"] if store.name_source("flow_picture") == "flow" else []
         with_cuts = set(at_cuts.videos)
@@ -73,6 +72,10 @@ def unpack(
                     _write_frames(store, video, key, array_folder, video_cuts)
                 counter.advance(len(store.frames(video)))
         _write_records(store, folder, stills)
+        _write_times(store, folder)
+        # Times that were added later are in no inventory, and would stay as files of the user.
+        for file in () if stills else target.glob(f"*/{record_files.INHERITED}"):
+            file.unlink()
     return target
 
 
@@ -81,7 +84,7 @@ def _is_flow(key: str) -> bool:
 
 
 def _write_records(store: Store, folder: Path, stills: bool) -> None:
-    """Write beside the frames what they do not show: cuts, split, selections, extents, times."""
+    """Write beside the frames what they do not show: cuts, split, selections and extents."""
     part = inheritance.read_part(store.attributes, store.url)
     by_name = catalogue.get_group_and_split(catalogue.load_cards(folder.parent), store.dataset)[1]
     packed_as = store.attributes.get("split")
@@ -89,17 +92,25 @@ def _write_records(store: Store, folder: Path, stills: bool) -> None:
     for video, name in enumerate([""] if stills else store.videos):
         frames = store.frames(video)
         extent = part.find_extent(name, partial(store.frames, video))
-        times = np.frombuffer(FrameFacts.from_store(store, video).times, np.float64)
         record = inheritance.FolderRecord(
             split=side,
             selections=part.selections,
             cuts=tuple(frames[cut] for cut in store.cuts(video)),
             ends=part.ends.get(name),
             extent=extent if extent.is_segment else None,
-            times=dict(zip(frames, times.tolist(), strict=False)),
         )
         if text := record.dump():
             write_bytes(folder / name / TABLE["img"].folder / record_files.INHERITED, text.encode())
+
+
+def _write_times(store: Store, folder: Path) -> None:
+    """Record the times in the folder of each video, unless it has them or has been deleted."""
+    for video, name in enumerate(store.videos if store.attributes["has_times"] else ()):
+        times = np.frombuffer(FrameFacts.from_store(store, video).times, np.float64).tolist()
+        record = inheritance.FolderRecord(times=dict(zip(store.frames(video), times, strict=False)))
+        if times and (folder / name).is_dir():
+            if inheritance.read_folder_record(folder / name) != record:
+                write_bytes(folder / name / record_files.INHERITED, record.dump().encode())
 
 
 def _write_frames(store: Store, video: int, key: str, folder: Path, at_cuts: FlowAtCuts) -> None:

@@ -133,6 +133,34 @@ def test_a_server_gives_the_times_of_files_and_stores(run, tmp_path):
         run("manifest", "mine", "--data", "served", "--out", "served")
         assert read_times(f"{server.url}/data/s.zarr") == TIMES
         assert read_times(f"{server.url}/data/mine.json") == TIMES
+        run("unpack", "served/s.zarr", "--out", "copy")
+        run("pack", "./copy/s/walk/RGB", "--size", 16, "--out", "t.zarr", "--server", server.url)
+        assert read_times(f"{server.url}/data/t.zarr") == TIMES
+
+
+def test_copies_have_times_but_only_frames_in_their_folders_of_frames(run):
+    """The loader of A2S-v2, for one, takes all that `os.listdir` gives for frames."""
+    masks = np.broadcast_to(np.tri(*SIZE, -8, dtype=bool), (len(FRAMES), *SIZE))
+    write({"time": TIMES, "gt": masks}, "s_test.zarr")
+    run("unpack", "s_test.zarr", "--out", "datasets")
+    run("export", "s_test", "--layout", "davsod", "--out", "theirs")
+    (exported,) = Path("theirs").rglob("Imgs")
+    for number, folder in enumerate([Path("datasets/s_test/v/RGB"), exported]):
+        assert len(list(folder.iterdir())) == len(FRAMES)
+        run("pack", f"./{folder}", "--size", 16, "--out", f"{number}.zarr")
+        assert read_times(f"{number}.zarr") == TIMES
+
+
+def test_a_repeated_unpack_follows_the_times_of_its_store(run):
+    unpack = ("unpack", "s.zarr", "--out", "copy")
+    for video in {}, {"time": TIMES}:
+        write(video)
+        run(*unpack)
+    assert read_times("copy/s") == TIMES
+    vp.write_store("s.zarr", {"v": {"img": FRAMES[::-1]}}, size=16, quiet=True, force=True)
+    run(*unpack, "--force")
+    with pytest.raises(vp.VsodpipeError, match="has no times"):
+        read_times("copy/s")
 
 
 def test_times_that_are_added_later_are_those_of_a_new_import_or_pack(run, monkeypatch):
