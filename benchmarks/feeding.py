@@ -5,7 +5,7 @@
 FRAMES is a folder with the frames of one video, which are enlarged to a video of 1080p. In `flow`
 and `pack`, an engine that returns one flow field for all pairs stands in for a GPU. The calling
 thread runs it, so a GPU would wait for the CPU time of that thread, however many cores there are.
-`given` is the Python example of the README, and `computed` lets `write_store` run DIS itself.
+`computed` is the Python example of the README, and `given` takes its flow from `optical_flow`.
 
 The plain scripts do less: they check nothing, render flow before they enlarge it, shrink frames in
 two steps, and compress faster and worse. So their results are not compared with ours.

@@ -11,6 +11,7 @@ from their iterator in the calling thread, and an engine runs there unless it ha
 *Live* frames, as from a camera, are not read ahead: all stages then run in the calling thread.
 """
 
+from abc import ABC, abstractmethod
 from collections import deque
 from collections.abc import Callable, Generator, Iterable, Iterator
 from contextlib import AbstractContextManager, closing
@@ -56,7 +57,7 @@ class Stages:
     """Yields the flow of each pair of the prepared frames."""
 
 
-class StagedEngine:
+class StagedEngine(ABC):
     """Base class of the engines that leave work to the threads of the pipeline."""
 
     @property
@@ -64,9 +65,9 @@ class StagedEngine:
         """Whether it collects frames into batches for a GPU, and so is not meant for live ones."""
         return False
 
+    @abstractmethod
     def make_stages(self, direction: str, gap: int, in_parallel: bool) -> Stages:
         """Return the stages of a new clip; the arguments are those of `launch_flows`."""
-        raise NotImplementedError
 
     def clip(
         self, frames: Iterable[Image], direction: str = "forward", gap: int = 1

@@ -2,8 +2,8 @@
 
 Flow files and stores have an entry for every frame, also where no next frame exists. The published
 networks expect these entries in flow images, but as vectors they may point backwards or cross a
-cut. `FlowRule.classify_frames` gives each frame a `Status`, by which `VideoFlow` corrects the
-vectors and flags the frames of a sample.
+cut. `FlowRule.classify_frames` gives each frame a `FlowStatus`, by which `ClassifiedFlow`
+corrects the vectors and flags the frames of a sample.
 
 For backward flow, the *end* of a shot is its start.
 """
@@ -21,10 +21,10 @@ from numpy.typing import NDArray
 from vsodpipe.flows import Flow, warping
 
 Statuses = NDArray[np.uint8]
-"""The `Status` of each frame of a video."""
+"""The `FlowStatus` of each frame of a video."""
 
 
-class Status(IntEnum):
+class FlowStatus(IntEnum):
     """What the stored flow of a frame is. Stores keep these numbers, with 0 for no statement."""
 
     MEASURED = 1
@@ -58,8 +58,8 @@ class FlowRule:
 
     def classify_frames(self, length: int, cuts: Sequence[int]) -> Statuses:
         """Return the status of each frame of a whole video."""
-        statuses = np.full(length, Status.MEASURED, np.uint8)
-        end_status = _STATUS_BY_TAIL.get(self.tail, Status.FILLED)
+        statuses = np.full(length, FlowStatus.MEASURED, np.uint8)
+        end_status = _STATUS_BY_TAIL.get(self.tail, FlowStatus.FILLED)
         for start, stop in pairwise((0, *(cuts if self.stops_at_cuts else ()), length)):
             shot = statuses[start:stop]
             ends = shot[-self.stride :] if self.stride > 0 else shot[: -self.stride]
@@ -72,12 +72,12 @@ class FlowRule:
         if not len(cuts):
             return
         frames = np.arange(len(statuses))
-        partners = frames + np.where(statuses == Status.MEASURED, self.stride, -self.stride)
+        partners = frames + np.where(statuses == FlowStatus.MEASURED, self.stride, -self.stride)
         own_shots, partner_shots = np.searchsorted(cuts, (frames, partners), "right")
-        statuses[own_shots != partner_shots] = Status.UNUSABLE
+        statuses[own_shots != partner_shots] = FlowStatus.UNUSABLE
 
 
-def classify_supplied_end(flow: Flow, neighbour: Flow | None = None) -> Status:
+def classify_supplied_end(flow: Flow, neighbour: Flow | None = None) -> FlowStatus:
     """Return the status of the flow (H, W, 2) that a user has supplied for the last frame.
 
     Many programs fill that frame with zeros, or with the flow back to its `neighbour`. Such flow
@@ -85,13 +85,13 @@ def classify_supplied_end(flow: Flow, neighbour: Flow | None = None) -> Status:
     """
     has_moved = neighbour is not None and neighbour.any()
     if not flow.any():
-        return Status.FILLED if has_moved or neighbour is None else Status.MEASURED
+        return FlowStatus.FILLED if has_moved or neighbour is None else FlowStatus.MEASURED
     if neighbour is None or not has_moved:
-        return Status.MEASURED
+        return FlowStatus.MEASURED
     targets = warping.make_pixel_grid(*flow.shape[:2]) + neighbour
     onward = warping.warp_image(flow, targets)
     leads_back = np.vdot(neighbour, onward) < -np.vdot(neighbour, neighbour) / 2
-    return Status.REVERSED if leads_back else Status.MEASURED
+    return FlowStatus.REVERSED if leads_back else FlowStatus.MEASURED
 
 
 def list_end_frames(key: str, length: int, cuts: Sequence[int]) -> list[int]:
@@ -105,11 +105,14 @@ def list_end_frames(key: str, length: int, cuts: Sequence[int]) -> list[int]:
     return [] if max(frames) in cuts else frames
 
 
-_STATUS_BY_TAIL: dict[str | None, Status] = {"backward": Status.REVERSED, "none": Status.UNUSABLE}
+_STATUS_BY_TAIL: dict[str | None, FlowStatus] = {
+    "backward": FlowStatus.REVERSED,
+    "none": FlowStatus.UNUSABLE,
+}
 
 
 @dataclass(frozen=True)
-class VideoFlow:
+class ClassifiedFlow:
     """The status of the flow of a video's frames, with the `stride` and `cuts` behind it."""
 
     statuses: Statuses
@@ -118,7 +121,7 @@ class VideoFlow:
 
     def flag_measured(self, frames: Sequence[int]) -> NDArray[np.bool_]:
         """Return which of these frames have flow that was computed or supplied for them."""
-        return np.equal(self.statuses.take(frames), Status.MEASURED.value)
+        return np.equal(self.statuses.take(frames), FlowStatus.MEASURED.value)
 
     def extrapolate_vectors(
         self,
@@ -132,9 +135,9 @@ class VideoFlow:
         shot, which `read_field` returns for a frame, or else zero.
         """
         for position, status in enumerate(self.statuses.take(frames).tolist()):
-            if status == Status.REVERSED:
+            if status == FlowStatus.REVERSED:
                 np.subtract(0, fields[position], out=fields[position])
-            elif status == Status.UNUSABLE:
+            elif status == FlowStatus.UNUSABLE:
                 source = self._find_measured(frames[position])
                 if source is None:
                     fields[position] = 0
@@ -150,6 +153,6 @@ class VideoFlow:
         for other in range(frame + step, frame - self.stride + step, step):
             if not 0 <= other < len(self.statuses) or bisect_right(self.cuts, other) != shot:
                 break
-            if self.statuses[other] == Status.MEASURED:
+            if self.statuses[other] == FlowStatus.MEASURED:
                 return other
         return None

@@ -62,7 +62,7 @@ from vsodpipe.io import derived
 from vsodpipe.io.files import get_partial_path, lock_path, shorten_path
 from vsodpipe.io.fingerprints import combine_digests, read_digests
 from vsodpipe.io.images import MAX_PIXELS
-from vsodpipe.io.inventory import Inventory, index_files
+from vsodpipe.io.inventory import FileInventory, index_files
 from vsodpipe.io.set_aside import FileKeeper
 from vsodpipe.io.video.thumbnails import Change
 from vsodpipe.runtime.background import Consumer, Submit, check_cancelled, run_behind
@@ -334,7 +334,7 @@ def _complete_record(folder: OpenOutput, video: VideoFiles, written_flow: Writte
     all_files = index_files(folder.draft.folder, record_files.FLOW)
     digests = dict(zip(all_files, read_digests([*all_files.values()]), strict=True))
     facts["content"] = combine_digests({name: digests[name] for name in files})
-    facts["written"] = Inventory.take(all_files, digests).dump()
+    facts["written"] = FileInventory.take(all_files, digests).dump()
     (folder.draft.folder / record_files.FLOW).write_bytes(folder.record.dump())
 
 

@@ -23,7 +23,7 @@ from vsodpipe.errors import DataError, VsodpipeError, counted, few, shell, unwri
 from vsodpipe.io import derived
 from vsodpipe.io.files import shorten_location
 from vsodpipe.io.fingerprints import combine_digests
-from vsodpipe.io.inventory import KEY, Inventory, digest_files
+from vsodpipe.io.inventory import KEY, FileInventory, digest_files
 from vsodpipe.io.replacement import Files, OldResult
 from vsodpipe.runtime.option_fields import format_flags
 from vsodpipe.runtime.progress import Reporter
@@ -118,7 +118,7 @@ def describe_old_flow(record_file: Path, files: Files) -> OldResult:
     flow_files = {name: file for name, file in files.items() if _is_flow_file(name, record)}
     digests = digest_files(flow_files)
     if combine_digests(digests) == record.made.get("content"):
-        return OldResult(inventory=Inventory.take(flow_files, digests))
+        return OldResult(inventory=FileInventory.take(flow_files, digests))
     return OldResult(is_doubtful=flow_files.__contains__)
 
 

@@ -22,7 +22,7 @@ from vsodpipe.datasets.synthetic_from_images import SourceImages, find_images, r
 from vsodpipe.io import derived
 from vsodpipe.io.files import remove, replace_atomically, write_bytes
 from vsodpipe.io.images import encode_jpeg, encode_png
-from vsodpipe.io.inventory import KEY, Inventory, index_files
+from vsodpipe.io.inventory import KEY, FileInventory, index_files
 from vsodpipe.io.set_aside import FileKeeper
 from vsodpipe.runtime import cluster, locks
 from vsodpipe.runtime.progress import Reporter
@@ -171,6 +171,6 @@ def _write_video(folder: Path, render: Callable[[int], Clip], number: int) -> No
             (partial_folder / "RGB" / f"{t:05d}.jpg").write_bytes(encode_jpeg(frame))
         (partial_folder / "GT" / "00001.png").write_bytes(encode_png(mask.astype(np.uint8) * 255))
         # As the masks of an import have it, so that painted masks can be told from this one.
-        written = Inventory.take(index_files(partial_folder / "GT")).dump()
+        written = FileInventory.take(index_files(partial_folder / "GT")).dump()
         record = derived.Record("vsodpipe synthetic", {}, {}, {KEY: written})
         (partial_folder / "GT" / record_files.CONVERTED_MASKS).write_bytes(record.dump())

@@ -86,7 +86,7 @@ def describe_old_result(
     record = None
     with suppress(DataError):
         record = read_record(record_file)
-    written = inventory.Inventory.parse(record.made) if record else None
+    written = inventory.FileInventory.parse(record.made) if record else None
     if written is None:
         return OldResult(is_doubtful=lambda name: os.path.splitext(name)[1] in suffixes)
     return OldResult(inventory=written, keeps_edit=lambda file: keeps_edits and is_undamaged(file))
@@ -101,7 +101,7 @@ def publish_result(
 ) -> None:
     """Give `draft` the `record` with its inventory, and let it replace the folder of `note`."""
     files = inventory.index_files(draft, note.name)
-    record.made[inventory.KEY] = inventory.Inventory.take(files).dump()
+    record.made[inventory.KEY] = inventory.FileInventory.take(files).dump()
     (draft / note.name).write_bytes(record.dump())
     replace_folder(draft, note.parent, note.name, describe_old, keeper)
 

@@ -20,7 +20,7 @@ from vsodpipe import record_files
 from vsodpipe.errors import DataError
 from vsodpipe.io import images, sync
 from vsodpipe.io.files import read_link, remove, remove_atomically, replace_file
-from vsodpipe.io.inventory import Inventory, digest_files, index_files
+from vsodpipe.io.inventory import FileInventory, digest_files, index_files
 from vsodpipe.io.links import share_file
 from vsodpipe.io.set_aside import FileKeeper, Reason, create_aside_folder
 
@@ -32,7 +32,7 @@ Files = Mapping[str, Path]
 class OldResult:
     """What is known about the files of a result that is about to be replaced."""
 
-    inventory: Inventory = field(default_factory=Inventory)
+    inventory: FileInventory = field(default_factory=FileInventory)
     is_doubtful: Callable[[str], bool] = lambda _: False
     """Returns whether a file that the inventory lacks may be part of the result all the same."""
     is_only_copy: Callable[[str], bool] = lambda _: False

@@ -1,4 +1,4 @@
-"""Finding the `shot_ends.Status` of the flow of each frame, in a store or in files.
+"""Finding the `shot_ends.FlowStatus` of the flow of each frame, in a store or in files.
 
 For a whole video, it follows from the metadata of the flow and from the cuts. A selection of frames
 ends its shots where the flow does not end, so its status is that of the whole video: a view asks
@@ -20,7 +20,7 @@ from vsodpipe.datasets.naming import frame_names
 from vsodpipe.errors import DataError, RefusedError, UsageError
 from vsodpipe.flows import Flow, shot_ends
 from vsodpipe.flows.records.record import CUTS, FlowAtCuts, is_given
-from vsodpipe.flows.shot_ends import FlowRule, Status, Statuses, VideoFlow
+from vsodpipe.flows.shot_ends import ClassifiedFlow, FlowRule, FlowStatus, Statuses
 from vsodpipe.io.text import LIST_SUFFIXES
 from vsodpipe.manifest import inheritance
 from vsodpipe.manifest.schema import Video
@@ -39,9 +39,9 @@ class StoredFlow:
     def __init__(self, store: Store) -> None:
         self._store = store
         self._whole = store.whole if isinstance(store, StoreView) else store
-        self._videos: dict[tuple[int, str, bool], VideoFlow] = {}
+        self._videos: dict[tuple[int, str, bool], ClassifiedFlow] = {}
 
-    def classify_video(self, video: int, key: str, *, of_vectors: bool) -> VideoFlow:
+    def classify_video(self, video: int, key: str, *, of_vectors: bool) -> ClassifiedFlow:
         """Return the status of `key`, flow or flow_backward, as vectors or else as flow images."""
         if (video, key, of_vectors) not in self._videos:
             self._videos[video, key, of_vectors] = self._classify_video(video, key, of_vectors)
@@ -61,7 +61,7 @@ class StoredFlow:
         origin = (attributes.get("packed_from") or {}).get("made", {}).get(ORIGIN, "")
         return any(step.where for step in selections) or origin.endswith(LIST_SUFFIXES)
 
-    def _classify_video(self, video: int, key: str, of_vectors: bool) -> VideoFlow:
+    def _classify_video(self, video: int, key: str, of_vectors: bool) -> ClassifiedFlow:
         store = self._store
         whole = self._whole
         image_record = whole.attributes["flow"]
@@ -93,12 +93,12 @@ class StoredFlow:
 
             _find_reversed_end(statuses, key, whole.cuts(number), read_field)
         if rule.tail == "none" and of_vectors:
-            statuses[~whole.has(key)[rows]] = Status.UNUSABLE
+            statuses[~whole.has(key)[rows]] = FlowStatus.UNUSABLE
         if positions is not None:
             own_cuts = set(whole.cuts(number))  # which may be the gaps of a copied selection
             new_cuts = [cut for cut in store.cuts(video) if positions[cut] not in own_cuts]
             statuses = _select_frames(rule, statuses, positions, new_cuts)
-        return VideoFlow(statuses, rule.stride, store.cuts(video))
+        return ClassifiedFlow(statuses, rule.stride, store.cuts(video))
 
 
 def needs_table(dataset: Dataset) -> bool:
@@ -106,7 +106,7 @@ def needs_table(dataset: Dataset) -> bool:
     return _may_be_partial(dataset) or _has_vector_files(dataset.split.flow)
 
 
-def classify_files(dataset: Dataset, video: Video, key: str, *, of_vectors: bool) -> VideoFlow:
+def classify_files(dataset: Dataset, video: Video, key: str, *, of_vectors: bool) -> ClassifiedFlow:
     """Return the status of the flow files of a video: its vectors, or else its flow images."""
     record = dataset.vector_folders.record if of_vectors else dataset.split.flow
     names = video.list_names()
@@ -144,7 +144,7 @@ def classify_files(dataset: Dataset, video: Video, key: str, *, of_vectors: bool
         _find_reversed_end(
             statuses, key, cuts, lambda frame: dataset.vector_folders.read_flow(video, names[frame])
         )
-    return VideoFlow(statuses, rule.stride, cuts)
+    return ClassifiedFlow(statuses, rule.stride, cuts)
 
 
 def _find_reversed_end(
@@ -152,10 +152,10 @@ def _find_reversed_end(
 ) -> None:
     """Mark the end of supplied flow that has no recorded status, if it leads back."""
     frames = shot_ends.list_end_frames(key, len(statuses), cuts)
-    if len(frames) == 2 and statuses[frames[0]] == Status.FILLED:
+    if len(frames) == 2 and statuses[frames[0]] == FlowStatus.FILLED:
         with suppress(DataError):  # reading the sample reports it
-            if shot_ends.classify_supplied_end(*map(read_field, frames)) == Status.REVERSED:
-                statuses[frames[0]] = Status.REVERSED
+            if shot_ends.classify_supplied_end(*map(read_field, frames)) == FlowStatus.REVERSED:
+                statuses[frames[0]] = FlowStatus.REVERSED
 
 
 def _may_be_partial(dataset: Dataset) -> bool:

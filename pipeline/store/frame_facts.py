@@ -56,7 +56,7 @@ def encode_times(times: ArrayLike | None) -> bytes:
 
 
 def encode_statuses(statuses_by_key: Mapping[str, NDArray[Any]], length: int) -> bytes:
-    """Return `FrameFacts.flow_status` for the `shot_ends.Status` of flow and flow_backward."""
+    """Return `FrameFacts.flow_status` for the `shot_ends.FlowStatus` of flow and flow_backward."""
     table = np.zeros((length, len(VECTOR_ARRAYS)), np.uint8)
     for key, statuses in statuses_by_key.items():
         table[:, VECTOR_ARRAYS.index(key)] = statuses

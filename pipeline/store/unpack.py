@@ -164,5 +164,7 @@ def _write_flow_metadata(
         settings |= {"format": FLOW_FORMATS[form].description, "store": store.fingerprint}
         note = flow_record.make_derived_record(flow_record.add_fingerprint(settings))
         note.made.update(at_cuts.to_record_entry())
-        note.made[inventory.KEY] = inventory.Inventory.take(inventory.index_files(folder)).dump()
+        note.made[inventory.KEY] = inventory.FileInventory.take(
+            inventory.index_files(folder)
+        ).dump()
         (folder / record_files.FLOW).write_bytes(note.dump())

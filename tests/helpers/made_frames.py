@@ -5,7 +5,7 @@ from dataclasses import dataclass
 import numpy as np
 from numpy.typing import NDArray
 
-from vsodpipe.flows.shot_ends import FlowRule, VideoFlow
+from vsodpipe.flows.shot_ends import ClassifiedFlow, FlowRule
 from vsodpipe.stream.reading.readers import Reader
 
 
@@ -39,10 +39,10 @@ class Made(Reader):
     def size(self, video: int) -> tuple[int, int]:
         return self.shape
 
-    def classify_flow(self, video: int, key: str, flow: str) -> VideoFlow:
+    def classify_flow(self, video: int, key: str, flow: str) -> ClassifiedFlow:
         rule = FlowRule.from_record(None, key, stops_at_cuts=False)
         cuts = self.cuts(video)
-        return VideoFlow(rule.classify_frames(self.lengths[video], cuts), rule.stride, cuts)
+        return ClassifiedFlow(rule.classify_frames(self.lengths[video], cuts), rule.stride, cuts)
 
     def read(self, video: int, frame: int, key: str, *, soft: bool = False) -> NDArray[np.uint8]:
         rng = np.random.default_rng([video, frame, len(key)])

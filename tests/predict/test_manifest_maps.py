@@ -71,7 +71,7 @@ def blacken_maps(folder):
         file.write_bytes(images.encode_png(np.zeros((16, 24), np.uint8)))
     for file in folder.glob("maps/*/*/maps.json"):  # or the maps would stay, as edits of the user
         record = json.loads(file.read_text())
-        written = inventory.Inventory.take(inventory.index_files(file.parent, file.name))
+        written = inventory.FileInventory.take(inventory.index_files(file.parent, file.name))
         record["made"][inventory.KEY] = written.dump()
         file.write_text(json.dumps(record))
 

@@ -23,7 +23,7 @@ from vsodpipe.io import derived, replacement
 from vsodpipe.io.files import remove_atomically
 from vsodpipe.io.fingerprints import combine_digests, compute_digests
 from vsodpipe.io.images import VIDEO_SUFFIXES
-from vsodpipe.io.inventory import KEY, Inventory, index_files
+from vsodpipe.io.inventory import KEY, FileInventory, index_files
 from vsodpipe.io.replacement import OldResult
 from vsodpipe.io.set_aside import FileKeeper, Reason
 from vsodpipe.runtime.progress import Reporter
@@ -173,8 +173,8 @@ class LabelFolders:
             # An edit stays where the sources are the same, even if they are read in another way.
             # Without an inventory, only a draft of the same reading shows what was written.
             same_names = (name for name, _ in record.inputs.items() & new_record.inputs.items())
-            written = Inventory.take({name: draft / name for name in same_names})
-            old = replace(old, inventory=Inventory(old.inventory.marks | written.marks))
+            written = FileInventory.take({name: draft / name for name in same_names})
+            old = replace(old, inventory=FileInventory(old.inventory.marks | written.marks))
         superseded = new_record.inputs if new_record else {}
 
         def is_only_copy(name: str) -> bool:
@@ -203,7 +203,7 @@ def open_labels(
 def describe_labels(folder: Path) -> OldResult:
     """Return which files of a folder of labels an import has written."""
     record = _read_record(folder)
-    if record and (written := Inventory.parse(record.made)):
+    if record and (written := FileInventory.parse(record.made)):
         return OldResult(inventory=written)
     is_map = folders.guess_kind(folder) not in (None, "gt") or folders.is_flow_name(folder.name)
     if record is None and not is_map:  # the user has made this folder
@@ -213,7 +213,9 @@ def describe_labels(folder: Path) -> OldResult:
     doubtful_names = set(record.inputs) if record else set()
     if not (record or links):
         doubtful_names = {file.name for file in folders.list_images(folder)}
-    return OldResult(inventory=Inventory.take(links, {}), is_doubtful=doubtful_names.__contains__)
+    return OldResult(
+        inventory=FileInventory.take(links, {}), is_doubtful=doubtful_names.__contains__
+    )
 
 
 def _read_record(folder: Path) -> derived.Record | None:

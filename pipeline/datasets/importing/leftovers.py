@@ -18,7 +18,7 @@ from vsodpipe.errors import DataError, counted
 from vsodpipe.io import derived, replacement
 from vsodpipe.io.files import read_bytes, remove, remove_atomically, write_bytes
 from vsodpipe.io.fingerprints import compute_digests
-from vsodpipe.io.inventory import Inventory, index_files
+from vsodpipe.io.inventory import FileInventory, index_files
 from vsodpipe.io.replacement import OldResult
 from vsodpipe.io.set_aside import FileKeeper, Reason
 
@@ -172,4 +172,4 @@ def describe_frames(folder: Path) -> OldResult:
     images = {file.name: file for file in folders.list_images(folder)}
     copies = {name: file for name, file in images.items() if not file.is_symlink()}
     digests = dict(zip(copies, compute_digests(copies.values()), strict=True))
-    return OldResult(inventory=Inventory.take(images, digests))
+    return OldResult(inventory=FileInventory.take(images, digests))

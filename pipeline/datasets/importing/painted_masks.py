@@ -14,7 +14,7 @@ from vsodpipe.datasets.masks.mask_values import compute_stats
 from vsodpipe.errors import DataError, counted
 from vsodpipe.io import derived, images
 from vsodpipe.io.fingerprints import compute_digests
-from vsodpipe.io.inventory import Inventory
+from vsodpipe.io.inventory import FileInventory
 
 MAX_CHECKED_MASKS = 256
 """Painted masks that are read; of more, an even sample."""
@@ -66,7 +66,7 @@ def _list_painted(masks: Sequence[str]) -> Iterator[str]:
         record = None
         with suppress(DataError):
             record = derived.read_record(Path(folder, record_files.CONVERTED_MASKS))
-        written = Inventory.parse(record.made) if record else Inventory()
+        written = FileInventory.parse(record.made) if record else FileInventory()
         for file, digest in zip(files, digests, strict=False):
             name = os.path.basename(file)
             if record and written is None:  # of an earlier release

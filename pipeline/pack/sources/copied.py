@@ -19,7 +19,7 @@ from vsodpipe.errors import DataError
 from vsodpipe.flows import Image
 from vsodpipe.flows.files import STEPS
 from vsodpipe.flows.records.record import FlowAtCuts
-from vsodpipe.flows.shot_ends import VideoFlow
+from vsodpipe.flows.shot_ends import ClassifiedFlow
 from vsodpipe.manifest.schema import Video
 from vsodpipe.pack.source import BadVideo, Listing, Provenance, SourceSample
 from vsodpipe.pack.sources.dataset.file_source import FileSource, FileVideo, is_colored_first
@@ -126,7 +126,7 @@ class CopiedSource(FileSource):
         is_selection = self.listed.split.is_filtered or self._stored_flow.may_be_partial
         return is_selection or bool(self._store.attributes["has_flow_status"])
 
-    def _classify_flow(self, video: Video, key: str) -> VideoFlow:
+    def _classify_flow(self, video: Video, key: str) -> ClassifiedFlow:
         number = self._view.video_numbers[video.name]
         return self._stored_flow.classify_video(number, key, of_vectors=self.settings.has_vectors)
 

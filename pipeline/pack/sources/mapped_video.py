@@ -24,7 +24,7 @@ class VideoMap:
     files: Sequence[str | None] = field(default=(), compare=False)
     """The file of each frame. Empty if the map can only be copied from the store."""
     end_status: int = 0
-    """The `shot_ends.Status` of flow whose end has a file of its own; else 0."""
+    """The `shot_ends.FlowStatus` of flow whose end has a file of its own; else 0."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -9,7 +9,7 @@ from numpy.typing import NDArray
 
 from vsodpipe.arrays import VECTOR_ARRAYS
 from vsodpipe.flows.records.record import FlowAtCuts, is_given
-from vsodpipe.flows.shot_ends import VideoFlow
+from vsodpipe.flows.shot_ends import ClassifiedFlow
 from vsodpipe.manifest.schema import Split
 from vsodpipe.models.recipe import Data
 from vsodpipe.resolve.dataset import Dataset
@@ -81,7 +81,7 @@ class StoredVectors(VectorReader):
         """See `Reader`."""
         return self._clips.load_clip(video, frames, keys, flow, soft=soft)
 
-    def classify_flow(self, video: int, key: str, flow: str) -> VideoFlow:
+    def classify_flow(self, video: int, key: str, flow: str) -> ClassifiedFlow:
         """See `Reader`."""
         return self._clips.classify_flow(video, key, flow)
 

@@ -22,7 +22,7 @@ from vsodpipe import arrays
 from vsodpipe.arrays import Array
 from vsodpipe.errors import DataError, UsageError
 from vsodpipe.flows.records.record import FlowAtCuts
-from vsodpipe.flows.shot_ends import VideoFlow
+from vsodpipe.flows.shot_ends import ClassifiedFlow
 from vsodpipe.manifest import maps
 from vsodpipe.manifest.schema import Split
 from vsodpipe.models.recipe import FLOW_KEYS, Data
@@ -171,7 +171,7 @@ class Reader(ClipReader, Protocol):
         """Return whether its flow crosses cuts, and which videos have any."""
         return FlowAtCuts()
 
-    def classify_flow(self, video: int, key: str, flow: str) -> VideoFlow:
+    def classify_flow(self, video: int, key: str, flow: str) -> ClassifiedFlow:
         """Return what is stored as `key`, flow or flow_backward, for each frame of a video."""
 
     def flag_measured(self, clip: Clip, key: str, flow: str) -> NDArray[np.bool_]:
@@ -360,7 +360,7 @@ class FileReader(Reader):
     def __init__(self, dataset: Dataset) -> None:
         self._origin = dataset
         self.split = dataset.split
-        self._flows: dict[tuple[int, str, str], VideoFlow] = {}
+        self._flows: dict[tuple[int, str, str], ClassifiedFlow] = {}
         self._times: dict[int, NDArray[np.float64]] = {}
 
     @property
@@ -435,7 +435,7 @@ class FileReader(Reader):
             return flow_at_cuts.read_from_files(self.origin, self.split.flow)
         return flow_at_cuts.read_from_store(self.origin.store).select_videos(self.videos)
 
-    def classify_flow(self, video: int, key: str, flow: str) -> VideoFlow:
+    def classify_flow(self, video: int, key: str, flow: str) -> ClassifiedFlow:
         of_vectors = flow == "vectors"
         if self.origin.is_stored:
             return self._stored_flow.classify_video(video, key, of_vectors=of_vectors)

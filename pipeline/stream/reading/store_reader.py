@@ -21,7 +21,7 @@ from vsodpipe.datasets.masks.mask_decoding import MaskEncoding
 from vsodpipe.errors import DataError, RemoteError, UsageError
 from vsodpipe.flows.files import STEPS
 from vsodpipe.flows.records.record import FlowAtCuts
-from vsodpipe.flows.shot_ends import VideoFlow
+from vsodpipe.flows.shot_ends import ClassifiedFlow
 from vsodpipe.io import images
 from vsodpipe.manifest.schema import Split
 from vsodpipe.models.recipe import FLOW_KEYS, Data
@@ -133,7 +133,7 @@ class StoreReader(Reader):
     def read_flow_at_cuts(self) -> FlowAtCuts:
         return flow_at_cuts.read_from_store(self._whole_store).select_videos(self.videos)
 
-    def classify_flow(self, video: int, key: str, flow: str) -> VideoFlow:
+    def classify_flow(self, video: int, key: str, flow: str) -> ClassifiedFlow:
         return self._flow.classify_video(video, key, of_vectors=flow == "vectors")
 
     def read_times(self, video: int) -> NDArray[np.float64]:

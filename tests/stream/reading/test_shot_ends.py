@@ -13,7 +13,7 @@ from helpers.videos import render_shot
 from vsodpipe import models
 from vsodpipe.errors import UsageError
 from vsodpipe.flows import shots
-from vsodpipe.flows.shot_ends import Status, classify_supplied_end
+from vsodpipe.flows.shot_ends import FlowStatus, classify_supplied_end
 from vsodpipe.models import contract
 
 SIZE = (24, 32)
@@ -70,10 +70,10 @@ def test_a_small_fast_object_shows_reversed_flow():
     there, back = np.zeros((2, *SIZE, 2), np.float32)
     there[4:8, 2:6, 0] = 12
     back[4:8, 14:18, 0] = -12
-    assert classify_supplied_end(back, there) == Status.REVERSED
-    assert classify_supplied_end(-back, there) == Status.MEASURED
-    assert classify_supplied_end(0 * back, 0 * there) == Status.MEASURED
-    assert classify_supplied_end(0 * back) == Status.FILLED
+    assert classify_supplied_end(back, there) == FlowStatus.REVERSED
+    assert classify_supplied_end(-back, there) == FlowStatus.MEASURED
+    assert classify_supplied_end(0 * back, 0 * there) == FlowStatus.MEASURED
+    assert classify_supplied_end(0 * back) == FlowStatus.FILLED
 
 
 def test_padding_and_repeated_frames_are_not_measured():

@@ -21,7 +21,7 @@ from vsodpipe.datasets import array_files, given_flow
 from vsodpipe.datasets.masks.mask_options import MaskReading
 from vsodpipe.errors import DataError
 from vsodpipe.flows.records.record import FlowAtCuts
-from vsodpipe.flows.shot_ends import FlowRule, Status, VideoFlow
+from vsodpipe.flows.shot_ends import ClassifiedFlow, FlowRule, FlowStatus
 from vsodpipe.io import derived
 from vsodpipe.io.derived import Record
 from vsodpipe.io.fingerprints import compute_fingerprints
@@ -164,7 +164,7 @@ class FileSource:
     def _needs_status(self) -> bool:
         return flow_status.needs_table(self.listed)
 
-    def _classify_flow(self, video: Video, key: str) -> VideoFlow:
+    def _classify_flow(self, video: Video, key: str) -> ClassifiedFlow:
         return flow_status.classify_files(self.listed, video, key, of_vectors=bool(self._vectors))
 
     @property
@@ -237,7 +237,7 @@ class FileSource:
             if vectors.record.get("tail") == "none":  # then the last frames have no flow
                 rule = FlowRule.from_record(vectors.record, "flow", stops_at_cuts=False)
                 statuses = rule.classify_frames(len(video.frames), cuts=())[start:stop]
-                for position in np.flatnonzero(statuses != Status.MEASURED):
+                for position in np.flatnonzero(statuses != FlowStatus.MEASURED):
                     files["flow"][position] = None
         return {array: urls for array, urls in files.items() if any(urls)}
 

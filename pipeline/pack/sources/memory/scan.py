@@ -9,7 +9,7 @@ from collections import deque
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from itertools import chain, islice
-from typing import Any, Protocol
+from typing import Any, NamedTuple, Protocol
 
 import numpy as np
 from numpy.typing import NDArray
@@ -186,29 +186,10 @@ def scan_video(
     """
     image_column = columns["img"]
     stride = settings.require_stride()
-    if image_column.is_read_once:
-        all_frames: Iterator[Image] = islice(image_column.drain_frames(None), MAX_VIDEO_FRAMES + 1)
-        first = list(islice(all_frames, 1))
-        _check_length(image_column, len(first))
-        length, size = 0, (first[0].shape[0], first[0].shape[1])
-        images.check_pixels(image_column.describe(0), *size)
-        all_frames = chain(first, all_frames)
-    else:
-        length, size = measure_video(image_column)
-        all_frames = image_column.read_frames(range(min(length, max_frames * stride)), size)
-
-    # Cuts are found among all frames: with a stride, every change would look like a cut.
-    changes: list[Change] = []
-    checksums: list[int] = []
-    stored_frames = islice(shots.record_changes(all_frames, changes), 0, None, stride)
-    frames = _record_checksums(stored_frames, checksums)
-    if sink is not None:
-        sink.take_images(frames, size, changes, stride)
-    deque(frames, maxlen=0)
-    numbers = range(0, len(changes) + 1, stride)
-    _check_length(image_column, length := length or numbers.stop)
-    scanned_columns = {"img": ScannedColumn(image_column, np.array(checksums, np.int64))}
-    cuts = shots.move_cuts(shots.find_cuts(changes), numbers)
+    scanned_images, size, length, numbers, cuts = _scan_images(
+        image_column, stride, max_frames, sink
+    )
+    scanned_columns = {"img": scanned_images}
 
     others = {name: column for name, column in columns.items() if name != "img"}
     counts = []
@@ -218,6 +199,7 @@ def scan_video(
     for name in sorted(others, key=lambda name: name == "object_ids"):  # which may stand in for gt
         column = others[name]
         given_numbers: Sequence[int] = range(length)
+        frames: Iterator[Any]
         if column.is_read_once:
             frames = islice(_drain_column(column, length, size, complete_keys), 0, None, stride)
         else:
@@ -232,7 +214,7 @@ def scan_video(
         if column.array.is_vectors:
             end_frames = dict.fromkeys(shot_ends.list_end_frames(name, len(numbers), cuts))
             frames = _record_frames(frames, end_frames)
-        checksums = []
+        checksums: list[int] = []
         frames = _record_checksums(frames, checksums)
         if sink is not None and any(number in numbers for number in given_numbers):
             sources = assign_columns([*scanned_columns, name], settings)
@@ -269,6 +251,46 @@ def scan_video(
         may_have_void=any(void_ids),
         has_lost_contrast=bool(image_column.flat_frames),
     )
+
+
+class _ImageScan(NamedTuple):
+    column: ScannedColumn
+    size: Size
+    length: int
+    """The frames of the video, including those that are not stored."""
+    numbers: range
+    """The numbers of the stored frames."""
+    cuts: tuple[int, ...]
+
+
+def _scan_images(
+    image_column: Column, stride: int, max_frames: int, sink: FrameSink | None
+) -> _ImageScan:
+    """Read the images of a video, which decide the length and the size of its other columns."""
+    if image_column.is_read_once:
+        all_frames: Iterator[Image] = islice(image_column.drain_frames(None), MAX_VIDEO_FRAMES + 1)
+        first = list(islice(all_frames, 1))
+        _check_length(image_column, len(first))
+        length, size = 0, (first[0].shape[0], first[0].shape[1])
+        images.check_pixels(image_column.describe(0), *size)
+        all_frames = chain(first, all_frames)
+    else:
+        length, size = measure_video(image_column)
+        all_frames = image_column.read_frames(range(min(length, max_frames * stride)), size)
+
+    # Cuts are found among all frames: with a stride, every change would look like a cut.
+    changes: list[Change] = []
+    checksums: list[int] = []
+    stored_frames = islice(shots.record_changes(all_frames, changes), 0, None, stride)
+    frames = _record_checksums(stored_frames, checksums)
+    if sink is not None:
+        sink.take_images(frames, size, changes, stride)
+    deque(frames, maxlen=0)
+    numbers = range(0, len(changes) + 1, stride)
+    _check_length(image_column, length := length or numbers.stop)
+    scanned = ScannedColumn(image_column, np.array(checksums, np.int64))
+    cuts = shots.move_cuts(shots.find_cuts(changes), numbers)
+    return _ImageScan(scanned, size, length, numbers, cuts)
 
 
 def complete_object_ids(videos: Sequence[MemoryVideo]) -> list[MemoryVideo]:
