@@ -10,6 +10,7 @@ from vsodpipe.datasets.catalogue import DatasetFolder, VideoFiles
 from vsodpipe.datasets.hints import flow_hints, manifest_commands, next_step
 from vsodpipe.datasets.lists.videos import is_list
 from vsodpipe.datasets.naming import folders, frame_names
+from vsodpipe.datasets.uneven_steps import note_uneven_steps
 from vsodpipe.errors import DataError, counted, few, shell
 from vsodpipe.flows import Engine
 from vsodpipe.flows.compute.compute_video import WrittenFlow
@@ -20,6 +21,7 @@ from vsodpipe.flows.records.record import FlowMetadata
 from vsodpipe.flows.still_frames import StillFrames
 from vsodpipe.flows.timing import advice, estimate
 from vsodpipe.io.files import is_read_only
+from vsodpipe.io.video.recording import read_exact_times
 from vsodpipe.runtime import cluster as clusters
 from vsodpipe.runtime.progress import Reporter, format_duration
 
@@ -160,6 +162,8 @@ def warn_of_given_flow(videos: Sequence[VideoFiles], reporter: Reporter) -> None
 def warn_of_gaps(videos: Sequence[VideoFiles], reporter: Reporter) -> None:
     if warning := describe_gaps({v.name: [frame.name for frame in v.frames] for v in videos}):
         reporter.warn(f"{warning} Restore the frames, or split the videos.")
+    # For decoded frames, `import` gives this note.
+    note_uneven_steps(((v.name, read_exact_times(v.file)) for v in videos if v.file), reporter)
 
 
 def describe_gaps(frames_by_video: Mapping[str, Sequence[str]]) -> str:

@@ -21,12 +21,13 @@ def record_timestamps(
         yield image
 
 
-def write_times(folder: Path, file: Path, timestamps: Sequence[float], stride: int) -> None:
-    """Record the times of every `stride`-th frame in their `folder`; none without timestamps."""
+def write_times(folder: Path, file: Path, timestamps: Sequence[float], stride: int) -> list[float]:
+    """Record and return the times of every `stride`-th frame; none without timestamps."""
     numbers = range(0, len(timestamps), stride)
     seconds = measure_times(file, order_times(timestamps), numbers)
     times = {f"{number:05d}": time for number, time in zip(numbers, seconds, strict=False)}
     write_bytes(folder / record_files.INHERITED, json.dumps({"times": times}).encode(), b"\n")
+    return seconds
 
 
 def add_missing_times(folder: Path, file: Path, stride: int) -> None:

@@ -200,3 +200,10 @@ def read_dropped_frames(location: Location) -> int:
     if video.is_stack(location):
         return 0
     return count_dropped_frames(_read_packets(location, is_checked=False).stamps)
+
+
+def read_exact_times(location: Location) -> NDArray[np.float64]:
+    """Return the seconds of the frames of a video file; none if only decoding could tell them."""
+    if video.is_stack(location) or not (packets := _read_packets(location)).is_exact:
+        return np.empty(0)
+    return np.multiply(packets.stamps, packets.time_base, dtype=np.float64)

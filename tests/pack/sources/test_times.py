@@ -206,6 +206,22 @@ def test_a_note_names_a_stride_for_uneven_steps(run, rate, is_uneven):
         assert "uneven" not in run(*words, "--stride", 3, "--force")
 
 
+@pytest.mark.parametrize("words", [("import", "--own", "lab"), ("flow", "--engine", "dis")])
+def test_dropped_frames_get_the_note_once(run, words):
+    write_recording()
+    write_file("clips/even.mkv", FRAMES[:4], 30)
+    assert "note: walk: flow spans uneven steps, from 40 to 160 ms" in run(*words, "clips")
+    assert "uneven" not in run(*words, "clips")
+
+
+@pytest.mark.parametrize("convert", [list, iter])
+def test_given_times_get_the_note_with_an_engine(vsodpipe, capsys, convert):
+    for engine in None, "dis":
+        video = {"img": convert(FRAMES[:4]), "time": TIMES[:4]}
+        vp.write_store(f"{engine}.zarr", {"v": video}, size=16, engine=engine)
+        assert ("uneven steps, from 40 to 120 ms" in capsys.readouterr().err) == bool(engine)
+
+
 @pytest.mark.parametrize("convert", [list, iter, lambda times: torch.tensor(times, dtype=float)])
 def test_given_times_keep_their_clock_and_can_be_corrected(vsodpipe, convert):
     write({})

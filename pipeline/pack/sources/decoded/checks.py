@@ -17,11 +17,11 @@ import numpy as np
 from vsodpipe.arrays import get_file_array
 from vsodpipe.datasets.discovery import locations, matching
 from vsodpipe.datasets.discovery.found import FoundVideo
-from vsodpipe.datasets.frame_selection import TIMESTAMP_TOLERANCE
 from vsodpipe.datasets.left_out import ArrayCount
 from vsodpipe.datasets.masks import mask_survey, objects
 from vsodpipe.datasets.masks.mask_decoding import MaskEncoding
 from vsodpipe.datasets.masks.mask_options import describe_mixed_readings
+from vsodpipe.datasets.uneven_steps import VARYING_RATE, has_uneven_steps, note_uneven_steps
 from vsodpipe.errors import DataError, UsageError, counted, few, shell
 from vsodpipe.flows import review as flow_review
 from vsodpipe.pack.sources.decoded.recordings import has_unchanged_source
@@ -32,8 +32,6 @@ from vsodpipe.runtime.progress import Reporter
 
 MAX_NOTES = 10
 """Notes on the matching of masks that are shown."""
-UNEVEN_STEPS = 0.1
-"""Share by which the longest step between frames exceeds the shortest before a note says so."""
 _SPLIT = re.compile(
     r"(?i)(?:.*[_-])?(train|val|test)(?:ing|id|idation)?(?:[_-]?(?:set|videos|\d+))?"
 )
@@ -236,30 +234,22 @@ def report_uneven_steps(
 ) -> None:
     """Say if the flow of new frames spans different times, so that steady motion pulses."""
     stored = {(video.frames.content, video.frames.numbers) for video in stored_videos}
-    steps_by_video = {}
-    for video in videos:
-        if (video.frames.content, video.frames.numbers) not in stored:
-            steps = np.diff(video.frames.list_times())
-            if len(steps) and np.ptp(steps) > UNEVEN_STEPS * steps.min() + 2 * TIMESTAMP_TOLERANCE:
-                steps_by_video[video.name] = video, steps
-    if not steps_by_video:
+    new_videos = (v for v in videos if (v.frames.content, v.frames.numbers) not in stored)
+    uneven = [video for video in new_videos if has_uneven_steps(video.frames.list_times())]
+    if not uneven:
         return
-    video, steps = next(iter(steps_by_video.values()))
-    cause = "Frames were dropped, or the frame rate varies."
+    video = uneven[0]
+    cause = VARYING_RATE
     strides = np.diff(video.frames.list_numbers())
     if settings.fps and np.ptp(strides):
         stride = int(strides.mean() + 0.5)
-        rate = strides.sum() / steps.sum() / stride
+        rate = strides.sum() / np.ptp(video.frames.list_times()) / stride
         remedy = (
             f"For steps of equally many frames, at {rate:.3g} fps, use --stride {stride} --force "
             f"in place of --fps {settings.fps:g}."
         )
         cause = f"{cause} {remedy}" if video.frames.dropped else remedy
-    reporter.say(
-        f"note: {few(list(steps_by_video))}: the flow spans uneven steps, from "
-        f"{1000 * steps.min():.0f} to {1000 * steps.max():.0f} ms, so steady motion pulses. "
-        f"{cause} The key time turns flow into speed."
-    )
+    note_uneven_steps(((v.name, v.frames.list_times()) for v in uneven), reporter, cause)
 
 
 def _warn_of_splits(videos: Sequence[ScannedVideo], reporter: Reporter) -> None:

@@ -11,9 +11,12 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 
+import numpy as np
+
 from vsodpipe.arrays import get_array, sort_names
 from vsodpipe.datasets import given_flow
 from vsodpipe.datasets.left_out import report_losses
+from vsodpipe.datasets.uneven_steps import note_uneven_steps
 from vsodpipe.errors import DataError, UsageError, few
 from vsodpipe.flows import Engine
 from vsodpipe.io import derived
@@ -201,7 +204,10 @@ class MemorySource:
         )
 
     def report_videos(self, videos: Sequence[MemoryVideo], reporter: Reporter) -> None:
-        """Warn of what a stride has left out, of lost contrast, and of an ID that may mean void."""
+        """Tell of uneven steps, labels that a stride skips, lost contrast and a possible void."""
+        if self.settings.engine is not None:
+            given = (video for video in videos if video.columns or video.chunks)
+            note_uneven_steps(((v.name, np.frombuffer(v.facts.times)) for v in given), reporter)
         report_losses((count for video in videos for count in video.counts), reporter)
         if names := [video.name for video in videos if video.has_lost_contrast]:
             reporter.warn(describe_lost_contrast(names))
