@@ -58,7 +58,7 @@ class FlowEstimator:
 
     _has_warned_of_gradient = False
 
-    @name_keywords("flow", advises_command=True)
+    @name_keywords(advises_command=True)
     def __init__(
         self,
         engine: str | Function | flows.Engine = "raft_large",
@@ -97,7 +97,7 @@ class FlowEstimator:
             state["_weights_sha256"] = None  # there is no file that could change
         return state
 
-    @name_keywords("flow", advises_command=True)
+    @name_keywords(advises_command=True)
     def to(
         self,
         device: str | int | torch.device,

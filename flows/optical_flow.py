@@ -37,7 +37,7 @@ def _refuse_second_frames(function: Callable[P, T]) -> Callable[P, T]:
     return call_checked
 
 
-@name_keywords("flow", advises_command=True)
+@name_keywords(advises_command=True)
 @_refuse_second_frames
 def optical_flow(
     video: Video,

@@ -21,6 +21,7 @@ from vsodpipe.models import recipe
 from vsodpipe.models.provenance import TrainingProvenance, read_run_json
 from vsodpipe.runtime.devices import use_meta_device
 from vsodpipe.runtime.progress import escape_unprintable
+from vsodpipe.runtime.python_call import name_option, spell_options
 
 __all__ = ["load_published", "save_published"]
 
@@ -182,7 +183,8 @@ def read(path: Path, model: str | None, others: Sequence[str] = ()) -> Checkpoin
     if isinstance(trained, str) and trained not in models.names():
         raise WeightsError(
             f"{file}: was trained with your own network {trained[:100]}. Add its file with "
-            f"--network, such as {shell('--network', _find_network_file(content))}"
+            f"{name_option('network')}, such as "
+            f"{spell_options(network=_find_network_file(content))}"
         )
     state = None if is_native else plain_state(content)
     plain_checkpoint = None if state is None else _read_own_state_dict(file, state, model, others)
@@ -194,8 +196,8 @@ def read(path: Path, model: str | None, others: Sequence[str] = ()) -> Checkpoin
         if model is None and owner not in models.names():
             raise WeightsError(
                 f"{file}: {what(content)}, expected a checkpoint of vsodpipe train or published "
-                "weights. For your own network, add --network FILE.py. For details: "
-                f"{shell('vsodpipe', 'inspect', file)}"
+                f"weights. For your own network, add {spell_options(network='FILE.py')}. For "
+                f"details: {shell('vsodpipe', 'inspect', file)}"
             )
         model = owner if model is None or owner in others else model
     if is_native:

@@ -44,6 +44,7 @@ from vsodpipe.errors import UsageError, unknown
 from vsodpipe.models import data_hooks, outputs
 from vsodpipe.models.networks._losses import average_over_annotated, bce
 from vsodpipe.models.recipe import FLOW_FLAGS, FLOW_KEYS, Data, Stage
+from vsodpipe.runtime.python_call import spell_options
 
 if TYPE_CHECKING:
     from vsodpipe.models import Model, Sampling
@@ -384,7 +385,7 @@ def _make_options_class(network: type[nn.Module]) -> type[Any]:
         if argument.default is argument.empty:
             raise UsageError(
                 f"{network.__name__}.__init__: {argument.name} needs a default, such as "
-                f"{argument.name}=8. --set network.{argument.name}=16 changes it."
+                f"{argument.name}=8. {spell_options(set=f'network.{argument.name}=16')} changes it."
             )
         if _is_recipe_value(argument.default):
             kind = _infer_option_type(hints.get(argument.name), argument.default)

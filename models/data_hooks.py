@@ -11,6 +11,7 @@ from typing import Any, NamedTuple
 from vsodpipe import models
 from vsodpipe.errors import UsageError
 from vsodpipe.models.recipe import Stage
+from vsodpipe.runtime.python_call import spell_options
 
 ARGUMENTS = {"clip_sampler": ("anchor", "rng"), "sample_transform": ("sample",)}
 """The arguments of each hook."""
@@ -61,7 +62,7 @@ def _check_cached_data(name: str, stage: Stage) -> None:
     if stage.data.features:
         raise UsageError(
             f"{name}.sample_transform: cached features cannot follow it. To run the encoder in "
-            "every step instead: --set data.features=false."
+            f"every step instead: {spell_options(set='data.features=false')}."
         )
     if stage.relabel_from is not None:
         raise UsageError(

@@ -14,6 +14,7 @@ from torch import Tensor, nn
 
 from vsodpipe.errors import UsageError
 from vsodpipe.models.trained import weights_sha256
+from vsodpipe.runtime.python_call import spell_options
 
 
 def select_features(sample: Mapping[str, Any]) -> dict[str, Tensor]:
@@ -34,8 +35,9 @@ def require_encoder(network: nn.Module) -> nn.Module:
     encoder = find_encoder(network)
     if encoder is None:
         raise UsageError(
-            f"recipe key data.features: this {title} has no frozen encoder. Use --set "
-            'data.features=false, or name a submodule in its class: frozen_encoder = "backbone".'
+            f"recipe key data.features: this {title} has no frozen encoder. Use "
+            f"{spell_options(set='data.features=false')}, or name a submodule in its class: "
+            'frozen_encoder = "backbone".'
         )
     argument = inspect.signature(network.forward).parameters.get("features")
     if argument is None or argument.default is not None:

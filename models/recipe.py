@@ -23,6 +23,7 @@ from vsodpipe.models.recipe_toml import positive as positive
 from vsodpipe.models.recipe_toml import to_dict as to_dict
 from vsodpipe.models.recipe_toml import to_toml as to_toml
 from vsodpipe.models.recipe_toml import update as update
+from vsodpipe.runtime.python_call import spell_options
 
 FLOW_KEYS = arrays.VECTOR_ARRAYS
 """The keys of a sample with the flow to the next frame, and to the previous one."""
@@ -149,12 +150,12 @@ class Data:
         if self.features and (self.source == "files" or self.masks == "soft"):
             raise UsageError(
                 "recipe key features: needs a store and binary masks. To run the encoder in every "
-                "step instead: --set data.features=false."
+                f"step instead: {spell_options(set='data.features=false')}."
             )
         if self.features and "img" not in self.inputs:
             raise UsageError(
                 "recipe key features: they are those of img, which is not in data.inputs. Use "
-                "--set data.features=false."
+                f"{spell_options(set='data.features=false')}."
             )
         if self.uint8 and self.without_flow == "zero":
             raise UsageError("recipe key uint8: cannot be combined with without_flow=zero.")
@@ -334,7 +335,7 @@ class Stage:
         if self.data.features and (self.augment.crop or self.augment.rotate or self.scales != (1,)):
             raise UsageError(
                 "recipe key features: cached features cannot be cropped, rotated or scaled. To run "
-                "the encoder in every step instead: --set data.features=false."
+                f"the encoder in every step instead: {spell_options(set='data.features=false')}."
             )
         if self.init_from and not self.transfer:
             raise UsageError("recipe key init_from: needs transfer, to combine the weights.")

@@ -17,6 +17,7 @@ from dataclasses import MISSING, asdict, fields, is_dataclass, replace
 from typing import Any, Literal, TypeVar
 
 from vsodpipe.errors import UsageError, names_of, unknown
+from vsodpipe.runtime.python_call import name_option
 
 R = TypeVar("R")
 
@@ -68,7 +69,9 @@ def apply_assignments(recipe: R, assignments: Iterable[str]) -> R:
     for text in assignments:
         key, sep, raw = text.partition("=")
         if not sep:
-            raise UsageError(f"--set {text!r}: expected key=value, for example optim.lr=1e-4.")
+            raise UsageError(
+                f"{name_option('set')} {text!r}: expected key=value, for example optim.lr=1e-4."
+            )
         key = key.strip()
         change = _nest_change(recipe, key.split("."), _parse_value(raw.strip()), key)
         recipe = _apply_change(recipe, change, "")

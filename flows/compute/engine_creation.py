@@ -11,6 +11,7 @@ from vsodpipe.flows.compute.workers import EngineSpec
 from vsodpipe.flows.timing.advice import RAFT_ENGINES
 from vsodpipe.runtime import cluster as clusters
 from vsodpipe.runtime import own_code
+from vsodpipe.runtime.python_call import spell_options
 
 
 def create_engine(
@@ -49,7 +50,7 @@ def create_engine(
         if has_remote_workers and dry_run:
             say("note: the estimate is for the CPU of this machine, not for the cluster's workers")
     elif device not in ("auto", "cpu"):
-        raise UsageError(f"{name} runs on the CPU only. Leave out --device {device}.")
+        raise UsageError(f"{name} runs on the CPU only. Leave out {spell_options(device=device)}.")
     if dry_run and "untrained" in supported_options:
         local_settings["untrained"] = True  # do not download weights
     is_precision_remote = has_remote_workers and settings.get("precision") in ("tf32", "bf16")

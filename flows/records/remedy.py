@@ -10,6 +10,7 @@ from vsodpipe.datasets.lists.videos import is_list
 from vsodpipe.errors import DataError, shell
 from vsodpipe.io.remote import STORE_SCHEME
 from vsodpipe.runtime import hints
+from vsodpipe.runtime.python_call import spell_options
 
 
 def format_flow_remedy(
@@ -27,10 +28,10 @@ def format_flow_remedy(
         manifest: The manifest file to rewrite afterwards, if known.
     """
     if str(root).startswith(f"{STORE_SCHEME}://"):
-        engine = hints.suggest_options("flow") or ("--engine", "raft_large")
+        _, engine = hints.suggest_options("flow") or ("--engine", "raft_large")
         return (
-            f"It is a store: pack its videos again with {shell(*engine)}. If write_store has made "
-            "it, call that again with flow or an engine, and force=True."
+            f"It is a store: pack its videos again with {spell_options(engine=engine)}. If "
+            "write_store has made it, call that again with flow or an engine, and force=True."
         )
     default_root = data_root(None)
     # the root that has the files first, as the default one may have another dataset of this name

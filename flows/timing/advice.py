@@ -42,7 +42,7 @@ MAX_COST = 0.03
 TOLERANCE = 0.1
 """The value of `--tolerance` that is tried."""
 CPU_RAFT_ITERATIONS = 9
-"""Mean iterations of `hints.CPU_RAFT` on DAVIS_train. Random weights would not stop early."""
+"""Mean iterations of `propose_cpu_raft` on DAVIS_train. Random weights would not stop early."""
 CPU_ENGINE_COST = 0.1
 """Assumed time of DIS or of the small RAFT, as a fraction of the time of the job's engine."""
 EXPECTED_SETTINGS = 6
@@ -181,7 +181,7 @@ class _TrialRunner:
                 updates=CPU_RAFT_ITERATIONS,
                 max_side=hints.CPU_RAFT_SIDE,
             )
-            yield self._run_trial(hints.CPU_RAFT, create_small, CPU_ENGINE_COST)
+            yield self._run_trial(hints.propose_cpu_raft(), create_small, CPU_ENGINE_COST)
             yield self._run_trial("--engine dis", partial(flows.create, "dis"), CPU_ENGINE_COST)
         if proposal := propose_max_side(
             self.engine, self.work.pending_counts, self.work.stored_side

@@ -5,7 +5,7 @@ import json
 import re
 import textwrap
 from collections.abc import Callable, Iterable, Iterator, Mapping
-from contextlib import AbstractContextManager, contextmanager, nullcontext
+from contextlib import contextmanager, nullcontext
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
@@ -20,8 +20,7 @@ from vsodpipe.cli.result import Result
 from vsodpipe.errors import Interrupted, UsageError, VsodpipeError, unknown, unwritable
 from vsodpipe.runtime.global_state import hide_main_script, keep_global_state
 from vsodpipe.runtime.outcome import Outcome
-from vsodpipe.runtime.progress import Reporter
-from vsodpipe.runtime.python_call import translate_messages
+from vsodpipe.runtime.progress import Reporter, translator
 
 DOCSTRING_WIDTH = 96
 """Columns of a docstring, without its indentation."""
@@ -94,8 +93,18 @@ def call_job(command: str, job: Callable[[Reporter], Outcome], quiet: bool) -> A
         return _report_outcome(job(reporter), reporter)
 
 
-def _translate_messages(command: str) -> AbstractContextManager[None]:
-    return translate_messages(partial(python_calls.translate_message, command=command))
+@contextmanager
+def _translate_messages(command: str) -> Iterator[None]:
+    """Translate the error of the block for Python, and what its new reporters print."""
+    translate = partial(python_calls.translate_message, command=command)
+    token = translator.set(translate)
+    try:
+        yield
+    except VsodpipeError as error:
+        error.args = tuple(translate(arg) if isinstance(arg, str) else arg for arg in error.args)
+        raise
+    finally:
+        translator.reset(token)
 
 
 @contextmanager

@@ -1,8 +1,10 @@
-"""Messages for a Python program: command lines become calls, and options become keywords."""
+"""Messages of `vsodpipe.commands`: command lines become calls, and options become keywords.
+
+Add no rule for a message that comes out garbled. Reword that message.
+"""
 
 import re
 import shlex
-from collections.abc import Mapping
 from contextlib import suppress
 from itertools import groupby
 from typing import Any
@@ -29,42 +31,33 @@ _PROSE = frozenset(
 
 
 def translate_message(text: str, command: str) -> str:
-    """Return an error or advice of a `command` as a caller of its function needs it."""
+    """Return an error or advice of a `command` as a caller of its function needs it.
+
+    The options are those of `command`, or else of any other. Quotations stay as they are.
+    """
 
     def translate_command(match: re.Match[str]) -> str:
         return match[0] if _PROSE & set(match[0].split()) else translate_step(match[0])
-
-    text = re.sub(rf"(?<=: )vsodpipe{_COMMAND_LINE}", translate_command, text)
-    return translate_options(text, command)
-
-
-def translate_options(text: str, command: str, keywords: Mapping[str, str] | None = None) -> str:
-    """Return `text` with `force=True` for `--force`. Quotations and command lines stay as they are.
-
-    The options are those of `command`, or else of any other. With `keywords`, only the options in
-    this mapping are translated, to its values.
-    """
 
     def translate_part(match: re.Match[str]) -> str:
         if not match["options"]:
             return match[0]
         with suppress(KeyError, ValueError):  # no option of ours
-            return _format_keywords(match[0], text[match.end() :][:1], command, keywords)
+            return _format_keywords(match[0], text[match.end() :][:1], command)
         return match[0]
 
+    text = re.sub(rf"(?<=: )vsodpipe{_COMMAND_LINE}", translate_command, text)
     return _PARTS.sub(translate_part, text) if "--" in text else text
 
 
-def _format_keywords(
-    options: str, following: str, command: str, keywords: Mapping[str, str] | None
-) -> str:
+def _format_keywords(options: str, following: str, command: str) -> str:
     """Translate consecutive options, each with the word after it, which may be its value."""
     pairs = re.findall(rf"--([a-z-]+)(?: (?!--)({_WORD}))?", options)
     text, last_name = "", None
     values: list[Any] = []
     for number, (flag, word) in enumerate(pairs, 1):
         parameter = _find_parameter(flag.replace("-", "_"), command)
-        name = to_identifier(flag) if keywords is None else keywords[to_identifier(flag)]
+        name = to_identifier(flag)
         is_cut_off = number < len(pairs) or following != " "
         is_value = word and word not in _PROSE and (is_cut_off or _is_value(parameter, word))
         text += ", " if last_name else " " * bool(text)

@@ -35,6 +35,7 @@ from vsodpipe.errors import DataError
 from vsodpipe.io import images, numpy_files
 from vsodpipe.io.files import read_bytes
 from vsodpipe.io.fingerprints import read_time_stamp
+from vsodpipe.runtime.python_call import spell_options
 
 log = logging.getLogger(__name__)
 
@@ -115,7 +116,9 @@ def needs_scaling(array: Array, path: str | Path, data: bytes | None = None) -> 
 def _make_role_error(array: Array, path: str | Path, problem: str) -> DataError:
     remedy = "Save all its files alike"
     if array.is_own and array.role.name != "float":
-        remedy += f", or give it another role, as in --map {array.key}:float=FOLDER"
+        remedy += (
+            f", or give it another role, as in {spell_options(map=f'{array.key}:float=FOLDER')}"
+        )
     return DataError(
         f"{path}: does not fit the role {array.role.name} of {array.key}: {problem}. {remedy}."
     )
@@ -192,7 +195,7 @@ def warn_of_lost_precision(array: Array, files: Iterable[Path]) -> None:
             log.warning(
                 f"{array.key} has 8 bits, so each folder is scaled: in {file.parent}, {low:g} is "
                 f"black and {high:g} is white. To keep the values, give the map another name, as "
-                f"in --map raw_{array.key}=FOLDER."
+                f"in {spell_options(map=f'raw_{array.key}=FOLDER')}."
             )
 
 

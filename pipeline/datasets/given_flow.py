@@ -10,6 +10,7 @@ from typing import Any, TypeVar
 
 from vsodpipe.errors import DataError, UsageError
 from vsodpipe.io.files import make_read_error
+from vsodpipe.runtime.python_call import name_option
 
 T = TypeVar("T")
 
@@ -87,7 +88,7 @@ def complete_files(key: str, video: str, names: Sequence[str], files: Mapping[st
         end = names[0] if key == "flow_backward" else names[-1]
         if files and end in missing and len(missing) > 1:  # which needs no file
             missing.remove(end)
-        remedy = "Add its files, or leave the video out with --remove."
+        remedy = f"Add its files, or leave the video out with {name_option('remove')}."
         if files:
             remedy = (
                 "Add their files, or correct the numbers by a pattern: {frame} is the frame at "

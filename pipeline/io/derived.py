@@ -36,6 +36,7 @@ from vsodpipe.io.files import (
 from vsodpipe.io.precision import are_equivalent
 from vsodpipe.io.replacement import OldResult, is_undamaged, recover_folder, replace_folder
 from vsodpipe.io.set_aside import FileKeeper
+from vsodpipe.runtime.python_call import spell_options
 
 
 class OtherInputsError(DataError):
@@ -258,14 +259,14 @@ def can_reuse_record(
             return False
         changes = few([describe_change(key, found.settings, settings) for key in settings_changed])
         raise DataError(
-            f"{folder}: was made with other settings: {changes}. "
-            "Use --force to replace it, or choose another folder."
+            f"{folder}: was made with other settings: {changes}. Use {spell_options(force=True)} "
+            "to replace it, or choose another folder."
         )
     if changed := list_changed_keys(found.inputs, inputs):
         if chosen and not force and 2 * len(changed) > len({**found.inputs, **inputs}):
             raise OtherInputsError(
-                f"{folder}: holds results for other inputs. "
-                "Choose another folder, or use --force to replace them."
+                f"{folder}: holds results for other inputs. Choose another folder, or use "
+                f"{spell_options(force=True)} to replace them."
             )
         say(f"{folder}: recreating it, because the input has changed: {few(changed)}.")
         return False

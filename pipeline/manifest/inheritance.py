@@ -32,6 +32,7 @@ from vsodpipe.io.files import read_json
 from vsodpipe.io.validation import valid
 from vsodpipe.manifest.extent import Extent, Span, measure_span
 from vsodpipe.manifest.schema import Name, Selection, Split, Text, Video
+from vsodpipe.runtime.python_call import spell_options
 
 ATTRIBUTE = "part"
 """The attribute of a store that holds only a part of a dataset."""
@@ -90,7 +91,7 @@ def make_stored_part(split: Split) -> StoredPart:
 
 def read_part(attributes: Mapping[str, Any], url: str) -> StoredPart:
     """Return which part of a dataset the store at `url` holds. Raises DataError."""
-    with valid(f"{url}: corrupt store", "Pack it again with --force."):
+    with valid(f"{url}: corrupt store", f"Pack it again with {spell_options(force=True)}."):
         return StoredPart.model_validate(attributes.get(ATTRIBUTE) or {})
 
 

@@ -9,6 +9,7 @@ from vsodpipe.arrays import Array
 from vsodpipe.datasets.masks import objects
 from vsodpipe.datasets.masks.mask_decoding import MaskEncoding
 from vsodpipe.manifest.schema import Frame, Split
+from vsodpipe.runtime.python_call import spell_options
 
 
 def list_maps(split: Split, encoding: MaskEncoding) -> dict[str, Array]:
@@ -41,9 +42,9 @@ def _propose_map_files(key: str) -> str:
     if key == "ignore":
         return (
             "It comes from masks that have void labels. Import or pack such masks again, or add it "
-            "with --map ignore=FOLDER."
+            f"with {spell_options(map='ignore=FOLDER')}."
         )
     return (
-        f"Add it with --map {key}=FOLDER, in vsodpipe import --own; or in vsodpipe pack, and then "
-        "name that store."
+        f"Add it with {spell_options(map=f'{key}=FOLDER')}, in vsodpipe import --own; or in "
+        "vsodpipe pack, and then name that store."
     )

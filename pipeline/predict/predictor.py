@@ -76,7 +76,7 @@ class Predictor(FramePredictor):
         >>> masks = [saliency > 0.5 for saliency in predict("video.mp4")]
     """
 
-    @name_keywords("predict", batch="batch_size", weights="weights", preset="preset")
+    @name_keywords(weights="weights", preset="preset")
     def __init__(
         self,
         model: str | os.PathLike[str] | nn.Module | checkpoint.Checkpoint | None = None,

@@ -38,6 +38,7 @@ from vsodpipe.provenance.update_commands import (
 )
 from vsodpipe.resolve import source_files
 from vsodpipe.resolve.dataset import Dataset, list_datasets
+from vsodpipe.runtime.python_call import name_option
 from vsodpipe.runtime.time_limit import NO_LIMIT, TimeLimit
 from vsodpipe.store.reader import Store
 
@@ -351,6 +352,6 @@ def _find_changed_maps(store: Store, limit: TimeLimit) -> list[str]:
     arrays = stored_maps.read_stored_maps(store.attributes)
     file_count = sum(int(store.has(array).sum()) for array in arrays)
     if limit.is_set and file_count > MAX_MAP_FILES:
-        limit.left_out["files of --map"] = file_count
+        limit.left_out[f"files of {name_option('map')}"] = file_count
         return []
     return stored_maps.find_changed_folders(store)

@@ -21,6 +21,7 @@ from vsodpipe.provenance.records.store_record import read_attributes
 from vsodpipe.resolve import store_names
 from vsodpipe.resolve.dataset import Dataset
 from vsodpipe.resolve.store_inputs import read_mask_reading
+from vsodpipe.runtime.python_call import name_option
 
 
 def warn_of_other_readings(
@@ -128,5 +129,8 @@ def explain_outdated_selection(dataset: Dataset) -> str | None:
             v.name for v in videos if (v.contents or {}).get("gt") != current[v.name].get("gt")
         ]
         if changed:
-            return f"--where has selected by the masks of {few(changed)}, which have changed since"
+            return (
+                f"{name_option('where')} has selected by the masks of {few(changed)}, which have "
+                "changed since"
+            )
     return None

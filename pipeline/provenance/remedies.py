@@ -25,6 +25,7 @@ from vsodpipe.resolve.choice import Candidate, StoreChoice
 from vsodpipe.resolve.dataset import Dataset
 from vsodpipe.resolve.differences import Difference, Kind, is_decoded
 from vsodpipe.resolve.store_inputs import has_vector_files, list_removed_videos
+from vsodpipe.runtime.python_call import name_option, spell_options
 from vsodpipe.store import schema
 from vsodpipe.store.reader import Store
 
@@ -159,12 +160,15 @@ def propose_vectors(dataset: Dataset, record: Mapping[str, Any] | None = None) -
     if is_given(split.flow) and not dataset.is_stored:
         if not has_vector_files(split, dataset.root):
             return (
-                "For the vectors of its flow, pack it with --map flow=FOLDER, and name that store."
+                f"For the vectors of its flow, pack it with {spell_options(map='flow=FOLDER')}, "
+                "and name that store."
             )
         if not (root / name).is_dir():
-            return "For vectors, pack it with --flow both, and name that store."
+            return f"For vectors, pack it with {spell_options(flow='both')}, and name that store."
     if "://" in dataset.root or not (root / name).is_dir():
-        remedy = "For vectors, pack its videos with --engine, such as dis or raft_large."
+        remedy = (
+            f"For vectors, pack its videos with {name_option('engine')}, such as dis or raft_large."
+        )
         if dataset.is_stored:  # a store from `write_store` gets advice on that function's arguments
             arguments = schema.WITH_VECTORS if split.flow else schema.WITH_FLOW
             return dataset.store.choose_remedy(remedy, arguments)
@@ -194,8 +198,9 @@ def explain_missing_backward_flow(dataset: Dataset) -> str:
         return f"{dataset.name}: has no backward flow. {remedy}"
     if is_given(split.flow):
         return (
-            f"{dataset.name}: no store has its backward flow. Pack it with --flow both. Unless it "
-            "was imported with them, add --map flow=FOLDER and --map flow_backward=FOLDER."
+            f"{dataset.name}: no store has its backward flow. Pack it with "
+            f"{spell_options(flow='both')}. Unless it was imported with them, add "
+            f"{spell_options(map='flow=FOLDER')} and {spell_options(map='flow_backward=FOLDER')}."
         )
     name = split.original_name
     url = dataset.location if dataset.is_stored else f"{dataset.root}/{name}.zarr"

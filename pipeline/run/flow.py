@@ -46,7 +46,8 @@ def choose_flow(options: RunOptions, splits: Splits, root: Path) -> PlannedFlow:
     elif options.engine is None and set(options.engine_settings) <= set(flows.options(CPU_ENGINE)):
         if devices.resolve_device(options.device) == "cpu":
             settings = {"engine": CPU_ENGINE}
-            reason = f"as {DEFAULT_ENGINE} takes hours on a CPU; for a fast RAFT: {hints.CPU_RAFT}"
+            fast_raft = hints.propose_cpu_raft()
+            reason = f"as {DEFAULT_ENGINE} takes hours on a CPU; for a fast RAFT: {fast_raft}"
     settings |= options.engine_arguments
     engine = own_code.make_spec_absolute(settings.setdefault("engine", DEFAULT_ENGINE))
     if datasets and "device" in flows.options(engine):

@@ -7,6 +7,7 @@ import warnings
 import torch
 
 from vsodpipe.runtime import hints
+from vsodpipe.runtime.python_call import name_option
 
 _WHEELS = "https://download.pytorch.org/whl"
 _WIDEST_BUILD = "cu126"
@@ -20,11 +21,6 @@ _LOOK_UP_BUILD = "Install the build that https://pytorch.org/get-started/locally
 
 BUSY = "busy or unavailable"
 """What CUDA says if another process has a GPU in exclusive mode."""
-OCCUPIED_REMEDY = (
-    "Check whether other programs occupy it (nvidia-smi). Wait for them, choose another GPU with "
-    "--device"
-)
-"""The remedy for a GPU that is full or taken; messages continue it with the CPU."""
 
 
 def find_fault(index: int) -> str:
@@ -41,7 +37,7 @@ def find_fault(index: int) -> str:
         cause = re.split(r"\.\s|\n", str(error).strip())[0].rstrip(".")
         card = "" if capability is None else " of compute capability {}.{}".format(*capability)
         is_occupied = BUSY in cause or "out of memory" in cause
-        remedy = OCCUPIED_REMEDY if is_occupied else _propose_build(cause, capability)
+        remedy = propose_free_gpu() if is_occupied else _propose_build(cause, capability)
         return f"torch {torch.__version__} cannot use the GPU{card}: {cause}. {remedy}"
     return ""
 
@@ -56,6 +52,14 @@ def describe_cpu_build() -> str:
 def _has_kernels(capability: tuple[int, int]) -> bool:
     major, minor = capability
     return any(f"sm_{major}{older}" in torch.cuda.get_arch_list() for older in range(minor + 1))
+
+
+def propose_free_gpu() -> str:
+    """Return the remedy for a GPU that is full or taken; messages continue it with the CPU."""
+    return (
+        "Check whether other programs occupy it (nvidia-smi). Wait for them, choose another GPU "
+        f"with {name_option('device')}"
+    )
 
 
 def _propose_build(cause: str, capability: tuple[int, int] | None) -> str:

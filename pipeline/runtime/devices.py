@@ -18,6 +18,7 @@ from numpy.typing import NDArray
 from vsodpipe.errors import UsageError, format_notes
 from vsodpipe.runtime import cuda
 from vsodpipe.runtime.cores import count_cores
+from vsodpipe.runtime.python_call import spell_options
 
 log = logging.getLogger(__name__)
 
@@ -81,20 +82,21 @@ def resolve_device(name: str | torch.device) -> str:
         raise UsageError(f"unknown device {name!r}. Known: {KNOWN_DEVICES}.")
     if device.type != "cpu" and (device.index or 0) >= (available := count_devices(device.type)):
         if device.type == "cuda" and (fault := cuda.describe_cpu_build()):
-            raise UsageError(f"{fault}, or use --device cpu.")
+            raise UsageError(f"{fault}, or use {spell_options(device='cpu')}.")
         kind = device.type.upper()
         raise UsageError(
-            f"device {name}: this machine has {available} {kind} devices. Use --device cpu."
+            f"device {name}: this machine has {available} {kind} devices. Use "
+            f"{spell_options(device='cpu')}."
         )
     if device.type == "cuda" and (fault := cuda.find_fault(device.index or 0)):
-        raise UsageError(f"{fault}, or use --device cpu.")
+        raise UsageError(f"{fault}, or use {spell_options(device='cpu')}.")
     return str(name)
 
 
 @cache
 def _warn_of_cpu_build() -> None:
     if fault := cuda.describe_cpu_build():
-        log.warning("%s. Using the CPU, as with --device cpu.", fault)
+        log.warning(f"%s. Using the CPU, as with {spell_options(device='cpu')}.", fault)
 
 
 def copy_to_device(tensor: torch.Tensor, device: torch.device | str) -> torch.Tensor:
@@ -207,7 +209,7 @@ def explain_occupied_gpu(error: BaseException) -> str:
         problem = f"the GPU has too little free memory{quote_ambiguous_error(error)}"
     else:
         return ""
-    return f"{problem}{format_notes(error)}. {cuda.OCCUPIED_REMEDY}, or use --device cpu."
+    return f"{problem}{format_notes(error)}. {cuda.propose_free_gpu()}, or use --device cpu."
 
 
 def quote_ambiguous_error(error: BaseException) -> str:

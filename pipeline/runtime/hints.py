@@ -5,13 +5,21 @@ import shutil
 from functools import cache
 from pathlib import Path
 
+from vsodpipe.runtime.python_call import spell_options
+
 _CPU_OPTIONS = {"flow": ("--engine", "dis")}
 """Without a GPU, the default engine needs hours for a dataset; this also works offline."""
 CPU_RAFT_SIDE = 448
-CPU_RAFT = f"--engine raft_small --max-side {CPU_RAFT_SIDE} --tolerance 0.1"
-"""The setting of RAFT that is proposed for a CPU."""
-CPU_FLOW_CHOICE = f"On a CPU, DIS is five times as fast as the more accurate RAFT ({CPU_RAFT})."
-"""Both ways for a CPU, with the ratio of their times for DAVIS."""
+
+
+def propose_cpu_raft() -> str:
+    """Return the options of RAFT that suit a CPU."""
+    return spell_options(engine="raft_small", max_side=CPU_RAFT_SIDE, tolerance=0.1)
+
+
+def describe_cpu_engines() -> str:
+    """Return both ways for a CPU, with the ratio of their times for DAVIS."""
+    return f"On a CPU, DIS is five times as fast as the more accurate RAFT ({propose_cpu_raft()})."
 
 
 @cache

@@ -9,6 +9,7 @@ import sys
 import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
+from contextvars import ContextVar
 from functools import partial
 from importlib import import_module
 from typing import Any, TypedDict
@@ -21,7 +22,6 @@ from rich.text import Text
 
 from vsodpipe import environment
 from vsodpipe.redaction import redact
-from vsodpipe.runtime.python_call import translator
 from vsodpipe.runtime.wrapping import fit_to_terminal
 
 FIRST_PLAIN_SECONDS = 2.0
@@ -34,6 +34,9 @@ NOTEBOOK_SECONDS = 0.25
 """Interval between two updates of a bar in a notebook."""
 UNKNOWN_TOTAL = -1
 """The total of a task that cannot see its end, such as reading an iterator."""
+
+translator: ContextVar[Callable[[str], str]] = ContextVar("translator", default=str)
+"""What a `Reporter` that is created now does to its messages; `vsodpipe.commands` sets it."""
 
 
 class ProgressRecord(TypedDict):

@@ -1,62 +1,78 @@
-"""Marks a call from a user's Python program, whose errors and advice name keywords, not options.
+"""Marks a call from a user's Python program, whose errors and advice name keywords, not flags.
 
-All messages are written once, for the shell. `cli/python_calls.py` translates them.
+A message that the library can show writes its options with `spell_options` or `name_option`.
+Messages of the commands alone have plain flags, which `cli/python_calls.py` translates.
 """
 
 import functools
 import inspect
 import sys
-from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from collections.abc import Callable
 from contextvars import ContextVar
-from importlib import import_module
 from typing import ParamSpec, TypeVar
 
-from vsodpipe.errors import VsodpipeError
+from vsodpipe.errors import shell
 
 P = ParamSpec("P")
 T = TypeVar("T")
 
-translator: ContextVar[Callable[[str], str]] = ContextVar("translator", default=str)
-"""What a `Reporter` that is created now does to its messages."""
+_find_keyword: ContextVar[Callable[[str], str | None]] = ContextVar(
+    "find_keyword", default=lambda option: None
+)
+"""Gives the keyword of an option in the running call; None if only its flag helps the caller."""
 
 
-@contextmanager
-def translate_messages(translate: Callable[[str], str]) -> Iterator[None]:
-    """Apply `translate` to the error of the block, and to what its new reporters print."""
-    token = translator.set(translate)
-    try:
-        yield
-    except VsodpipeError as error:
-        error.args = tuple(translate(arg) if isinstance(arg, str) else arg for arg in error.args)
-        raise
-    finally:
-        translator.reset(token)
+def spell_options(**options: object) -> str:
+    """Return options as the caller writes them: `--max-side 480`, or `max_side=480` in Python.
+
+    The keywords are those of `vsodpipe.commands`. True is a flag alone, and a list repeats a flag.
+    The text depends on the running call, so it belongs in no constant, hash or command line.
+    Other threads get flags, unless they run in a copy of the context.
+    """
+    find_keyword = _find_keyword.get()
+    if all(map(find_keyword, options)):
+        return ", ".join(f"{find_keyword(option)}={value!r}" for option, value in options.items())
+    words: list[object] = []
+    for option, values in options.items():
+        for value in values if isinstance(values, list) else [values]:
+            words += [_format_flag(option)] if value is True else [_format_flag(option), value]
+    return shell(*words)
+
+
+def name_option(option: str) -> str:
+    """Return the name of an option without a value: its flag, or its keyword in Python."""
+    keyword = _find_keyword.get()(option)
+    return f"`{keyword}`" if keyword else _format_flag(option)
+
+
+def _format_flag(option: str) -> str:
+    return f"--{option.removesuffix('_').replace('_', '-')}"
 
 
 def name_keywords(
-    command: str, *, advises_command: bool = False, **renamed: str
+    *, advises_command: bool = False, **renamed: str
 ) -> Callable[[Callable[P, T]], Callable[P, T]]:
-    """Decorate a public function whose messages may name options of `command`.
+    """Decorate a public function whose messages may name options.
 
     An option becomes a keyword if the function has it, perhaps `renamed`, or if the messages advise
-    to run that command. Calls from within the package are left alone, since commands make them too.
+    to run a command. Calls from within the package are left alone, since commands make them too.
     """
 
     def decorate(function: Callable[P, T]) -> Callable[P, T]:
-        def translate(text: str) -> str:
-            if "--" not in text:  # the declarations of the commands are slow to import
-                return text
-            own = {name: name for name in inspect.signature(function).parameters} | renamed
-            calls = import_module("vsodpipe.cli.python_calls")
-            return str(calls.translate_options(text, command, None if advises_command else own))
+        keywords = {name: name for name in inspect.signature(function).parameters} | renamed
+
+        def find_keyword(option: str) -> str | None:
+            return option if advises_command else keywords.get(option)
 
         @functools.wraps(function)
-        def call(*arguments: P.args, **keywords: P.kwargs) -> T:
+        def call(*args: P.args, **kwargs: P.kwargs) -> T:
             if sys._getframe(1).f_globals.get("__name__", "").startswith("vsodpipe."):
-                return function(*arguments, **keywords)
-            with translate_messages(translate):
-                return function(*arguments, **keywords)
+                return function(*args, **kwargs)
+            token = _find_keyword.set(find_keyword)
+            try:
+                return function(*args, **kwargs)
+            finally:
+                _find_keyword.reset(token)
 
         return call
 

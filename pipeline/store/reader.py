@@ -28,7 +28,7 @@ from vsodpipe.errors import DataError, RemoteError, UsageError, counted, unknown
 from vsodpipe.io import remote
 from vsodpipe.io.files import summarise_error
 from vsodpipe.io.text import make_name_key
-from vsodpipe.runtime.python_call import name_keywords
+from vsodpipe.runtime.python_call import name_keywords, spell_options
 from vsodpipe.store import containers, schema, shards, updates
 from vsodpipe.store.features import FeatureArray, FeatureLayout
 from vsodpipe.store.fetch import Files, ReplacedError
@@ -141,7 +141,7 @@ class Store(StoreTables):
         (10, True)
     """
 
-    @name_keywords("pack", advises_command=True)
+    @name_keywords(advises_command=True)
     def __init__(
         self,
         url: str | os.PathLike[str],
@@ -206,7 +206,7 @@ class Store(StoreTables):
         role = get_array("flow_picture" if key == schema.BACKWARD_IMAGES else key).role
         return role.shape(self.stored_size(index)), role.dtype
 
-    @name_keywords("pack", advises_command=True)
+    @name_keywords(advises_command=True)
     def read(self, video: int | str, frame: int, key: str) -> NDArray[Any]:
         """Return one frame of a video, with the type and shape that docs/formats.md lists.
 
@@ -237,7 +237,7 @@ class Store(StoreTables):
             )
         return self.read_clip(video, [frame], key)[0]
 
-    @name_keywords("pack", advises_command=True)
+    @name_keywords(advises_command=True)
     def read_clip(self, video: int | str, frames: Sequence[int] | slice, key: str) -> NDArray[Any]:
         """Return several frames of a video.
 
@@ -609,14 +609,17 @@ class Store(StoreTables):
             remedy = "Re-pack it with flow." if "flow" in key else "Re-pack it."
             remedy = self.choose_remedy(remedy, schema.WITH_FLOW if "flow" in key else key)
             if key == "flow" and "flow_picture" in self.arrays:
-                remedy = self.choose_remedy("Re-pack it with --flow both.", schema.WITH_VECTORS)
+                remedy = self.choose_remedy(
+                    f"Re-pack it with {spell_options(flow='both')}.", schema.WITH_VECTORS
+                )
             elif key == "flow_backward":
-                remedy = "Re-pack its videos with --direction both."
+                remedy = f"Re-pack its videos with {spell_options(direction='both')}."
                 remedy = self.choose_remedy(remedy, schema.WITH_BACKWARD_FLOW)
             elif key == "flow_picture" and "flow" in self.arrays:
                 remedy = (
                     "Its vectors are of another engine or gap than the flow images of its dataset, "
-                    "so they cannot stand in for them. Re-pack it with --flow both."
+                    "so they cannot stand in for them. Re-pack it with "
+                    f"{spell_options(flow='both')}."
                 )
             raise DataError(f"{self.url}: has no {key}, only {', '.join(self.arrays)}. {remedy}")
         return self._pixels[self.groups[group].path, key]

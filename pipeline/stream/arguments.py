@@ -23,6 +23,7 @@ from vsodpipe.flows.records.remedy import format_flow_remedy
 from vsodpipe.manifest.maps import propose_map
 from vsodpipe.models.data_hooks import can_call
 from vsodpipe.models.recipe import FLOW_FLAGS, FLOW_KEYS, is_size
+from vsodpipe.runtime.python_call import name_option, spell_options
 from vsodpipe.store import settings as store_settings
 from vsodpipe.store.schema import TIME
 from vsodpipe.store.settings import Size
@@ -388,7 +389,10 @@ def _explain_missing_key(reader: Reader, key: str, available_keys: set[str]) -> 
         )
         remedy = f"Leave flow out of keys, or compute it. {command}"
     if key == "occlusion":
-        remedy = "Write it with --engine and --occlusion, or leave occlusion out of keys."
+        remedy = (
+            f"Write it with {name_option('engine')} and {spell_options(occlusion=True)}, or leave "
+            "occlusion out of keys."
+        )
     return DataError(
         f"{reader.dataset}: has no {key}, only {', '.join(sorted(available_keys))}. {remedy}"
     )

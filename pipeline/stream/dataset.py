@@ -167,7 +167,7 @@ class VideoDataset(Dataset[Any]):
         torch.Size([4, 3, 64, 64])
     """
 
-    @name_keywords("pack", advises_command=True)
+    @name_keywords(advises_command=True)
     def __init__(
         self,
         source: NameOrPath | Store | Sequence[Any] | DatasetSpec,
@@ -320,7 +320,7 @@ class VideoDataset(Dataset[Any]):
         """Return the number of samples per epoch."""
         return self._planner.length
 
-    @name_keywords("pack", advises_command=True)
+    @name_keywords(advises_command=True)
     def __getitem__(self, index: int) -> Any:
         if isinstance(index, str):
             raise UsageError(
@@ -337,6 +337,7 @@ class VideoDataset(Dataset[Any]):
         # Called through super(): `__getitems__` would call the subclass again.
         return self.finish(self.read([index]))[0]
 
+    @name_keywords(advises_command=True)
     def __getitems__(self, indices: Sequence[int]) -> list[Any]:
         """Return several samples, read together; torch's DataLoader calls this for each batch."""
         if not self.overrides("__getitem__"):
@@ -345,7 +346,7 @@ class VideoDataset(Dataset[Any]):
             samples = [self[index] for index in indices]
         return [Fields(sample) if type(sample) is dict else sample for sample in samples]
 
-    @name_keywords("pack", advises_command=True)
+    @name_keywords(advises_command=True)
     def read(
         self,
         video: str | Sequence[int] | None = None,

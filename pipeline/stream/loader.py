@@ -8,6 +8,7 @@ images.
 Shapes: B samples of a batch, T frames of a sample, N references, H W rows and columns.
 """
 
+import math
 from collections.abc import Callable, Container, Iterator, Sequence
 from contextlib import closing
 from dataclasses import dataclass, replace
@@ -21,6 +22,7 @@ from vsodpipe.errors import DataError, UsageError
 from vsodpipe.manifest.schema import Split
 from vsodpipe.models.data_hooks import NO_HOOKS, DataHooks
 from vsodpipe.models.recipe import Stage
+from vsodpipe.runtime.python_call import spell_options
 from vsodpipe.store.reader import Store
 from vsodpipe.stream.batching import buffers
 from vsodpipe.stream.dataset import VideoDataset
@@ -83,7 +85,8 @@ class Clips(VideoDataset):
         _check_flow_vectors(dataset_readers, stage)
         spec = specify_stage(dataset_readers, stage, weights, held_out, hooks)
         super().__init__(replace(spec, warns_of_unused_videos=False, may_pin=may_pin))
-        ranks = Ranks(rank, world, batch_name="recipe key batch", remedy="Use --set batch={batch}.")
+        valid_batch = spell_options(set=f"batch={math.ceil(stage.batch / world) * world}")
+        ranks = Ranks(rank, world, batch_name="recipe key batch", remedy=f"Use {valid_batch}.")
         ranks.check_batch(stage.batch)
         sample_count = self.count_samples(stage.data.clips_per_video)
         if not sample_count:
@@ -197,15 +200,16 @@ def _check_flow_vectors(readers: Sequence[Reader], stage: Stage) -> None:
             if reader.is_still and not reader.holds("flow"):
                 raise DataError(
                     f"{reader.dataset}: still images have no flow. To give them a flow of 0: "
-                    "--set data.without_flow=zero"
+                    f"{spell_options(set='data.without_flow=zero')}"
                 )
             if data.takes_backward_flow:
                 require_backward_flow(reader)
     takes_vectors = data.flow == "vectors" and "flow" in data.inputs
     if takes_vectors and not all(reader.has_vectors for reader in flow_readers):
         raise UsageError(
-            "recipe key flow: flow vectors need a store that was packed with them. "
-            "Use --set data.source=store, or --set data.flow=picture."
+            "recipe key flow: flow vectors need a store that was packed with them. Use "
+            f"{spell_options(set='data.source=store')}, or "
+            f"{spell_options(set='data.flow=picture')}."
         )
 
 

@@ -21,6 +21,7 @@ from vsodpipe.models.recipe import Stage
 from vsodpipe.resolve.choice import choose_store
 from vsodpipe.resolve.dataset import Dataset
 from vsodpipe.resolve.differences import Kind, StoreRequirements
+from vsodpipe.runtime.python_call import spell_options
 from vsodpipe.stream import loader
 from vsodpipe.stream.reading.readers import FileReader, Reader, Sample, find_sparse_maps
 from vsodpipe.train.distributed import check_agreement
@@ -42,7 +43,8 @@ def check_inputs(stage: Stage, training: Sequence[Dataset], validation: Sequence
         names = ", ".join(dataset.name for dataset in training)
         raise DataError(
             f"{training[0].source.file}: stage {stage.name} needs {', '.join(providers_by_key)} "
-            f"for its loss, but {names} has none. To train without: --set data.aux_inputs=[]."
+            f"for its loss, but {names} has none. To train without: "
+            f"{spell_options(set='data.aux_inputs=[]')}."
         )
     for dataset in (*training, *validation):
         if loader.needs_flow(stage, dataset.split) or dataset in providers_by_key.get("flow", ()):
@@ -63,8 +65,8 @@ def _require_flow(dataset: Dataset) -> None:
         )
         raise DataError(
             f"{dataset.name} has no flow files, but {store} has flow. Train on that store with "
-            f"{shell('--manifest', store)}, name it in vsodpipe manifest, or compute the files. "
-            f"{remedy}"
+            f"{spell_options(manifest=store)}, name it in vsodpipe manifest, or compute the "
+            f"files. {remedy}"
         )
     dataset.require_flow()
 
@@ -149,10 +151,14 @@ def check_weights(job: Job, state: TrainState) -> None:
 def _propose_remedy(job: Job, state: TrainState, *, has_stepped: bool) -> str:
     """Return the remedy for a NaN loss, which resuming would not fix."""
     if not has_stepped:  # so the learning rate is not the cause
-        in_fp32 = ", or start again with --set precision=fp32" if state.is_mixed_precision else ""
+        in_fp32 = (
+            f", or start again with {spell_options(set='precision=fp32')}"
+            if state.is_mixed_precision
+            else ""
+        )
         return f"This was the first step: check these frames and the initial weights{in_fp32}."
-    lr_option = f"--set optim.lr={state.stage.optim.lr / 3:.1g}"
-    in_fp32 = ", or with --set precision=fp32" if state.is_mixed_precision else ""
+    lr_option = spell_options(set=f"optim.lr={state.stage.optim.lr / 3:.1g}")
+    in_fp32 = f", or with {spell_options(set='precision=fp32')}" if state.is_mixed_precision else ""
     return (
         f"Start again with a lower learning rate, such as {lr_option}{in_fp32}; to keep its "
         f"weights, add --stage {state.stage.name} --init {shell(job.run)}."

@@ -28,6 +28,7 @@ from vsodpipe.io.files import summarise_error
 from vsodpipe.models import recipe
 from vsodpipe.models.checkpoint import Checkpoint
 from vsodpipe.runtime.launcher import read_launch
+from vsodpipe.runtime.python_call import spell_options
 
 T = TypeVar("T")
 MAX_BARRIER_WAIT = timedelta(days=30)
@@ -120,7 +121,10 @@ def assign_device(device: str) -> str:
     if not device.startswith("cuda"):
         raise UsageError(f"device {device}: {launch.launcher} only supports cuda and cpu.")
     if ":" in device:
-        raise UsageError(f"device {device}: {launch.launcher} assigns the GPUs. Use --device cuda.")
+        raise UsageError(
+            f"device {device}: {launch.launcher} assigns the GPUs. Use "
+            f"{spell_options(device='cuda')}."
+        )
     count = torch.cuda.device_count()
     # With --gpus-per-task, a task sees only its own GPU. With --gres=gpu:1, all see the same one.
     has_too_few_gpus = 0 < launch.node_gpus < launch.local_processes

@@ -25,6 +25,7 @@ from vsodpipe.models import checkpoint, frozen, recipe
 from vsodpipe.models.choose import name_cpu_stages
 from vsodpipe.models.networks import _downloads
 from vsodpipe.models.networks._dinov2_features import NetworkWithDino
+from vsodpipe.runtime.python_call import spell_options
 from vsodpipe.train import (
     distributed,
 )
@@ -81,7 +82,10 @@ def initialise_network(job: Job, stage_index: int, previous_weights: StateDict |
     pretrained = None if states else checkpoint.locate_pretrained(stage)
     if pretrained is not None:
         states = [checkpoint.read(pretrained, job.model).state_dict]
-        remedy = "To train another network from random weights: --set from_scratch=true."
+        remedy = (
+            "To train another network from random weights: "
+            f"{spell_options(set='from_scratch=true')}."
+        )
     if not states and not stage.from_scratch:
         _check_may_start_untrained(job.model, stage)
     network = _build_network(job.model, stage, load_backbone=not states)
@@ -89,7 +93,9 @@ def initialise_network(job: Job, stage_index: int, previous_weights: StateDict |
         state = states[0]
         if is_plain:
             state = torch_file.align_keys(state, network)
-            remedy = "Give the network their settings, as in --set network.width=16."
+            remedy = (
+                f"Give the network their settings, as in {spell_options(set='network.width=16')}."
+            )
         if transfer:
             state = _find_transfer(job.model, stage)(states, network.state_dict())
         problem = f"the weights for stage {stage.name} do not fit the network"

@@ -7,6 +7,7 @@ from vsodpipe import models
 from vsodpipe.errors import counted
 from vsodpipe.io.files import summarise_error
 from vsodpipe.io.images import sample_evenly
+from vsodpipe.runtime.python_call import spell_options
 from vsodpipe.train import validate
 from vsodpipe.train.settings import StageRun
 from vsodpipe.train.state import TrainState
@@ -69,5 +70,5 @@ def _describe_failure(run: StageRun, j: float) -> str:
     return (
         f"the network has not learned even its training frames (J {j:.2f} after "
         f"{counted(steps, 'step')}). Check that the masks show the objects, and train a new run "
-        f"with {' '.join(f'--set {change}' for change in changes)}"
+        f"with {spell_options(set=changes)}"
     )

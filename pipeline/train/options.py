@@ -27,6 +27,7 @@ from vsodpipe.runtime.cores import choose_loader_threads
 from vsodpipe.runtime.downloads import DownloadError
 from vsodpipe.runtime.outcome import Outcome
 from vsodpipe.runtime.progress import Reporter
+from vsodpipe.runtime.python_call import spell_options
 from vsodpipe.stream import loader
 from vsodpipe.train import (
     checks,
@@ -368,12 +369,12 @@ def _explain_out_of_memory(job: Job, cause: BaseException) -> VsodpipeError:
     """Return the error for a lack of memory that the training could not adapt to."""
     remedy = "Free the device, or use one with more memory."
     if job.device != "cpu":
-        remedy = f"{cuda.OCCUPIED_REMEDY}, or use --device cpu."
+        remedy = f"{cuda.propose_free_gpu()}, or use {spell_options(device='cpu')}."
     if job.ranks.world > 1:
         init_option = f" and --init {shell(job.run)}" if job.last.is_file() else ""
         remedy = job.add_stage_options(
-            f"Start a new run with --set gradient_checkpointing=true, or with smaller "
-            f"micro-batches, such as --set accumulate=2{init_option}."
+            f"Start a new run with {spell_options(set='gradient_checkpointing=true')}, or with "
+            f"smaller micro-batches, such as {spell_options(set='accumulate=2')}{init_option}."
         )
     elif job.last.is_file():
         remedy += f" The run in {job.run} can be continued."

@@ -2,6 +2,7 @@
 
 from vsodpipe.errors import counted
 from vsodpipe.io.files import shorten_location, shorten_path
+from vsodpipe.runtime.python_call import spell_options
 from vsodpipe.stream.reading.readers import FileReader
 from vsodpipe.train.settings import StageData, StageRun
 from vsodpipe.train.state import TrainState
@@ -64,7 +65,7 @@ def describe_validation(data: StageData) -> list[str]:
         can_hold_out = all(len(d.videos) > 1 and d.split.has_any("gt") for d in data.training)
         has_pseudo_labels = any(name.endswith("_pseudo") for name in data.datasets)
         if stage.validate.split == "val" and can_hold_out and not has_pseudo_labels:
-            lines.append("to add it in a new run: --set validate.split=train")
+            lines.append(f"to add it in a new run: {spell_options(set='validate.split=train')}")
         return lines
     if stage.validate.split == "train":
         lines = []

@@ -48,7 +48,7 @@ DEFAULT_SIZE = (384, 384)
 DataArgument = str | os.PathLike[str] | Store | VideoDataset
 
 
-@name_keywords("train", set="settings", workers="threads", manifest="source")
+@name_keywords(set="settings", manifest="source")
 @keep_global_state()
 def fit(
     network: type[nn.Module] | str | os.PathLike[str],

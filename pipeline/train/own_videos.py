@@ -21,6 +21,7 @@ from vsodpipe.models.recipe import Stage
 from vsodpipe.redaction import redact
 from vsodpipe.resolve import compact, snapshot
 from vsodpipe.resolve.dataset import Dataset, list_datasets
+from vsodpipe.runtime.python_call import name_option
 from vsodpipe.store import view
 from vsodpipe.store.reader import Store
 from vsodpipe.train import data_hashes
@@ -110,7 +111,8 @@ def _restore_stored(run: Path, dataset: Dataset, entry: CompactSplit) -> Dataset
     if changes := snapshot.describe_changes(store, str(entry.store), entry):
         raise OtherDataError(
             f"{run}: {dataset.name} has changed since the run started: {changes}. For a new run, "
-            f"choose another folder with --run; {shell('--init', run)} keeps the weights."
+            f"choose another folder with {name_option('run')}; {shell('--init', run)} keeps the "
+            "weights."
         )
     videos = compact.index_videos(store, snapshot.select_arrays(store, entry))
     split = compact.expand_split(entry, videos, run / record_files.RUN)

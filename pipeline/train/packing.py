@@ -60,6 +60,7 @@ from vsodpipe.resolve.store_inputs import has_vector_files
 from vsodpipe.runtime import locks
 from vsodpipe.runtime.cores import count_cores, use_cores
 from vsodpipe.runtime.progress import Reporter
+from vsodpipe.runtime.python_call import spell_options
 from vsodpipe.store.reader import Store
 from vsodpipe.store.settings import PackSettings, format_size
 from vsodpipe.stream.reading import sources
@@ -374,7 +375,9 @@ def _require_store(stage_store: StageStore) -> Store:
 def _provide_both_directions(stage_store: StageStore) -> Store:
     """Return the store for a network that takes backward flow, which files lack."""
     if stage_store.data.source == "files":
-        raise UsageError("recipe key source: backward flow needs --set data.source=store.")
+        raise UsageError(
+            f"recipe key source: backward flow needs {spell_options(set='data.source=store')}."
+        )
     if is_zero_flow("flow_backward", stage_store.dataset.split, stage_store.data):
         # This dataset gets zeros as flow, so a store of its images is enough.
         image_store = replace(stage_store, data=replace(stage_store.data, inputs=("img",)))

@@ -26,6 +26,7 @@ from vsodpipe.provenance import changes
 from vsodpipe.resolve.dataset import Dataset, list_datasets
 from vsodpipe.runtime import devices
 from vsodpipe.runtime.progress import Reporter
+from vsodpipe.runtime.python_call import spell_options
 from vsodpipe.score.dataset_names import NON_TEST_SPLITS
 from vsodpipe.store.reader import Store
 from vsodpipe.stream.loader import Clips
@@ -34,7 +35,7 @@ from vsodpipe.train.overview import format_overview
 from vsodpipe.train.run_provenance import account_for_datasets, find_changed_data
 from vsodpipe.train.settings import Job, Position, StageData, StageRun
 from vsodpipe.train.stage_data import (
-    format_datasets_option,
+    format_datasets_setting,
     is_unusable_still_dataset,
     list_lacking,
 )
@@ -142,7 +143,7 @@ def _propose_tf32(job: Job, reporter: Reporter) -> None:
     if is_fp32 and devices.has_tf32(torch.device(job.device)):
         reporter.say(
             "note: precision fp32 turns off the TF32 convolutions of this GPU, which PyTorch uses "
-            "by default. They are usually faster: --set precision=tf32"
+            f"by default. They are usually faster: {spell_options(set='precision=tf32')}"
         )
 
 
@@ -158,7 +159,7 @@ def _review_cpu_bf16(job: Job, reporter: Reporter) -> None:
     if is_full and job.device == "cpu" and devices.has_fast_cpu_bf16():
         reporter.say(
             f"note: this CPU has bf16 instructions, with which the full {job.model} usually trains "
-            "faster: --set precision=bf16"
+            f"faster: {spell_options(set='precision=bf16')}"
         )
 
 
@@ -229,7 +230,8 @@ def review_schedule(run: StageRun) -> None:
     if optim.min_lr > optim.lr and SCHEDULES[optim.schedule].uses_min_lr:
         warning = (
             f"stage {run.stage.name}: the learning rate rises from {optim.lr:g} to its min_lr of "
-            f"{optim.min_lr:g}. For a decay, start a run with --set optim.min_lr={optim.lr / 100:g}"
+            f"{optim.min_lr:g}. For a decay, start a run with "
+            f"{spell_options(set=f'optim.min_lr={optim.lr / 100:g}')}"
         )
         run.reporter.warn(run.job.add_stage_options(warning))
     _review_length(run)
@@ -244,13 +246,14 @@ def _review_length(run: StageRun) -> None:
     if steps <= warmup_steps:
         warning = (
             f"{length}, so it ends within its warm-up of {warmup_steps}, below the full learning "
-            f"rate. Start a run with --set optim.warmup_steps={steps // 10}"
+            f"rate. Start a run with {spell_options(set=f'optim.warmup_steps={steps // 10}')}"
         )
         run.reporter.warn(run.job.add_stage_options(warning))
     if stage.ema_from_start and stage.ema**steps > MAX_INITIAL_SHARE:
         warning = (
             f"{length}, so the initial weights make up {stage.ema**steps:.0%} of its moving "
-            "average, which is the result. Start a run with --set ema_from_start=false"
+            "average, which is the result. Start a run with "
+            f"{spell_options(set='ema_from_start=false')}"
         )
         run.reporter.warn(run.job.add_stage_options(warning))
     default_steps = models.stages(run.job.model).get(stage.name, stage).min_steps
@@ -258,13 +261,13 @@ def _review_length(run: StageRun) -> None:
     if steps < stage.min_steps:
         note = (
             f"{length}, because steps_per_epoch limits min_steps. For {stage.min_steps}, start a "
-            f"run with --set steps_per_epoch=0 --set min_steps={stage.min_steps}"
+            f"run with {spell_options(set=['steps_per_epoch=0', f'min_steps={stage.min_steps}'])}"
         )
         run.reporter.say(run.job.add_stage_options(note))
     elif steps < default_steps and not (stage.min_steps or is_cut_short):
         note = (
             f"{length}, which may be too few to learn. To repeat the samples, start a run with "
-            f"--set min_steps={default_steps}"
+            f"{spell_options(set=f'min_steps={default_steps}')}"
         )
         run.reporter.say(run.job.add_stage_options(note))
 
@@ -281,7 +284,7 @@ def _warn_of_test_data(stage: Stage, data: StageData, reporter: Reporter) -> Non
     """Warn if a stage trains on test data, or chooses its checkpoint on it."""
     uses = [("trains on", data.training, "")]
     if stage.validate.split != "train":
-        remedy = " To avoid that, start a run with --set validate.split=train"
+        remedy = f" To avoid that, start a run with {spell_options(set='validate.split=train')}"
         uses.append((f"{stage.name}-best.pt is chosen on", data.validation, remedy))
     for use, datasets, remedy in uses:
         if names := [d.name for d in datasets if d.split.split not in (None, *NON_TEST_SPLITS)]:
@@ -316,11 +319,11 @@ def _explain_unnamed(stage: Stage, data: StageData) -> str:
     splits = [d.split for d in data.left_out if d.split.has_any("gt") or not stage.data.labels]
     if not splits:
         return "they have no masks"
-    options = format_datasets_option([*data.datasets, *(split.dataset for split in splits)])
+    settings = [format_datasets_setting([*data.datasets, *(split.dataset for split in splits)])]
     if any(is_unusable_still_dataset(stage, split) for split in splits):
-        options += " --set data.without_flow=zero"
+        settings.append("data.without_flow=zero")
     which = "them" if len(splits) == len(data.left_out) else "those with masks"
-    return f"the recipe does not name them. To include {which}: {options}"
+    return f"the recipe does not name them. To include {which}: {spell_options(set=settings)}"
 
 
 def report_binary_masks(dataset: Dataset, store: Store, reporter: Reporter) -> None:
@@ -350,7 +353,7 @@ def warn_of_unread_soft_masks(job: Job, dataset: Dataset, data: Data, reporter: 
     if SOFT_MASKS in store.arrays:
         reporter.warn(
             f"with data.source=files, {store.url} only gives binary masks, but the recipe has "
-            "data.masks=soft. Use --set data.source=store."
+            f"data.masks=soft. Use {spell_options(set='data.source=store')}."
         )
 
 
@@ -383,10 +386,10 @@ def describe_changing_statistics(
     modules = list(dict.fromkeys(modules))
     if not modules:
         return None
-    settings = " ".join(f"--set optim.groups.{name}.frozen_batch_norm=true" for name in modules)
+    settings = [f"optim.groups.{name}.frozen_batch_norm=true" for name in modules]
     return (
         f"the batch norm of {few(modules)} is frozen, but its running statistics still change. To "
-        f"keep them: {settings}"
+        f"keep them: {spell_options(set=settings)}"
     )
 
 
@@ -432,7 +435,7 @@ def warn_of_narrow_batch_norm(run: StageRun, network: nn.Module) -> None:
     shard_count = max(2, 2 * window.size // micro_batch_count)
     min_shards = min(REMOTE_WINDOW, run.stage.batch // micro_batch_count)
     if micro_batch_count > 1 and shard_count < min_shards:
-        setting = f"--set data.window={math.ceil(min_shards * micro_batch_count / 2)}"
+        setting = spell_options(set=f"data.window={math.ceil(min_shards * micro_batch_count / 2)}")
         run.reporter.warn(
             f"stage {run.stage.name}: batch norm sees few videos, as each micro-batch comes from "
             f"{shard_count} shards. For {min_shards}, start a run with "
@@ -475,5 +478,6 @@ class GradientWatch:
         return (
             f"{len(names)} of {counted(self._total, 'trainable parameter')} got no gradient in "
             f"{counted(self._steps, 'step')}, and will not learn: {few(names, 3)}. Check that the "
-            "loss depends on them, or freeze them with --set optim.groups.MODULE.frozen=true."
+            "loss depends on them, or freeze them with "
+            f"{spell_options(set='optim.groups.MODULE.frozen=true')}."
         )

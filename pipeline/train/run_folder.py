@@ -32,6 +32,7 @@ from vsodpipe.models import checkpoint, recipe, trained
 from vsodpipe.models.provenance import RunRecord, TrainingProvenance, read_run_json
 from vsodpipe.runtime import locks
 from vsodpipe.runtime.progress import Reporter
+from vsodpipe.runtime.python_call import name_option
 from vsodpipe.train import checks, data_hashes, logs, own_videos
 from vsodpipe.train.distributed import (
     Distributed,
@@ -44,7 +45,6 @@ from vsodpipe.train.own_videos import OtherDataError
 from vsodpipe.train.settings import Job, Position, StageRun
 from vsodpipe.train.state import TrainState
 
-_NEW_RUN_REMEDY = "For a new run, choose another folder with --run."
 _FIRST_FILES = ("checkpoints", "checkpoints/last.pt", record_files.RECIPE)
 """Files that `train` writes before run.json."""
 
@@ -239,13 +239,17 @@ def read_held_out(run: Path) -> dict[str, dict[str, list[str]]]:
     return read_run_json(run).get("best_chosen_on", {}) if is_recorded else {}
 
 
+def _propose_new_run() -> str:
+    return f"For a new run, choose another folder with {name_option('run')}."
+
+
 def check_new(run: Path) -> None:
     """Raise UsageError if `run` exists and has contents.
 
     Leftovers of a run that was killed before it started are ignored.
     """
     if run.exists() and (not run.is_dir() or _has_contents(run)):
-        remedy = "Choose another folder with --run."
+        remedy = f"Choose another folder with {name_option('run')}."
         if (run / record_files.RUN).is_file():
             remedy += f" Continue it with --resume {shell(run)}."
         raise UsageError(f"{run}: already exists. {remedy} {explain_independence()}".rstrip())
@@ -302,7 +306,7 @@ def _is_finished(run: Path, stages: Sequence[recipe.Stage]) -> bool:
 def _check_data(run: Path, stages: Sequence[recipe.Stage], source: Source) -> None:
     if not data_hashes.has_same_data(read_run_json(run), source, stages, _is_finished(run, stages)):
         raise OtherDataError(
-            f"{source.file} is not the manifest that {run} was started with. {_NEW_RUN_REMEDY}"
+            f"{source.file} is not the manifest that {run} was started with. {_propose_new_run()}"
         )
 
 
@@ -320,7 +324,7 @@ def read_recipe(run: Path, model: str) -> tuple[recipe.Stage, ...]:
     except (TypeError, KeyError) as error:
         raise DataError(f"{run}: run.json or recipe.toml is corrupt. Start a new run.") from error
     if trained_model != model:
-        raise DataError(f"{run} is a run of {trained_model}, not {model}. {_NEW_RUN_REMEDY}")
+        raise DataError(f"{run} is a run of {trained_model}, not {model}. {_propose_new_run()}")
     return tuple(recipe.stage_from_dict(s, models.load(model).Options) for s in stage_tables)
 
 

@@ -32,6 +32,7 @@ from vsodpipe.predict.flow import settings as flow_settings
 from vsodpipe.predict.inputs.scene import are_bars_common
 from vsodpipe.redaction import redact
 from vsodpipe.resolve.dataset import Dataset
+from vsodpipe.runtime.python_call import spell_options
 from vsodpipe.stream import loader
 from vsodpipe.stream.loader import Clips
 from vsodpipe.train.data_hashes import (
@@ -44,7 +45,7 @@ from vsodpipe.train.data_hashes import (
 from vsodpipe.train.distributed import check_agreement
 from vsodpipe.train.initial_weights import locate_initial_weights
 from vsodpipe.train.settings import Job, Position, StageData
-from vsodpipe.train.stage_data import format_datasets_option, is_unusable_still_dataset
+from vsodpipe.train.stage_data import format_datasets_setting, is_unusable_still_dataset
 
 _SAME_DATA = "Give every node the same manifest, files and stores, or name one store by its URL."
 
@@ -208,24 +209,24 @@ def explain_omission(stage: Stage, data: StageData, dataset: Dataset) -> str:
     if split.dataset in data.datasets:
         return "its weight is too low for one sample. Raise it with vsodpipe manifest --weight"
     reasons = []
-    options = []
+    settings = []
     used_split_names = {used.split.split for used in data.training}
     has_dataset_list = bool(stage.data.datasets)
     if has_dataset_list or split.split not in used_split_names:  # `split.split` is "train" or None
         reasons.append(
             "the recipe does not name it" if has_dataset_list else "it is no train split"
         )
-        options.append(format_datasets_option([*data.datasets, split.dataset]))
+        settings.append(format_datasets_setting([*data.datasets, split.dataset]))
     flow_command = ""
     if is_unusable_still_dataset(stage, split):
         reasons.append("still images have no flow")
-        options.append("--set data.without_flow=zero")
+        settings.append("data.without_flow=zero")
     elif split.flow is None and loader.needs_flow(stage, split):
         reasons.append("it has no flow")
         source = dataset.source
         remedy = format_flow_remedy(split.original_name, source.root, manifest=source.local_file)
         flow_command = f", after computing its flow. {remedy}"
-    return f"{', and '.join(reasons)}. To include it: {' '.join(options)}{flow_command}"
+    return f"{', and '.join(reasons)}. To include it: {spell_options(set=settings)}{flow_command}"
 
 
 def check_unchanged(

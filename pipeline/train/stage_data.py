@@ -13,7 +13,7 @@ import torch
 
 from vsodpipe import models
 from vsodpipe.curate import hold_out
-from vsodpipe.errors import DataError, shell
+from vsodpipe.errors import DataError
 from vsodpipe.manifest.layouts.table import ALIASES
 from vsodpipe.manifest.schema import Source, Split
 from vsodpipe.models.checkpoint import Checkpoint
@@ -21,6 +21,7 @@ from vsodpipe.models.data_hooks import NO_HOOKS, DataHooks
 from vsodpipe.models.recipe import Stage
 from vsodpipe.provenance.video_search import SilentReporter
 from vsodpipe.resolve.dataset import Dataset, list_datasets
+from vsodpipe.runtime.python_call import spell_options
 from vsodpipe.stats.leaks import RelatedVideos
 from vsodpipe.stats.recordings import name_recording
 from vsodpipe.store import view
@@ -162,7 +163,7 @@ def _propose_datasets(stage: Stage, source: Source) -> str:
     splits = source.manifest.datasets
     usable = [split for split in splits if _is_usable(stage, split)] or splits
     training = [split for split in usable if split.split == "train"] or usable
-    return format_datasets_option(split.dataset for split in training)
+    return spell_options(set=format_datasets_setting(split.dataset for split in training))
 
 
 def _is_usable(stage: Stage, split: Split) -> bool:
@@ -210,9 +211,9 @@ def is_unusable_still_dataset(stage: Stage, split: Split) -> bool:
     return needs_real_flow and not has_zero_vectors and split.is_still
 
 
-def format_datasets_option(names: Iterable[str]) -> str:
-    """Return the command-line option that chooses these training sets."""
-    return shell("--set", f"data.datasets={json.dumps(list(names), ensure_ascii=False)}")
+def format_datasets_setting(names: Iterable[str]) -> str:
+    """Return the recipe setting that chooses these training sets."""
+    return f"data.datasets={json.dumps(list(names), ensure_ascii=False)}"
 
 
 def _sample_held_out(datasets: Sequence[Dataset], stage: Stage) -> HeldOut:
@@ -224,7 +225,9 @@ def _sample_held_out(datasets: Sequence[Dataset], stage: Stage) -> HeldOut:
     try:  # the search for leaks warns of a recording that has to be divided
         return splitter.choose_all(settings, SilentReporter(), drawn)
     except DataError as error:
-        raise DataError(f"{str(error).removesuffix('.')}: --set validate.split=none") from error
+        raise DataError(
+            f"{str(error).removesuffix('.')}: {spell_options(set='validate.split=none')}"
+        ) from error
 
 
 def _draw_whole_videos(split: Split, stage: Stage) -> hold_out.Sides:
@@ -232,8 +235,8 @@ def _draw_whole_videos(split: Split, stage: Stage) -> hold_out.Sides:
     names = sorted(video.name for video in split.videos)
     if len(names) < 2:
         raise DataError(
-            f"{split.dataset}: has only one video, so none can be held out for validation. "
-            "Use --set validate.split=none."
+            f"{split.dataset}: has only one video, so none can be held out for validation. Use "
+            f"{spell_options(set='validate.split=none')}."
         )
     count = max(1, round(stage.validate.held_out * len(names)))
     order = np.random.default_rng(stage.seed).permutation(len(names))

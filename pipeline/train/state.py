@@ -22,6 +22,7 @@ from vsodpipe.models import frozen, optimisers
 from vsodpipe.models.networks._strided_convolutions import protect_layers
 from vsodpipe.models.recipe import Optim, Stage
 from vsodpipe.runtime.devices import has_tf32, uses_tf32
+from vsodpipe.runtime.python_call import spell_options
 from vsodpipe.train.a2s.relabel import RefinedLabels
 from vsodpipe.train.distributed import Distributed
 
@@ -174,7 +175,9 @@ def create_state(
     autocast, scaler = _set_up_precision(stage, torch_device, ranks)
     if stage.sync_bn and ranks.world > 1:
         if torch_device.type != "cuda":
-            raise UsageError("recipe key sync_bn: needs CUDA. Use --set sync_bn=false.")
+            raise UsageError(
+                f"recipe key sync_bn: needs CUDA. Use {spell_options(set='sync_bn=false')}."
+            )
         network = nn.SyncBatchNorm.convert_sync_batchnorm(network)
     network.to(torch_device).train()
     frozen.freeze_encoder(network)
@@ -239,11 +242,13 @@ def _set_up_precision(
             has_bf16 = torch.cuda.is_bf16_supported(including_emulation=False)
             precision = "bf16" if all(ranks.gather(has_bf16)) else "fp16"
     if precision == "fp16" and device.type != "cuda":
-        raise UsageError("precision fp16 needs CUDA. Use --set precision=bf16 or fp32.")
+        raise UsageError(
+            f"precision fp16 needs CUDA. Use {spell_options(set='precision=bf16')} or fp32."
+        )
     if precision == "tf32" and not has_tf32(device):
         raise UsageError(
-            f"precision tf32 needs an NVIDIA GPU since Ampere, got {device}. "
-            "Use --set precision=fp32."
+            f"precision tf32 needs an NVIDIA GPU since Ampere, got {device}. Use "
+            f"{spell_options(set='precision=fp32')}."
         )
     dtype = {"bf16": torch.bfloat16, "fp16": torch.float16}.get(precision)
     # With its cache, torch 2.9 gives no gradient to a weight that was first used under no_grad.

@@ -30,6 +30,7 @@ from vsodpipe.models import frozen, layout, outputs
 from vsodpipe.models.recipe import FLOW_FLAGS, Data, Stage
 from vsodpipe.runtime import devices
 from vsodpipe.runtime.devices import copy_to_device
+from vsodpipe.runtime.python_call import spell_options
 from vsodpipe.stream import loader, transforms
 from vsodpipe.stream.reading.readers import Sample
 from vsodpipe.stream.transforms.clip_tensors import has_exact_values, resize_exactly
@@ -291,7 +292,8 @@ def _retry_until_finite(
         state.scaler.update(scale)
     if state.stage.precision != "auto":
         raise VsodpipeError(
-            f"{describe_fp16_failure(state)}. Start a new run with --set precision=fp32."
+            f"{describe_fp16_failure(state)}. Start a new run with "
+            f"{spell_options(set='precision=fp32')}."
         )
     undo()
     state.abandon_fp16()
@@ -313,7 +315,8 @@ def _explain_single_sample(stage: Stage) -> UsageError:
     cause = f"is divided among the {' and '.join(shares)}" if shares else "is too small"
     return UsageError(
         f"stage {stage.name}: its batch norm cannot train on one sample at a time, and the batch "
-        f"of {stage.batch} {cause}. Start a new run with --set batch={2 * stage.batch}"
+        f"of {stage.batch} {cause}. Start a new run with "
+        f"{spell_options(set=f'batch={2 * stage.batch}')}"
     )
 
 
@@ -325,8 +328,9 @@ def _explain_too_large(state: TrainState, reason: str) -> VsodpipeError:
     shorter = ", shorter clips (data.clip)" if data.clip > 1 else ""
     return VsodpipeError(
         f"stage {state.stage.name}: out of memory on {state.device} {reason}, so a higher "
-        f"accumulate does not help. Use smaller frames (--set 'data.size=[{height},{width}]')"
-        f"{shorter}, or a device with more free memory."
+        "accumulate does not help. Use smaller frames "
+        f"({spell_options(set=f'data.size=[{height},{width}]')}){shorter}, or a device with more "
+        "free memory."
     )
 
 

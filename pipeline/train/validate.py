@@ -28,6 +28,7 @@ from vsodpipe.resolve.dataset import Dataset
 from vsodpipe.runtime.background import run_behind
 from vsodpipe.runtime.cores import THREAD_BYTES_PER_PIXEL, choose_threads
 from vsodpipe.runtime.progress import Reporter
+from vsodpipe.runtime.python_call import spell_options
 from vsodpipe.score.metrics.frame import FrameScores, frame_scores
 from vsodpipe.stream.loader import Clips
 from vsodpipe.stream.reading.readers import FileReader, Sample
@@ -56,8 +57,8 @@ def _open_reader(stage: Stage, dataset: Dataset) -> FileReader:
         return FileReader(dataset)
     if (reader := stored.open_vectors(dataset, stage.data)) is None:
         raise DataError(
-            f"{dataset.name}: validation needs flow vectors for all frames, or --set "
-            f"validate.split=none. {remedies.propose_vectors(dataset)}"
+            f"{dataset.name}: validation needs flow vectors for all frames, or "
+            f"{spell_options(set='validate.split=none')}. {remedies.propose_vectors(dataset)}"
         )
     return reader
 

@@ -38,6 +38,7 @@ SHARED = (
     "vsodpipe.runtime.cores",
     "vsodpipe.runtime.devices",
     "vsodpipe.runtime.downloads",
+    "vsodpipe.runtime.python_call",
     "vsodpipe.io.torch_file",
 )
 

@@ -289,7 +289,7 @@ def test_the_batch_is_halved_when_memory_runs_out(
     source = video_of(source, 10)
     manifest_maps.predict(one, source, ["TINY_test"], tmp_path / "m", "cpu", reporter, batch=7)
     assert sum(network.levels, []) == [level(i) for i in range(10)]
-    assert warned == [f"cpu: out of memory; continuing with --batch {n}" for n in (3, 1)]
+    assert warned == [f"cpu: out of memory; continuing with batch size {n}" for n in (3, 1)]
     network.room = 0
     with pytest.raises(VsodpipeError, match="not enough memory for one group of frames at 32x32"):
         manifest_maps.predict(one, source, ["TINY_test"], tmp_path / "n", "cpu", reporter)

@@ -111,7 +111,8 @@ def test_an_empty_folder_leads_to_the_demo(vsodpipe, words):
 def test_a_cpu_is_offered_raft_and_dis_until_it_has_flow(vsodpipe, data_root, monkeypatch):
     monkeypatch.setattr(hints, "has_gpu", lambda: False)
     _, out, err = vsodpipe("import", "--own", "mine", data_root / "TINY_test/dice/RGB")
-    assert hints.CPU_FLOW_CHOICE in out + err and hints.CPU_FLOW_CHOICE in vsodpipe("manifest")[2]
+    choice = hints.describe_cpu_engines()
+    assert choice in out + err and choice in vsodpipe("manifest")[2]
     _, out, err = vsodpipe("flow", "mine", "--engine", "dis", "--preset", "ultrafast")
     assert "Engine: dis --preset ultrafast" in out + err
     err = vsodpipe("manifest")[2]

@@ -9,6 +9,7 @@ from torch._dynamo.exc import TorchDynamoException
 from torch._inductor.exc import CppCompileError, InvalidCxxCompiler
 
 from vsodpipe.errors import VsodpipeError
+from vsodpipe.runtime.python_call import spell_options
 
 _MAX_COMPILATIONS = 512
 """Compilations that a process may make; torch's default of 8 is too low for a dataset."""
@@ -39,8 +40,8 @@ def compile_strictly(function: Callable[..., tuple[torch.Tensor, ...]]) -> Calla
         except (TorchDynamoException, CppCompileError, InvalidCxxCompiler) as error:
             reason = next((line for line in str(error).splitlines() if line.strip()), "")
             raise VsodpipeError(
-                f"optical flow: torch.compile failed with {type(error).__name__}: "
-                f"{reason} Install a C++ compiler, such as g++, or remove --compile."
+                f"optical flow: torch.compile failed with {type(error).__name__}: {reason} Install "
+                f"a C++ compiler, such as g++, or remove {spell_options(compile=True)}."
             ) from error
 
     return call_compiled

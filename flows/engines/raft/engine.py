@@ -36,6 +36,7 @@ from vsodpipe.runtime.devices import (
     uses_tf32,
     warn_of_emulated_bf16,
 )
+from vsodpipe.runtime.python_call import spell_options
 
 ENGINES = ("raft_large", "raft_small")
 
@@ -275,5 +276,5 @@ def _check_precision(precision: str | None, device: str) -> None:
     if precision == "tf32" and not has_tf32(torch.device(device)):
         raise UsageError(
             "raft precision tf32: expected an NVIDIA GPU since Ampere (CUDA compute capability 8), "
-            f"got {device}. Use --precision fp32."
+            f"got {device}. Use {spell_options(precision='fp32')}."
         )

@@ -23,6 +23,7 @@ from vsodpipe.flows.engines.raft.memory import (
     list_fallbacks,
 )
 from vsodpipe.runtime.devices import quote_ambiguous_error
+from vsodpipe.runtime.python_call import spell_options
 
 _GPU_BATCH_SIZES = (4, 6, 8, 12, 24)
 """Pairs of a video that a GPU may process at once. They divide the pairs between checkpoints."""
@@ -144,7 +145,10 @@ class MemoryPlanner:
                 f"{_describe_plan(plan)}, because {preferred} would take {preferred_gib:.1f} GiB"
             )
             if plan.volume != volume:
-                message += ". The flow is the same; smaller frames (--max-side N) are faster."
+                message += (
+                    f". The flow is the same; smaller frames ({spell_options(max_side='N')}) are "
+                    "faster."
+                )
             self._say_once(request.size, message)
         return plan
 
@@ -214,7 +218,8 @@ class MemoryPlanner:
             " (nvidia-smi shows what occupies the GPU)" if "cuda" in str(self._device) else ""
         )
         return (
-            f"Use smaller frames (--max-side N), free some memory{occupants}, or use --engine dis."
+            f"Use smaller frames ({spell_options(max_side='N')}), free some memory{occupants}, or "
+            f"use {spell_options(engine='dis')}."
         )
 
     def _say_once(self, size: Size, message: str) -> None:

@@ -22,6 +22,7 @@ from vsodpipe.io import torch_file
 from vsodpipe.io.torch_file import StateDictDiff, plain_state
 from vsodpipe.runtime import downloads
 from vsodpipe.runtime.downloads import DownloadError
+from vsodpipe.runtime.python_call import spell_options
 
 NETWORKS = {"raft_large": optical_flow.raft_large, "raft_small": optical_flow.raft_small}
 RANDOM_SOURCE = "random numbers"
@@ -171,8 +172,9 @@ def _fetch_pretrained(name: str, record: Any) -> Path:
     except DownloadError as error:
         raise WeightsError(
             f"{name} weights {record.name}: {error}. {error.remedy} Or download {record.url} to "
-            f"{_get_cache_path(record)} yourself, use your own file with --weights FILE, or use "
-            "--engine dis, which needs no weights."
+            f"{_get_cache_path(record)} yourself, use your own file with "
+            f"{spell_options(weights='FILE')}, or use {spell_options(engine='dis')}, which needs "
+            "no weights."
         ) from error
 
 
@@ -216,7 +218,7 @@ def build_network(name: str, state: dict[str, torch.Tensor], source: str) -> opt
     (sibling,) = NETWORKS.keys() - {name}
     remedy = f"Expected the keys of torchvision or Princeton's RAFT ({source})."
     if _list_shapes(sibling).keys() == state.keys():
-        remedy = f"These are weights of {sibling}: use --engine {sibling} ({source})."
+        remedy = f"These are weights of {sibling}: use {spell_options(engine=sibling)} ({source})."
     torch_file.load_checked_state_dict(network, state, f"{name} weights", remedy)
     return network.eval()
 

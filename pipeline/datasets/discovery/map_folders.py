@@ -18,6 +18,7 @@ from vsodpipe.errors import DataError, UsageError, few
 from vsodpipe.io import images
 from vsodpipe.io.text import make_name_key
 from vsodpipe.runtime.progress import Reporter
+from vsodpipe.runtime.python_call import name_option, spell_options
 
 SUFFIXES = images.IMAGE_SUFFIXES | {array_files.NUMPY_SUFFIX}
 
@@ -65,8 +66,8 @@ class MapFolder:
             self._pattern.has("frame") or all(len([*list_frames(v)]) == 1 for v in aliases)
         ):
             raise UsageError(
-                f"--map {name.key}={self._pattern}: a map has one file for each frame. Write "
-                "{frame} into the pattern, and no {object}."
+                f"{spell_options(map=f'{name.key}={self._pattern}')}: a map has one file for each "
+                "frame. Write {frame} into the pattern, and no {object}."
             )
         else:
             files_of, self._unused = self._pattern.assign_to_videos(aliases, list_frames)
@@ -125,7 +126,7 @@ class MapFolder:
         """Return the files of a video's only folder. Raises DataError if it has several folders."""
         if len(files_by_folder) > 1:
             raise DataError(
-                f"--map {self.name.key}: {video} has files in "
+                f"{spell_options(map=self.name.key)}: {video} has files in "
                 f"{few([str(self.root / folder) for folder in files_by_folder])}. Call the right "
                 f"folders {self.name.key}, or move the others away.{self._propose_pattern()}"
             )
@@ -155,7 +156,7 @@ class MapFolder:
         pattern = advice.propose_label_pattern(self.root, self._aliases, self._suffixes, works)
         if not pattern:
             return ""
-        return f" A pattern can name other files: --map {self.name.key}={pattern}"
+        return f" A pattern can name other files: {name_option('map')} {self.name.key}={pattern}"
 
     def list_files(self) -> list[Path]:
         """Return the files of all videos."""

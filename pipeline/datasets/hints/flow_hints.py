@@ -23,6 +23,7 @@ from vsodpipe.errors import DataError
 from vsodpipe.io import derived
 from vsodpipe.runtime import hints, own_code
 from vsodpipe.runtime.progress import Reporter
+from vsodpipe.runtime.python_call import spell_options
 
 OPTIONS = {
     **RECORDED_OPTIONS,
@@ -59,7 +60,7 @@ def has_computed_flow(file: Path) -> bool:
 def describe_choice(dataset: str, root: Path) -> str:
     """Return advice on flow engines for a CPU; empty with a GPU, or if flow exists already."""
     has_choice = not hints.has_gpu() and _find_nearest_record(dataset, root) is None
-    return hints.CPU_FLOW_CHOICE if has_choice else ""
+    return hints.describe_cpu_engines() if has_choice else ""
 
 
 def name_engine(settings: Mapping[str, Any]) -> str:
@@ -68,9 +69,9 @@ def name_engine(settings: Mapping[str, Any]) -> str:
     name = options.pop("engine", "unknown")
     defaults = {**RECORDED_OPTIONS, "precision": "fp32"}
     non_defaults = {key: value for key, value in options.items() if value != defaults[key]}
-    return (
-        "another program" if name == "unknown" else " ".join([name, *format_settings(non_defaults)])
-    )
+    if name == "unknown":
+        return "another program"
+    return f"{name} {spell_options(**non_defaults)}".rstrip()
 
 
 def _find_nearest_record(dataset: str, root: Path) -> derived.Record | None:

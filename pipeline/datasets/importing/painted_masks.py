@@ -15,6 +15,7 @@ from vsodpipe.errors import DataError, counted
 from vsodpipe.io import derived, images
 from vsodpipe.io.fingerprints import compute_digests
 from vsodpipe.io.inventory import FileInventory
+from vsodpipe.runtime.python_call import spell_options
 
 MAX_CHECKED_MASKS = 256
 """Painted masks that are read; of more, an even sample."""
@@ -36,7 +37,7 @@ def check_painted_masks(masks: Sequence[str]) -> None:
             raise DataError(
                 f"{file}: would count as {share:.0%} foreground, since the masks of an imported "
                 "dataset are white on black, without transparency. Save it that way, or add "
-                "--masks-as white if that share is right."
+                f"{spell_options(masks_as='white')} if that share is right."
             )
         _check_void(Path(file))
 

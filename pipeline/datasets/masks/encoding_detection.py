@@ -29,6 +29,7 @@ from vsodpipe.datasets.masks.mask_values import (
     merge_histograms,
 )
 from vsodpipe.errors import DataError
+from vsodpipe.runtime.python_call import spell_options
 
 MAX_OBJECT_ID = 31
 """Up to this maximum, levels are object numbers, as no soft mask is so dark."""
@@ -139,7 +140,7 @@ def _detect_level_encoding(
     if choice in (None, DARK_BACKGROUND) and (photo := _find_natural_image(stats, histograms)):
         raise DataError(
             f"{photo.file}: looks like a photograph, not a mask. Check the folder of masks. If it "
-            "is a mask, use --masks-as white."
+            f"is a mask, use {spell_options(masks_as='white')}."
         )
 
     # Each object may have a level of its own: an exact ID, or a level with soft edges.
@@ -366,7 +367,7 @@ def find_background(histograms: Sequence[Histogram], default: int, choice: str |
     if 0.25 <= light_vote <= 0.75:
         raise UnclearMasksError(
             "may have large light objects, or dark objects on a light background. Choose with "
-            "--masks-as white or --masks-as black."
+            f"{spell_options(masks_as='white')} or {spell_options(masks_as='black')}."
         )
     return light_value if light_vote > 0.75 else default
 

@@ -47,6 +47,7 @@ from vsodpipe.pack.writer.rows import (
 )
 from vsodpipe.runtime.background import Submit, read_ahead, run_behind
 from vsodpipe.runtime.cores import THREAD_BYTES_PER_PIXEL, choose_threads
+from vsodpipe.runtime.python_call import name_option, spell_options
 from vsodpipe.store import bounded_flow, h264, schema, shards, zarr_format
 from vsodpipe.store.settings import PackSettings, Size
 
@@ -257,7 +258,10 @@ class PendingRows:
     def warn(self) -> None:
         """Say which flow vectors were shortened, once the frames are encoded."""
         for limiter in self.limiters:
-            limiter.warn("pack it at a smaller --size, or with --flow images")
+            limiter.warn(
+                f"pack it at a smaller {name_option('size')}, or with "
+                f"{spell_options(flow='images')}"
+            )
 
 
 @dataclass(frozen=True)

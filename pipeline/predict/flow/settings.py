@@ -25,6 +25,7 @@ from vsodpipe.io.precision import unify_precision
 from vsodpipe.manifest.schema import Split
 from vsodpipe.models.checkpoint import Checkpoint
 from vsodpipe.runtime.option_fields import inherit_options
+from vsodpipe.runtime.python_call import name_option, spell_options
 
 
 def read_trained_flow(saved: Checkpoint) -> dict[str, Any]:
@@ -202,13 +203,13 @@ def choose_engine(
     if "engine" in missing_files:  # never run code because of a checkpoint
         raise UsageError(
             f"{saved.file}: was trained with flow from your own engine {name}. Add its file: "
-            "--engine FILE.py."
+            f"{spell_options(engine='FILE.py')}."
         )
     if "weights" in missing_files and "weights" not in chosen:
         raise UsageError(
             f"{saved.file}: was trained with flow from {name} with the weights "
-            f"{engine_options['weights']}. Add that file with --weights, or choose another "
-            "--engine."
+            f"{engine_options['weights']}. Add that file with {name_option('weights')}, or choose "
+            f"another {name_option('engine')}."
         )
     if engine_options.get("precision") == "fp32":
         del engine_options["precision"]  # the default gives the same flow, and may be faster

@@ -43,7 +43,7 @@ from vsodpipe.predict.inference.groups import (
 from vsodpipe.predict.inference.tracking_state import StateRelay, track_clip
 from vsodpipe.runtime.background import map_ahead, map_lazily
 from vsodpipe.runtime.cores import THREAD_BYTES_PER_PIXEL, choose_threads
-from vsodpipe.runtime.cuda import OCCUPIED_REMEDY
+from vsodpipe.runtime.cuda import propose_free_gpu
 from vsodpipe.runtime.devices import (
     Stopwatch,
     convolution_precision,
@@ -54,6 +54,7 @@ from vsodpipe.runtime.devices import (
     start_copy_to_host,
     torch_thread_pool,
 )
+from vsodpipe.runtime.python_call import spell_options
 from vsodpipe.score.map_records import InferenceCost
 from vsodpipe.stream import transforms
 from vsodpipe.stream.reading.readers import ClipReader
@@ -416,14 +417,14 @@ class FramePredictor:
         half = len(samples) // 2
         if half < self.batch:
             self.batch = half
-            self.say(f"{self.device}: out of memory; continuing with --batch {self.batch}")
+            self.say(f"{self.device}: out of memory; continuing with batch size {self.batch}")
         halves = (samples[:half], samples[half:])
         parts = [self._predict_or_split(part, forward, size)() for part in halves]
         return partial(np.concatenate, parts)
 
     def _make_memory_error(self, cause: RuntimeError) -> VsodpipeError:
         height, width = self.stage.data.size
-        remedy = f"{OCCUPIED_REMEDY}, or use --device cpu."
+        remedy = f"{propose_free_gpu()}, or use {spell_options(device='cpu')}."
         if self.device == "cpu":
             remedy = "Free some memory."
         problem = f"not enough memory for one group of frames at {width}x{height}"

@@ -19,6 +19,7 @@ from vsodpipe.errors import DataError
 from vsodpipe.io.output import OutputFolder
 from vsodpipe.provenance.records.scanned import VIDEOS, ScannedVideo
 from vsodpipe.provenance.records.store_record import DecodeSettings, parse_settings
+from vsodpipe.runtime.python_call import spell_options
 from vsodpipe.store.reader import Store
 
 _JSON_STRING = rb'"[^"\\]*(?:\\.[^"\\]*)*"'
@@ -116,8 +117,8 @@ def _raise_as_corrupt(url: str) -> Iterator[None]:
         yield
     except (ValueError, KeyError, TypeError) as error:
         raise DataError(
-            f"{url}/{record_files.SOURCE_LIST}: missing or corrupt, so no videos can be added. "
-            "Use --force to pack all of them again."
+            f"{url}/{record_files.SOURCE_LIST}: missing or corrupt, so no videos can be added. Use "
+            f"{spell_options(force=True)} to pack all of them again."
         ) from error
 
 

@@ -29,6 +29,7 @@ from vsodpipe.flows.records import record as flow_record
 from vsodpipe.io import derived
 from vsodpipe.io.output import OutputFolder
 from vsodpipe.runtime.option_fields import collect_given
+from vsodpipe.runtime.python_call import spell_options
 from vsodpipe.store import hdf5_format, reader, schema
 from vsodpipe.store.reader import Store
 from vsodpipe.store.settings import PackSettings
@@ -159,7 +160,9 @@ def parse_settings(attributes: Mapping[str, Any], url: str) -> PackSettings:
             return _DECODE_SETTINGS.validate_python(values)
         return _FILE_SETTINGS.validate_python(values)
     except (KeyError, TypeError, ValidationError) as error:
-        raise DataError(f"{url}: its settings are corrupt. Use --force to replace it.") from error
+        raise DataError(
+            f"{url}: its settings are corrupt. Use {spell_options(force=True)} to replace it."
+        ) from error
 
 
 def has_computed_flow(attributes: Mapping[str, Any]) -> bool:

@@ -18,6 +18,7 @@ from numpy.typing import NDArray
 from vsodpipe.errors import UsageError
 from vsodpipe.flows import warping
 from vsodpipe.flows.occlusion import find_occlusion
+from vsodpipe.runtime.python_call import spell_options
 from vsodpipe.stream.reading.readers import Reader
 from vsodpipe.stream.sampling.clip_samplers import find_shot
 
@@ -149,7 +150,9 @@ class FlowComposer:
             problem = f"the stored flow spans {self._gap} frames. Use multiples of that as gaps"
         elif not keys:
             direction = "forward" if distance > 0 else "backward"
-            problem = f"the store has no {direction} flow. Pack it with --direction both"
+            problem = (
+                f"the store has no {direction} flow. Pack it with {spell_options(direction='both')}"
+            )
         else:
             return keys[0]
         video = f"{self._reader.dataset}/{self._reader.videos[self._video]}"

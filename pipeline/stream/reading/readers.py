@@ -29,6 +29,7 @@ from vsodpipe.models.recipe import FLOW_KEYS, Data
 from vsodpipe.provenance import flow_at_cuts, flow_status, remedies
 from vsodpipe.resolve.dataset import Dataset
 from vsodpipe.runtime.progress import Reporter
+from vsodpipe.runtime.python_call import spell_options
 from vsodpipe.store import view
 from vsodpipe.stream.transforms import clip_tensors
 
@@ -241,7 +242,10 @@ class Reader(ClipReader, Protocol):
 
     def read_features(self, clip: Clip) -> NDArray[np.float16]:
         """Return the cached features of a clip, (T, C, h, w)."""
-        raise DataError(f"{self.dataset}: has no cached features. Use --set data.features=false.")
+        raise DataError(
+            f"{self.dataset}: has no cached features. Use "
+            f"{spell_options(set='data.features=false')}."
+        )
 
     def number_shards(self, videos: Rows, frames: Rows) -> NDArray[np.integer[Any]]:
         """Return the shard number of each (video, frame). For files, a video counts as a shard."""
@@ -304,7 +308,7 @@ def find_sparse_maps(
                 raise DataError(
                     f"{key}: has the role {role} in {providers[0].dataset}, but "
                     f"{reader.maps[key].role.name} in {reader.dataset}. Add it to both with the "
-                    f"same, as in --map {key}:{role}=FOLDER."
+                    f"same, as in {spell_options(map=f'{key}:{role}=FOLDER')}."
                 )
     return sparse_maps
 

@@ -32,6 +32,7 @@ from vsodpipe.resolve.choice import needs_exact_store
 from vsodpipe.resolve.dataset import Dataset
 from vsodpipe.resolve.store_inputs import MASK_READING
 from vsodpipe.runtime.progress import Reporter
+from vsodpipe.runtime.python_call import spell_options
 from vsodpipe.store.reader import Store
 from vsodpipe.store.schema import WITH_VECTORS
 from vsodpipe.store.view import StoreView
@@ -278,7 +279,7 @@ class StoreReader(Reader):
             log.warning(
                 f"{redact(store.url)}: the cache of {limit_gb:.1f} GB is smaller than three "
                 f"windows of shards ({needed_gb:.1f} GB), which will be downloaded several times. "
-                f"Use --cache-size {needed_gb + 0.1:.1f} or more."
+                f"Use {spell_options(cache_size=round(needed_gb + 0.1, 1))} or more."
             )
 
     def check_flow(self, flow: str) -> None:
@@ -286,7 +287,7 @@ class StoreReader(Reader):
         store = self.store
         if store.name_source(self._get_array_name("flow", flow)) not in store.arrays:
             missing, stored = ("vectors", "images") if flow == "vectors" else ("images", "vectors")
-            remedy = f"Use flow={stored!r}, or pack it again with --flow both."
+            remedy = f"Use flow={stored!r}, or pack it again with {spell_options(flow='both')}."
             remedy = store.choose_remedy(remedy, WITH_VECTORS)
             raise UsageError(f"{store.url} has no flow {missing}, only {stored}. {remedy}")
 

@@ -38,7 +38,7 @@ class Ranks:
     batch_name: str = "batch_size"
     """The name of the batch size in error messages."""
     remedy: str = "Use a multiple of {ranks}, or world_size=1 to get all samples in this process."
-    """Advice for an indivisible batch; may use `{ranks}` and `{batch}`, the next valid size."""
+    """Advice for an indivisible batch; may use `{ranks}`."""
     has_warned: bool = False
 
     @property
@@ -59,8 +59,7 @@ class Ranks:
         """Raise UsageError if the ranks cannot share a batch equally, or the rank is invalid."""
         world_size = self.world_size
         if batch_size % world_size:
-            next_valid_batch = math.ceil(batch_size / world_size) * world_size
-            remedy = self.remedy.format(ranks=world_size, batch=next_valid_batch)
+            remedy = self.remedy.format(ranks=world_size)
             raise UsageError(
                 f"{self.batch_name}: {batch_size} samples per step cannot be divided among "
                 f"{world_size} ranks. {remedy}"
