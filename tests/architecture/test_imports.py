@@ -41,6 +41,18 @@ SHARED = (
     "vsodpipe.runtime.python_call",
     "vsodpipe.io.torch_file",
 )
+IMPORTERS = ("import_module", "__import__", "resolve_name", "run_module")
+"""The functions that import a module by its name."""
+COMPUTED_IMPORTS = {
+    "vsodpipe": "its public names",
+    "vsodpipe.flows": "its engines",
+    "vsodpipe.models": "its networks",
+    "vsodpipe.models.optimisers": "classes of other libraries",
+    "vsodpipe.train.logs": "other libraries",
+    "vsodpipe.cli.app": "the `job` of a command, which counts where it is declared",
+    "vsodpipe.cli.completion": "lists of names from the layers before it",
+}
+"""The modules that compute the name to import, which no test can follow, and what they load."""
 
 
 def imports(file: Path, modules: Collection[str]) -> set[str]:
@@ -49,7 +61,7 @@ def imports(file: Path, modules: Collection[str]) -> set[str]:
 
 
 def resolve_imports(statements: Iterable[ast.AST], modules: Collection[str]) -> set[str]:
-    """Return the modules of this project that the import statements among `statements` name."""
+    """Return the modules of this project that `statements` import, also by name."""
     found = set()
     for node in statements:
         if isinstance(node, ast.Import):
@@ -58,7 +70,52 @@ def resolve_imports(statements: Iterable[ast.AST], modules: Collection[str]) -> 
             for alias in node.names:
                 submodule = f"{node.module}.{alias.name}"
                 found.add(submodule if submodule in modules else node.module)
+                if node.module == "vsodpipe" and alias.name in vp._MODULES:
+                    found.add(vp._MODULES[alias.name])
+        elif is_import_call(node):
+            found.add(read_imported_name(node))
+        elif isinstance(node, ast.keyword) and node.arg == "job":
+            if isinstance(job := getattr(node.value, "value", None), str):
+                found.add(f"vsodpipe.{job.partition(':')[0]}")
     return {name for name in found if name.split(".")[0] == "vsodpipe"}
+
+
+def is_import_call(node: ast.AST) -> bool:
+    function = getattr(node, "func", None)
+    return getattr(function, "id", getattr(function, "attr", "")) in IMPORTERS
+
+
+def read_imported_name(call: ast.Call) -> str:
+    """Return the module that a call imports; empty if its name is computed or relative."""
+    match call.args:
+        case [ast.Constant(str(name)), *_] if not name.startswith("."):
+            return name.partition(":")[0]
+    return ""
+
+
+@pytest.mark.parametrize(
+    "code",
+    [
+        "import_module('vsodpipe.cli.write_store')",
+        "importlib.import_module('vsodpipe.cli.write_store')",
+        "__import__('vsodpipe.cli.write_store')",
+        "pkgutil.resolve_name('vsodpipe.cli.write_store:write_store')",
+        "app.command(job='cli.write_store:write_store')",
+        "from vsodpipe import write_store",
+    ],
+)
+def test_imports_by_name_are_found(code: str) -> None:
+    assert "vsodpipe.cli.write_store" in resolve_imports(ast.walk(ast.parse(code)), ())
+
+
+@pytest.mark.checkout
+def test_only_known_modules_compute_what_they_import() -> None:
+    computing = {
+        name
+        for name, file in sources().items()
+        if any(is_import_call(node) and not read_imported_name(node) for node in nodes(file))
+    }
+    assert computing == COMPUTED_IMPORTS.keys()
 
 
 @pytest.mark.checkout
