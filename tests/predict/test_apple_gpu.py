@@ -121,7 +121,7 @@ def test_a_plain_runtime_error_for_memory_halves_the_batch(capsys):
     frames = np.zeros((8, 16, 16, 3), np.uint8)
     network = Hungry()
     assert len(list(vp.Predictor(network, size=(16, 16), batch_size=8)(frames))) == 8
-    assert "out of memory; continuing with batch_size=2" in capsys.readouterr().err
+    assert "out of memory; continuing with batch size 2" in capsys.readouterr().err
     network.most = 0
     with pytest.raises(VsodpipeError, match="not enough memory"):
         list(vp.Predictor(network, size=(16, 16))(frames))

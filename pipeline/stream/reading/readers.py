@@ -243,8 +243,7 @@ class Reader(ClipReader, Protocol):
     def read_features(self, clip: Clip) -> NDArray[np.float16]:
         """Return the cached features of a clip, (T, C, h, w)."""
         raise DataError(
-            f"{self.dataset}: has no cached features. Use "
-            f"{spell_options(set='data.features=false')}."
+            f"{self.dataset}: has no cached features. Set data.features=false in the recipe."
         )
 
     def number_shards(self, videos: Rows, frames: Rows) -> NDArray[np.integer[Any]]:
