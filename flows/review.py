@@ -208,7 +208,7 @@ def warn_of_results(
             reporter.warn(written_flow.damage)
     has_images = any(FLOW_FORMATS[form].is_flow_image for form in options.formats)
     if summary.still and options.colour == "frame" and has_images:
-        remedy = "Run again with --force and --colour video or radius:N."
+        remedy = "Run again with --force and --colour video, or --colour radius:N."
         reporter.warn(StillFrames(summary.still, summary.computed).format_warning(remedy))
     if cuts := summary.cuts:
         descriptions = [f"{video} (at frame {few(frames)})" for video, frames in cuts.items()]

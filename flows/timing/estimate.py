@@ -165,7 +165,7 @@ def warn_of_full_disk(tasks: Sequence[FlowTask], reporter: Reporter) -> None:
     directions = {output.way for task in tasks for output in task.pending_outputs}
     image_bytes = round(sum(pixel_counts.values()) * len(directions) * PIXEL_BYTES["jpg"])
     if image_bytes <= free_bytes:
-        remedy += f" With --format jpg alone, it would take about {filesize.decimal(image_bytes)}."
+        remedy += f" With only --format jpg, it would take about {filesize.decimal(image_bytes)}."
     elif fitting := sum(total <= free_bytes for total in accumulate(sizes)):
         remedy += f" With --video, {fitting} of the {len(tasks)} videos would fit."
     reporter.warn(f"{shortage} {remedy}")

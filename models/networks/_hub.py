@@ -52,7 +52,7 @@ def read_file(path: Path) -> Any:
     if not path.is_file():
         raise WeightsError(
             f"backbone weights: no such file: {path}. "
-            "Use another --backbone-weights FILE, imagenet or none."
+            "For --backbone-weights, name another file, imagenet or none."
         )
     try:
         if path.suffix == ".safetensors":

@@ -122,7 +122,7 @@ def load_weights(encoders: Iterable[Any], name: str, source: str) -> None:
     if source == "imagenet" and not hub_id:
         raise WeightsError(
             f"backbone {name}: timm has no weights for it on Hugging Face. Use "
-            "--backbone-weights FILE, or none."
+            "--backbone-weights FILE, or --backbone-weights none."
         )
     path = fetch_timm(hub_id) if source == "imagenet" else Path(source).expanduser()
     published = read_state_dict(path)

@@ -287,4 +287,5 @@ def describe_change(key: str, old: Mapping[str, Any], new: Mapping[str, Any]) ->
             describe_change(inner, previous, current)
             for inner in list_changed_keys(previous, current)
         )
-    return f"{key} {json.dumps(previous)[:60]} instead of {json.dumps(current)[:60]}"
+    before, now = ("unset" if v is None else json.dumps(v)[:60] for v in (previous, current))
+    return f"{key} {before} instead of {now}"

@@ -47,7 +47,7 @@ def choose_networks(options: RunOptions, splits: Splits) -> list[Network]:
     if splits.tests_videos and not options.no_objects:
         if REFERENCE in words:
             raise UsageError(
-                f"--network {REFERENCE} needs the folder of the pretrained one. Add --no-objects."
+                f"--network {REFERENCE}: needs the folder of the pretrained one. Add --no-objects."
             )
         maps = options.folder / REFERENCE / "maps"
         networks.append(Network(name=REFERENCE, model=REFERENCE, maps=maps))

@@ -297,5 +297,5 @@ def _import_optional(module: str, extra: str) -> Any:
         return importlib.import_module(module)
     except ImportError as error:
         raise UsageError(
-            f"--log {extra} needs a package. Run: pip install 'vsodpipe[{extra}]'"
+            f"--log {extra}: needs a package. Run: pip install 'vsodpipe[{extra}]'"
         ) from error

@@ -243,7 +243,8 @@ def _set_up_precision(
             precision = "bf16" if all(ranks.gather(has_bf16)) else "fp16"
     if precision == "fp16" and device.type != "cuda":
         raise UsageError(
-            f"precision fp16 needs CUDA. Use {spell_options(set='precision=bf16')} or fp32."
+            f"precision fp16 needs CUDA. Use {spell_options(set='precision=bf16')} or "
+            f"{spell_options(set='precision=fp32')}."
         )
     if precision == "tf32" and not has_tf32(device):
         raise UsageError(

@@ -87,6 +87,17 @@ def test_messages_of_the_library_have_no_plain_flags():
 
 
 @pytest.mark.checkout
+def test_no_message_is_garbled():
+    lost_value = r"`(colour|format|map)` (video|frame|jpg|png|flo|flow)\b"
+    prose_as_value = r"\b(?!flow|direction)\w+='(both|needs|folder)'"
+    bare_alternative = r"='\w+',? (\w+ )?or (none|\w+:N)\b"
+    for name, text in list_messages("vsodpipe"):
+        if not name.startswith("vsodpipe.cli"):  # whose help texts are not translated
+            message = translate_message(text, "flow")
+            assert not re.search(f"{lost_value}|{prose_as_value}|{bare_alternative}", message), name
+
+
+@pytest.mark.checkout
 def test_spelled_options_exist():
     commands = parameters.load_program().commands
     known = {parameters.to_identifier(n) for c in commands for n in parameters.list_parameters(c)}
@@ -103,8 +114,10 @@ def test_the_shell_and_python_get_their_own_spelling(vsodpipe, tmp_path, monkeyp
     monkeypatch.chdir(tmp_path)
     videos = {"a": {"img": np.zeros((2, 16, 16, 3), np.uint8)}}
     vp.write_store("a.zarr", videos, size=16)
-    with pytest.raises(vp.VsodpipeError, match="force=True"):
+    with pytest.raises(vp.VsodpipeError, match='size "16x16" instead of "native".*force=True'):
         vp.write_store("a.zarr", videos, size="native")
+    with pytest.raises(vp.VsodpipeError, match="stride unset instead of 2"):
+        vp.write_store("a.zarr", videos, stride=2)
     with pytest.raises(vp.VsodpipeError, match="occlusion=True") as caught:
         vp.VideoDataset("a.zarr", keys=("img", "occlusion"))
     assert "--" not in str(caught.value)

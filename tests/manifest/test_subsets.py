@@ -252,7 +252,7 @@ def test_invalid_options_of_the_command(vsodpipe: Run, source: Source, tmp_path:
     for choice in (("--sample", "1"), ("--split", "test"), ("--video", "b*"), ()):
         refused(vsodpipe(*tiny, *choice), "needs a new name. Add --name NAME")
     refused(vsodpipe("manifest", "--weight", "TINY_train=2"), "Add --name NAME")
-    refused(vsodpipe(*tiny, "--name", "x", "--seed", "1"), "--seed needs --sample")
+    refused(vsodpipe(*tiny, "--name", "x", "--seed", "1"), "--seed is only for --sample")
     refused(vsodpipe(*tiny, "--name", "../x"), "expected letters")
     twice = f"TINY_train is in {Path('manifests/tiny.json')} and"
     refused(vsodpipe(*tiny, *tiny[1:], "--name", "x"), twice)

@@ -32,7 +32,7 @@ from vsodpipe.runtime.option_fields import collect_given
 from vsodpipe.runtime.python_call import spell_options
 from vsodpipe.store import hdf5_format, reader, schema
 from vsodpipe.store.reader import Store
-from vsodpipe.store.settings import PackSettings
+from vsodpipe.store.settings import FLOW_WORDS, PackSettings, format_size
 from vsodpipe.store.zarr_format import METADATA_FILE
 
 COPY_OF = "copy_of"
@@ -190,10 +190,17 @@ def check_settings(
     if isinstance(stored_settings, DecodeSettings):
         # A store of videos is named after its folder, which may have been renamed: accept any name.
         requested_settings["dataset"] = record.settings.get("dataset")
-    stored_record = replace(record, inputs={})  # an update may change the source files
-    requested_record = replace(stored_record, settings=requested_settings)
+    # No inputs, since an update may change the source files.
+    stored_words = {**record.settings, **_spell_values(stored_settings)}
+    stored_record = replace(record, settings=stored_words, inputs={})
+    requested_record = replace(stored_record, settings=requested_settings | _spell_values(settings))
     # Called only for the DataError that it raises, which lists the settings that differ.
     derived.can_reuse_record(name, stored_record, requested_record)
+
+
+def _spell_values(settings: PackSettings) -> dict[str, str]:
+    """Return the settings that users write in another way than the record does."""
+    return {"size": format_size(settings.size), "flow": FLOW_WORDS[settings.flow]}
 
 
 def list_stored_names(attributes: Mapping[str, Any]) -> list[str]:

@@ -346,7 +346,7 @@ def _merge_new_and_earlier_masks(
             raise _make_loss_error(source.url, urls[0])
     if current_folders and (frames_with_kept_mask := kept_masks.keys() - match.files.keys()):
         match.notes.append(
-            f"keeps {counted(len(frames_with_kept_mask), 'mask')} of an earlier --masks folder"
+            f"keeps {counted(len(frames_with_kept_mask), 'mask')} of an earlier folder of --masks"
         )
     return replace(match, files=kept_masks | match.files)
 
