@@ -68,7 +68,7 @@ def test_a_run_that_is_interrupted_while_it_moves_images_continues(root, monkeyp
     replace = os.replace
 
     def interrupt(source, target):
-        if target.name == "bear_00001.jpg":
+        if target.name.endswith("_00001.jpg"):  # of both videos, whose threads run side by side
             raise KeyboardInterrupt
         replace(source, target)
 
