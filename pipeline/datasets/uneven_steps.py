@@ -30,7 +30,7 @@ def note_uneven_steps(
     if uneven:
         steps = next(iter(uneven.values()))
         reporter.say(
-            f"note: {few(list(uneven))}: flow spans uneven steps, from {1000 * steps.min():.0f} to "
-            f"{1000 * steps.max():.0f} ms, so steady motion pulses. {cause} The key time of "
-            "VideoDataset turns flow into speed."
+            f"note: {few(list(uneven))}: frames have uneven steps, from {1000 * steps.min():.0f} "
+            f"to {1000 * steps.max():.0f} ms, so the flow of steady motion pulses. {cause} The key "
+            "time of VideoDataset turns flow into speed."
         )

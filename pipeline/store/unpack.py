@@ -57,7 +57,8 @@ def unpack(
     ) as folder:
         if folder is None:
             reporter.say(f"{target}: already exists, from the same store")
-            _write_times(store, target)  # which the store may have gained since
+            if not stills:
+                _update_times(store, target)  # which the fingerprint of the store leaves out
             return target
         rendered = ["flow_picture"] if store.name_source("flow_picture") == "flow" else []
         with_cuts = set(at_cuts.videos)
@@ -72,10 +73,11 @@ def unpack(
                     _write_frames(store, video, key, array_folder, video_cuts)
                 counter.advance(len(store.frames(video)))
         _write_records(store, folder, stills)
-        _write_times(store, folder)
-        # Times that were added later are in no inventory, and would stay as files of the user.
-        for file in () if stills else target.glob(f"*/{record_files.INHERITED}"):
-            file.unlink()
+        if not stills:
+            _update_times(store, folder)
+            # Times that were added later are in no inventory, and would stay as files of the user.
+            for file in target.glob(f"*/{record_files.INHERITED}"):
+                file.unlink()
     return target
 
 
@@ -103,14 +105,18 @@ def _write_records(store: Store, folder: Path, stills: bool) -> None:
             write_bytes(folder / name / TABLE["img"].folder / record_files.INHERITED, text.encode())
 
 
-def _write_times(store: Store, folder: Path) -> None:
-    """Record the times in the folder of each video, unless it has them or has been deleted."""
-    for video, name in enumerate(store.videos if store.attributes["has_times"] else ()):
+def _update_times(store: Store, folder: Path) -> None:
+    """Give the folder of each video the times that the store has for it, or none."""
+    for video, name in enumerate(store.videos):
         times = np.frombuffer(FrameFacts.from_store(store, video).times, np.float64).tolist()
         record = inheritance.FolderRecord(times=dict(zip(store.frames(video), times, strict=False)))
-        if times and (folder / name).is_dir():
-            if inheritance.read_folder_record(folder / name) != record:
-                write_bytes(folder / name / record_files.INHERITED, record.dump().encode())
+        file = folder / name / record_files.INHERITED
+        if not file.parent.is_dir() or inheritance.read_folder_record(file.parent) == record:
+            continue
+        if times:
+            write_bytes(file, record.dump().encode())
+        else:
+            file.unlink()
 
 
 def _write_frames(store: Store, video: int, key: str, folder: Path, at_cuts: FlowAtCuts) -> None:

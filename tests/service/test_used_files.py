@@ -80,6 +80,12 @@ def test_only_the_masks_and_maps_of_the_named_videos_are_used():
     assert find("pack", [], inputs, masks="drawn") == {"MASK": name_frames("drawn/eel")}
 
 
+def test_unpacked_frames_are_sent_with_their_times():
+    write_masks(Path("cat/RGB"), range(3), (48, 64))
+    Path("cat/.inherited.json").write_text("{}")
+    assert find("pack", ["cat/RGB"])["METADATA"] == {"cat/.inherited.json"}
+
+
 def test_a_recording_without_a_row_sends_only_its_name():
     write_project()
     Path("cuts.csv").write_text("video,start,end\ndog,0,1\n")

@@ -151,13 +151,14 @@ def test_copies_have_times_but_only_frames_in_their_folders_of_frames(run):
         assert read_times(f"{number}.zarr") == TIMES
 
 
-def test_a_repeated_unpack_follows_the_times_of_its_store(run):
+@pytest.mark.parametrize("step", [1, -1], ids=["same frames", "other frames"])
+def test_a_repeated_unpack_follows_the_times_of_its_store(run, step):
     unpack = ("unpack", "s.zarr", "--out", "copy")
-    for video in {}, {"time": TIMES}:
+    for video in {}, {"time": range(len(TIMES))}, {"time": TIMES}:
         write(video)
         run(*unpack)
     assert read_times("copy/s") == TIMES
-    vp.write_store("s.zarr", {"v": {"img": FRAMES[::-1]}}, size=16, quiet=True, force=True)
+    vp.write_store("s.zarr", {"v": {"img": FRAMES[::step]}}, size=16, quiet=True, force=True)
     run(*unpack, "--force")
     with pytest.raises(vp.VsodpipeError, match="has no times"):
         read_times("copy/s")
@@ -206,20 +207,26 @@ def test_a_note_names_a_stride_for_uneven_steps(run, rate, is_uneven):
         assert "uneven" not in run(*words, "--stride", 3, "--force")
 
 
-@pytest.mark.parametrize("words", [("import", "--own", "lab"), ("flow", "--engine", "dis")])
-def test_dropped_frames_get_the_note_once(run, words):
+@pytest.mark.parametrize(
+    ("words", "steps"),
+    [
+        (("import", "--own", "lab", "--stride", 2), "80 to 200"),
+        (("flow", "--engine", "dis"), "40 to 160"),
+    ],
+)
+def test_dropped_frames_get_the_note_once(run, words, steps):
     write_recording()
     write_file("clips/even.mkv", FRAMES[:4], 30)
-    assert "note: walk: flow spans uneven steps, from 40 to 160 ms" in run(*words, "clips")
+    assert f"note: walk: frames have uneven steps, from {steps} ms" in run(*words, "clips")
     assert "uneven" not in run(*words, "clips")
 
 
 @pytest.mark.parametrize("convert", [list, iter])
 def test_given_times_get_the_note_with_an_engine(vsodpipe, capsys, convert):
     for engine in None, "dis":
-        video = {"img": convert(FRAMES[:4]), "time": TIMES[:4]}
+        video = {"img": convert(FRAMES[:4]), "time": [0, 0.1, 0.22, 0.32]}
         vp.write_store(f"{engine}.zarr", {"v": video}, size=16, engine=engine)
-        assert ("uneven steps, from 40 to 120 ms" in capsys.readouterr().err) == bool(engine)
+        assert ("uneven steps, from 100 to 120 ms" in capsys.readouterr().err) == bool(engine)
 
 
 @pytest.mark.parametrize("convert", [list, iter, lambda times: torch.tensor(times, dtype=float)])
