@@ -23,7 +23,7 @@ from vsodpipe.flows import tensor_frames
 from vsodpipe.flows.engines.resized import Resized, fit_size, unwrap_engine
 from vsodpipe.flows.function import Function
 from vsodpipe.runtime import devices
-from vsodpipe.runtime.python_call import name_keywords
+from vsodpipe.runtime.python_call import name_keywords, use_keywords
 
 Frames = TypeVar("Frames", Tensor, NDArray[Any])
 
@@ -217,7 +217,8 @@ class FlowEstimator:
         inputs = tensor_frames.check_frames(first, second)
         self._warn_of_gradient(first, second)
         self._check_first_floats(inputs)
-        results: list[Any] = self._compute_results(self._match_dtypes(inputs), direction)
+        with use_keywords():  # a decorator of `__call__` would be traced by torch.compile
+            results: list[Any] = self._compute_results(self._match_dtypes(inputs), direction)
         self._check_first_flow(inputs, results)
         if isinstance(first, np.ndarray):
             results = [flow.movedim(-3, -1).contiguous().numpy() for flow in results]

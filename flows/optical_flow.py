@@ -14,7 +14,7 @@ from vsodpipe.datasets.video_frames import Video, read_frames
 from vsodpipe.errors import UsageError
 from vsodpipe.flows import pipeline
 from vsodpipe.flows.function import Function
-from vsodpipe.runtime.python_call import name_keywords
+from vsodpipe.runtime.python_call import keep_keywords, name_keywords
 
 P = ParamSpec("P")
 T = TypeVar("T")
@@ -86,9 +86,9 @@ def optical_flow(
         )
     frames = read_frames(video)
     if not isinstance(video, str | os.PathLike):  # the caller's frames may be live
-        return PairFlows(engine.clip(frames, direction, gap))
+        return PairFlows(keep_keywords(iter(engine.clip(frames, direction, gap))))
     flows.check_clip(direction, gap)
     recorded_flows = pipeline.compute_recorded_flows(
         cast(flows.Engine, engine), frames, direction, gap
     )
-    return PairFlows(recorded_flows)
+    return PairFlows(keep_keywords(recorded_flows))

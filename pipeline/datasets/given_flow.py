@@ -4,7 +4,7 @@ Each of the `KEYS` belongs to the frame at which its vectors start. So the last 
 file of forward flow and occlusion, and the first frame a file of backward flow.
 """
 
-from collections.abc import Collection, Generator, Iterator, Mapping, Sequence
+from collections.abc import Collection, Generator, Mapping, Sequence
 from pathlib import Path
 from typing import Any, TypeVar
 
@@ -30,8 +30,8 @@ SKIPS_FRAMES = (
 class PairFlows(Generator[T, None, None]):
     """The result of `optical_flow`, which is known to have no flow for the last frame."""
 
-    def __init__(self, flows: Iterator[T]) -> None:
-        self._flows = flows if isinstance(flows, Generator) else (flow for flow in flows)
+    def __init__(self, flows: Generator[T, None, None]) -> None:
+        self._flows = flows
 
     def send(self, value: None) -> T:
         return self._flows.send(value)

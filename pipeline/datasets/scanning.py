@@ -28,7 +28,6 @@ from vsodpipe.datasets.video_layouts import (
 )
 from vsodpipe.errors import DataError, shell
 from vsodpipe.io import images as io_images
-from vsodpipe.runtime.python_call import spell_options
 
 DAVIS_FOLDERS = {"img": "JPEGImages", "gt": "Annotations", "flow": "JPEGFlows"}
 MIN_STILL_SIZES = 3
@@ -227,8 +226,7 @@ def _check_is_one_dataset(folder: Path, names: list[str]) -> None:
     for name in names:
         if flat.is_split_name(name) and flat.has_several_videos(folder / name):
             raise DataError(
-                f"{folder}: holds datasets, not videos. Name one: {shell(name)} "
-                f"{spell_options(data=folder.as_posix())}"
+                f"{folder}: holds datasets, not videos. Name one: {shell(folder / name)}"
             )
 
 

@@ -30,7 +30,7 @@ from vsodpipe.predict.inference.frame_predictor import FramePredictor, Saliency,
 from vsodpipe.predict.inputs import video_source
 from vsodpipe.runtime import devices
 from vsodpipe.runtime.progress import Reporter
-from vsodpipe.runtime.python_call import name_keywords
+from vsodpipe.runtime.python_call import keep_keywords, name_keywords
 from vsodpipe.score.map_records import MapSettings
 
 _DATA_KEYS: Final = (
@@ -214,6 +214,7 @@ class Predictor(FramePredictor):
                     problem = "was trained on given flow, so other flow has to be computed"
                 self.say(f"{label}: {problem}: {changes}.")
 
+    @name_keywords(advises_command=True)
     def __call__(self, video: video_frames.Video) -> Iterator[Saliency]:
         """Yield the saliency map of each frame: float32 (H, W) in 0..1, at the size of the frame.
 
@@ -236,8 +237,10 @@ class Predictor(FramePredictor):
         check_inputs(self.saved)
         self.warn_of_other_flow(self.model)
         if isinstance(video, (str, os.PathLike)):
-            return self.of_video(video_source.open_video(video_frames.find_single_video(video)))
-        return self.of_video(video_source.wrap_frames(video))
+            source = video_source.open_video(video_frames.find_single_video(video))
+        else:
+            source = video_source.wrap_frames(video)
+        return keep_keywords(self.of_video(source))
 
     def of_video(
         self, shown: video_source.VideoSource, *, refined: bool = True

@@ -7,7 +7,8 @@ Messages of the commands alone have plain flags, which `cli/python_calls.py` tra
 import functools
 import inspect
 import sys
-from collections.abc import Callable
+from collections.abc import Callable, Generator, Iterator
+from contextlib import contextmanager
 from contextvars import ContextVar
 from typing import ParamSpec, TypeVar
 
@@ -49,6 +50,37 @@ def _format_flag(option: str) -> str:
     return f"--{option.removesuffix('_').replace('_', '-')}"
 
 
+@contextmanager
+def use_keywords(find_keyword: Callable[[str], str | None] = str) -> Iterator[None]:
+    """Let the messages of the block name keywords; by default, for all options."""
+    token = _find_keyword.set(find_keyword)
+    try:
+        yield
+    finally:
+        _find_keyword.reset(token)
+
+
+def keep_keywords(items: Iterator[T]) -> Generator[T, None, None]:
+    """Return the lazy result of the running call, whose later messages name its keywords too."""
+    find_keyword = _find_keyword.get()
+
+    def take_item() -> T:
+        with use_keywords(find_keyword):
+            return next(items)
+
+    def yield_items() -> Generator[T, None, None]:
+        try:
+            while True:
+                yield take_item()
+        except StopIteration:
+            return
+        finally:
+            if isinstance(items, Generator):
+                items.close()
+
+    return yield_items()
+
+
 def name_keywords(
     *, advises_command: bool = False, **renamed: str
 ) -> Callable[[Callable[P, T]], Callable[P, T]]:
@@ -68,11 +100,8 @@ def name_keywords(
         def call(*args: P.args, **kwargs: P.kwargs) -> T:
             if sys._getframe(1).f_globals.get("__name__", "").startswith("vsodpipe."):
                 return function(*args, **kwargs)
-            token = _find_keyword.set(find_keyword)
-            try:
+            with use_keywords(find_keyword):
                 return function(*args, **kwargs)
-            finally:
-                _find_keyword.reset(token)
 
         return call
 

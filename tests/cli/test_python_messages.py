@@ -61,6 +61,21 @@ def test_the_library_names_keywords_without_the_commands(tmp_path, monkeypatch):
     assert spell_options(class_=1, max_side=2, force=True) == "--class 1 --max-side 2 --force"
 
 
+def test_errors_after_the_first_call_name_keywords_too():
+    def fail(first, second):
+        raise vp.VsodpipeError(spell_options(max_side=32))
+
+    frames = np.random.default_rng(0).integers(0, 255, (3, 16, 16, 3), np.uint8)
+    calls = (
+        lambda: vp.FlowEstimator(fail)(frames[0], frames[1]),
+        lambda: list(vp.optical_flow(frames, fail)),
+        lambda: list(vp.Predictor("motion")(fail(frame, frame) for frame in frames)),
+    )
+    for call in calls:
+        with pytest.raises(vp.VsodpipeError, match="max_side=32"):
+            call()
+
+
 def list_messages(*packages):
     """Yield the module and the text of each sentence with flags, with X for its fields."""
     for name, file in sources().items():

@@ -568,7 +568,9 @@ def test_folders_without_a_layout_or_with_two(tmp_path: Path, quiet: Reporter) -
         tmp_path / "both",
         "TrainSet_Video/Imgs/v_00001.jpg TrainSet_Video/ground-truth/v_00001.png",
     )
-    with pytest.raises(DataError, match="smcf or davsod. Choose with --layout"):
+    with pytest.raises(
+        DataError, match="smcf or davsod. Choose.*: vsodpipe manifest .* --layout smcf"
+    ):
         layouts_read.read_layout(both, None, quiet)
     stray = published(tmp_path / "stray", "S/v/Imgs/1.jpg S/v/ground-truth/2.png")
     with pytest.raises(DataError, match="1 gt image matches no frame of v by number"):

@@ -276,7 +276,7 @@ def test_another_reading_of_the_same_folder_is_warned_of(lab, first, caplog):
     ):
         assert warning in lab.run(command)
     vp.VideoDataset("datasets/lab_train", keys=("img", "gt"))
-    assert warning in caplog.text
+    assert warning.replace("--class 2", "class_=['2']") in caplog.text
 
 
 @pytest.mark.slow

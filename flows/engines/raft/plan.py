@@ -23,7 +23,7 @@ from vsodpipe.flows.engines.raft.memory import (
     list_fallbacks,
 )
 from vsodpipe.runtime.devices import quote_ambiguous_error
-from vsodpipe.runtime.python_call import spell_options
+from vsodpipe.runtime.python_call import name_option, spell_options
 
 _GPU_BATCH_SIZES = (4, 6, 8, 12, 24)
 """Pairs of a video that a GPU may process at once. They divide the pairs between checkpoints."""
@@ -146,7 +146,7 @@ class MemoryPlanner:
             )
             if plan.volume != volume:
                 message += (
-                    f". The flow is the same; smaller frames ({spell_options(max_side='N')}) are "
+                    f". The flow is the same; smaller frames ({name_option('max_side')}) are "
                     "faster."
                 )
             self._say_once(request.size, message)
@@ -218,7 +218,7 @@ class MemoryPlanner:
             " (nvidia-smi shows what occupies the GPU)" if "cuda" in str(self._device) else ""
         )
         return (
-            f"Use smaller frames ({spell_options(max_side='N')}), free some memory{occupants}, or "
+            f"Use smaller frames ({name_option('max_side')}), free some memory{occupants}, or "
             f"use {spell_options(engine='dis')}."
         )
 
