@@ -117,13 +117,13 @@ class FullVolume(_StoredVolume):
         """See `CorrelationVolume`."""
         batch, _, h, w = centres.shape
         centres = centres.permute(0, 2, 3, 1).reshape(-1, 2, 1)
+        points = self._grid[: len(centres)]
+        # a view of (B * n, 2, k * k) as (B * n, k, k, 2), which each level fills anew
+        grid = points.unflatten(2, (self._window, self._window)).permute(0, 2, 3, 1)
         levels = []
         for number, level in enumerate(self._levels):
             # centres and offsets are normalised separately, as all windows share the offsets
-            grid = self._grid[: len(centres)]
-            torch.addcmul(self._offsets[number], centres, self._scales[number], out=grid)
-            # a view of (B * n, 2, k * k) as (B * n, k, k, 2), without copying
-            grid = grid.unflatten(2, (self._window, self._window)).permute(0, 2, 3, 1)
+            torch.addcmul(self._offsets[number], centres, self._scales[number], out=points)
             planes = level[first_pair : first_pair + batch].view(-1, 1, *self._sizes[number])
             levels.append(_sample_planes(planes, grid).view(batch, h, w, -1))
         return torch.cat(levels, -1).permute(0, 3, 1, 2)
