@@ -5,6 +5,7 @@ other programs. Opening reads zarr.json, and then all tables in parallel.
 """
 
 import json
+from collections.abc import Mapping
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Literal
 
@@ -31,11 +32,12 @@ def name_shard_file(array: str, number: int) -> str:
 
 
 def encode_metadata_files(
-    attributes: dict[str, Any], tables: schema.Tables
+    attributes: dict[str, Any], tables: schema.Tables, user_nodes: Mapping[str, Any]
 ) -> list[tuple[str, bytes]]:
     """Return all files of a store except its shards, in writing order.
 
-    The root's zarr.json comes last and completes the store.
+    The root's zarr.json comes last and completes the store. It also lists the `user_nodes`, the
+    metadata of further arrays and groups by path.
     """
     about = schema.check_attributes(attributes, "pack")
     files: dict[str, bytes] = {}
@@ -57,7 +59,8 @@ def encode_metadata_files(
     for name in schema.compute_table_shapes(about):
         files[f"{name}/{METADATA_FILE}"] = _encode_json(_describe_table(name, tables[name]))
         files[_name_table_file(name)] = _encode_table(tables[name])
-    files[METADATA_FILE] = _encode_json(_describe_group(attributes, _consolidate_metadata(files)))
+    members = _consolidate_metadata(files, user_nodes)
+    files[METADATA_FILE] = _encode_json(_describe_group(attributes, members))
     return list(files.items())
 
 
@@ -83,17 +86,21 @@ def _describe_group(
     return {"attributes": attributes, "zarr_format": 3, **consolidated, "node_type": "group"}
 
 
-def _consolidate_metadata(files: dict[str, bytes]) -> dict[str, Any]:
-    """Return the metadata of all groups and arrays among `files`, by path.
+def _consolidate_metadata(files: dict[str, bytes], user_nodes: Mapping[str, Any]) -> dict[str, Any]:
+    """Return the `user_nodes`, and the metadata of all groups and arrays among `files`, by path.
 
     The paths are sorted by depth and name, because zarr needs siblings to be adjacent.
     """
-    members = {}
+    members = dict(user_nodes)
     for file, data in files.items():
         path, _, name = file.rpartition("/")
         if name == METADATA_FILE:
             node = json.loads(data)
             members[path] = _describe_group({}, {}) if node["node_type"] == "group" else node
+    for path in user_nodes:  # a user's array outlasts the group of a size that has left the store
+        if (parent := path.rpartition("/")[0]) and parent not in members:
+            members[parent] = _describe_group({}, {})
+            files[f"{parent}/{METADATA_FILE}"] = _encode_json(_describe_group({}))
     paths = sorted(members, key=lambda path: (path.count("/"), path.casefold()))
     return {path: members[path] for path in paths}
 

@@ -7,7 +7,7 @@ afterwards.
 
 import hashlib
 import json
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from pathlib import Path
 from typing import Any
 
@@ -27,19 +27,32 @@ def fingerprint_images(checksums: NDArray[np.uint32]) -> str:
     return hashlib.sha256(checksums.astype("<u4").tobytes()).hexdigest()[:16]
 
 
-def read_array_metadata(store: OutputFolder) -> dict[str, dict[str, Any]]:
-    """Return name -> zarr metadata of each finished feature array.
+def read_nodes(store: OutputFolder) -> dict[str, Any]:
+    """Return path -> zarr metadata of the arrays and groups that the root of a store lists.
 
     The result is empty if `store` is no readable zarr store.
     """
     try:
-        arrays = json.loads(store.read(METADATA_FILE) or b"")["consolidated_metadata"]["metadata"]
+        root = json.loads(store.read(METADATA_FILE) or b"")
+        return dict(root["consolidated_metadata"]["metadata"])
+    except (DataError, RefusedError, OSError, ValueError, KeyError, TypeError):
+        return {}
+
+
+def read_array_metadata(store: OutputFolder) -> dict[str, dict[str, Any]]:
+    """Return name -> zarr metadata of each finished feature array."""
+    return select_feature_arrays(read_nodes(store))
+
+
+def select_feature_arrays(nodes: Mapping[str, Any]) -> dict[str, dict[str, Any]]:
+    """Return the feature arrays among the result of `read_nodes`."""
+    try:
         return {
             name: {**metadata, "provenance": dict(metadata["attributes"]["provenance"])}
-            for name, metadata in arrays.items()
+            for name, metadata in nodes.items()
             if name.startswith(PREFIX) and name.removeprefix(PREFIX).isalnum()
         }
-    except (DataError, RefusedError, OSError, ValueError, KeyError, TypeError, AttributeError):
+    except (ValueError, KeyError, TypeError):
         return {}
 
 

@@ -34,6 +34,7 @@ from vsodpipe.io.output import OutputFolder
 from vsodpipe.manifest import inheritance
 from vsodpipe.pack.features import outgrown_features
 from vsodpipe.pack.source import PackVideo, Provenance
+from vsodpipe.pack.transaction import user_arrays
 from vsodpipe.pack.transaction.journal import PackJournal, ShardNote
 from vsodpipe.pack.writer.layout import Shard, ShardLayout, StoredState, add_soft_array
 from vsodpipe.store import (
@@ -82,6 +83,8 @@ class Commit:
     """Whether an earlier job has left a journal, and so perhaps other files."""
     old_attributes: Mapping[str, Any]
     """Empty for a new store."""
+    user_nodes: Mapping[str, Any]
+    """The metadata of the arrays and groups that the user has added, by path."""
 
 
 def commit_store(commit: Commit) -> None:
@@ -133,7 +136,7 @@ def _commit_zarr(
         output, existing_files, old_store, attributes["videos"], tables
     )
 
-    new_files = dict(zarr_format.encode_metadata_files(attributes, tables))
+    new_files = dict(zarr_format.encode_metadata_files(attributes, tables, commit.user_nodes))
     new_files |= commit.provenance.files
     new_files[record_files.SPARE_METADATA] = spare_metadata.encode_files(new_files)
     new_files |= feature_markers
@@ -148,6 +151,7 @@ def _commit_zarr(
     for name in staged_files:
         commit.journal.staging.write(name, new_files[name])
     kept_files.update(new_files)
+    kept_files |= user_arrays.select_user_files(existing_files, commit.old_attributes)
     for shard in layout.shards:
         shard_files = shard.name_files(attributes["arrays"])
         kept_files.update(shard_files)
@@ -208,6 +212,7 @@ def abandon_work(journal: PackJournal, attributes: Mapping[str, Any]) -> None:
         journal.discard()
         return
     files = journal.output.list_files()
+    committed_files |= user_arrays.select_user_files(files, attributes)
     journal.discard(
         [name for name in files if _is_shard_file(name) and name not in committed_files]
     )

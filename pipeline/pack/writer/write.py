@@ -22,7 +22,7 @@ from vsodpipe.pack.source import ListContext, Listing, Provenance, V
 from vsodpipe.pack.sources.added_maps import add_maps
 from vsodpipe.pack.sources.old_sources import OldSources
 from vsodpipe.pack.space_check import StoreContent, warn_of_full_disk
-from vsodpipe.pack.transaction import commit, destination
+from vsodpipe.pack.transaction import commit, destination, user_arrays
 from vsodpipe.pack.transaction import journal as journal_files
 from vsodpipe.pack.transaction.destination import Destination
 from vsodpipe.pack.transaction.journal import PackJournal
@@ -313,7 +313,11 @@ class _StoreUpdate(Generic[V]):
     ) -> Iterator[PackJournal]:
         """Claim the store, and commit the shards that the block writes, unless it fails."""
         output = self._target.output
-        feature_arrays = feature_index.read_array_metadata(output)
+        nodes = feature_index.read_nodes(output)
+        feature_arrays = feature_index.select_feature_arrays(nodes)
+        user_nodes = {p: nodes[p] for p in user_arrays.select_user_nodes(nodes, self.attributes)}
+        if not self._target.is_hdf5:
+            user_arrays.check_names_free(self._target.name, output, self.attributes, layout)
         is_resumed = any(map(journal_files.is_journal_file, self._files))
         journal = self._claim_store()
         try:
@@ -326,7 +330,7 @@ class _StoreUpdate(Generic[V]):
                     commit.abandon_work(journal, self.attributes if is_zarr else {})
             raise
         pending_commit = commit.Commit(
-            journal, layout, provenance, stored, is_resumed, self.attributes
+            journal, layout, provenance, stored, is_resumed, self.attributes, user_nodes
         )
         if layout.offsets[-1] > MAX_CLIENT_FRAMES:
             list(self._cluster.map_unordered(commit.commit_store, [pending_commit]))
