@@ -203,6 +203,10 @@ def build_optimiser(network: "nn.Module", options: Optim, *, scaled: bool = Fals
     if scaled and kind.is_fused_for_fp16:
         arguments["fused"] = True
     optimiser: Optimizer = pkgutil.resolve_name(kind.class_path)(param_groups, **arguments)
+    if all(parameter.is_cpu for parameter in network.parameters()):
+        # At each step, Adam asks the current GPU whether it is capturing a CUDA graph. That creates
+        # a context there, and fails if the GPU is full.
+        vars(optimiser)["_accelerator_graph_capture_health_check"] = lambda: None
     return optimiser
 
 

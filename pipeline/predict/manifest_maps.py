@@ -17,8 +17,6 @@ from itertools import compress
 from pathlib import Path
 from typing import Any
 
-import torch
-
 from vsodpipe import models, record_files
 from vsodpipe.datasets.catalogue import FrameFiles, VideoFiles, data_option, data_root
 from vsodpipe.datasets.hints import manifest_commands
@@ -440,15 +438,14 @@ def _predict_dataset(
             counter.advance()
 
     def work(predictor: Predictor) -> None:
-        if predictor.device.startswith("cuda:"):
-            torch.cuda.set_device(predictor.device)  # a setting per thread
-        for video in videos:  # shared by the threads
-            if predictor.stop.is_set():
-                return
-            title = files.videos[video]
-            _predict_video(
-                predictor, files, video, folder / title, records[title], count_frame, rules
-            )
+        with devices.select_device(predictor.device):
+            for video in videos:  # shared by the threads
+                if predictor.stop.is_set():
+                    return
+                title = files.videos[video]
+                _predict_video(
+                    predictor, files, video, folder / title, records[title], count_frame, rules
+                )
 
     if len(predictors) == 1:
         work(predictors[0])

@@ -42,6 +42,13 @@ def find_fault(index: int) -> str:
     return ""
 
 
+def has_context() -> bool:
+    """Return whether this process has a CUDA context on any GPU. Asking initialises nothing."""
+    if not torch.cuda.is_initialized():
+        return False
+    return any(map(torch._C._cuda_hasPrimaryContext, range(torch.cuda.device_count())))
+
+
 def describe_cpu_build() -> str:
     """Return a remedy if there is an NVIDIA driver, but torch has no CUDA; else empty."""
     if torch.version.cuda or torch.version.hip or not hints.has_nvidia_driver():

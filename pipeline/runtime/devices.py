@@ -7,7 +7,7 @@ import threading
 import time
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack, contextmanager, suppress
+from contextlib import AbstractContextManager, ExitStack, contextmanager, nullcontext, suppress
 from functools import cache
 from inspect import signature
 from typing import Any, TypeVar
@@ -16,7 +16,7 @@ import torch
 from numpy.typing import NDArray
 
 from vsodpipe.errors import UsageError, format_notes
-from vsodpipe.runtime import cuda
+from vsodpipe.runtime import cuda, pinned_memory
 from vsodpipe.runtime.cores import count_cores
 from vsodpipe.runtime.python_call import spell_options
 
@@ -99,6 +99,18 @@ def _warn_of_cpu_build() -> None:
         log.warning(f"%s. Using the CPU, as with {spell_options(device='cpu')}.", fault)
 
 
+def select_device(device: torch.device | str) -> AbstractContextManager[Any]:
+    """Return a context in which a CUDA `device` is the current one of this thread.
+
+    Each thread begins on cuda:0, where some calls of torch would create a CUDA context. That takes
+    about 0.5 GB, and fails if the GPU is full. Unlike `set_device`, the way back creates none.
+    """
+    device = torch.device(device)
+    if device.type != "cuda" or device.index is None:
+        return nullcontext()
+    return torch.cuda.device(device)
+
+
 def copy_to_device(tensor: torch.Tensor, device: torch.device | str) -> torch.Tensor:
     """Copy a host `tensor` to `device`; on CUDA asynchronously, from pinned memory.
 
@@ -107,7 +119,7 @@ def copy_to_device(tensor: torch.Tensor, device: torch.device | str) -> torch.Te
     device = torch.device(device)
     if device.type != "cuda":  # on other devices, an asynchronous copy may read freed memory
         return tensor.to(device)
-    return tensor.pin_memory().to(device, non_blocking=True)
+    return pinned_memory.pin_tensor(tensor).to(device, non_blocking=True)
 
 
 def pin_array(array: NDArray[Any], device: torch.device | str) -> torch.Tensor:
@@ -115,7 +127,7 @@ def pin_array(array: NDArray[Any], device: torch.device | str) -> torch.Tensor:
     tensor = torch.from_numpy(array)
     if torch.device(device).type != "cuda":
         return tensor
-    pinned = torch.empty(tensor.shape, dtype=tensor.dtype, device="cpu", pin_memory=True)
+    pinned = pinned_memory.allocate_tensor(tensor.shape, tensor.dtype)
     pinned.numpy()[...] = array  # unlike torch, NumPy starts no threads for this
     return pinned
 
@@ -129,12 +141,13 @@ def start_copy_to_host(tensor: torch.Tensor) -> Callable[[], torch.Tensor]:
     if not tensor.is_cuda:
         return tensor.cpu
     device = tensor.device
-    copy = tensor.to("cpu", non_blocking=True)  # into pinned memory
+    copy = pinned_memory.allocate_tensor(tensor.shape, tensor.dtype)
+    copy.copy_(tensor, non_blocking=True)
     event = torch.cuda.Event(blocking=True)  # else a waiting thread would keep a core busy
     event.record(torch.cuda.current_stream(device))
 
     def wait_for_copy() -> torch.Tensor:
-        with torch.cuda.device(device):  # a new thread begins on the first GPU
+        with select_device(device):
             event.synchronize()
         return copy
 
@@ -169,9 +182,10 @@ class Stopwatch:
     def seconds(self) -> float:
         if self._device.type != "cuda":
             return float(sum(end - start for start, end in self._intervals))
-        for _, end in self._intervals:
-            end.synchronize()
-        return float(sum(start.elapsed_time(end) for start, end in self._intervals)) / 1000
+        with select_device(self._device):
+            for _, end in self._intervals:
+                end.synchronize()
+            return float(sum(start.elapsed_time(end) for start, end in self._intervals)) / 1000
 
     def _record_event(self) -> Any:
         event = torch.cuda.Event(enable_timing=True)

@@ -10,6 +10,7 @@ import sys
 from collections.abc import Iterable, Iterator
 from contextlib import ExitStack, contextmanager
 from importlib.machinery import ModuleSpec
+from types import ModuleType
 
 
 @contextmanager
@@ -91,7 +92,7 @@ def _keep_torch_state() -> Iterator[None]:
         stack.callback(torch.set_rng_state, torch.get_rng_state())
         for gpus in (torch.cuda, torch.xpu):
             if gpus.is_initialized():
-                stack.callback(gpus.set_device, gpus.current_device())
+                stack.callback(_restore_current_gpu, gpus, gpus.current_device())
                 stack.callback(gpus.set_rng_state_all, gpus.get_rng_state_all())
             else:
                 # Reading their state would initialise the GPUs, after which no fork can use them.
@@ -100,6 +101,11 @@ def _keep_torch_state() -> Iterator[None]:
         if torch.backends.mps.is_available():
             stack.callback(torch.mps.set_rng_state, torch.mps.get_rng_state())
         yield
+
+
+def _restore_current_gpu(gpus: ModuleType, index: int) -> None:
+    if gpus.current_device() != index:  # setting it would also create a context there
+        gpus.set_device(index)
 
 
 def _reset_torch() -> None:

@@ -39,7 +39,7 @@ _SAMPLER_REMEDY = (
     "themselves. VideoDataset(clip_sampler=...) chooses the frames of a clip. For another order, "
     "use torch's DataLoader."
 )
-_PINNING_REMEDY = "Remove it: images are in pinned memory as soon as the process uses CUDA."
+_PINNING_REMEDY = "Remove it: batches are pinned for every CUDA device, unless pin_memory=False."
 _USE_ZERO_FLOW = 'Pass without_flow="zero" to give still images a flow of 0'
 _USUAL_KEYS = (array.key for array in arrays.TABLE.values() if array.version == 1)
 """The arrays that the first version of the store format already had."""

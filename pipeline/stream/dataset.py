@@ -467,8 +467,7 @@ class VideoDataset(Dataset[Any]):
 
         Workers pass an allocator of shared memory, which they reuse for later batches.
         """
-        # A subclass might keep the samples for longer than that.
-        if not any(map(self.overrides, ("__getitem__", "__getitems__", "finish"))):
+        if not may_keep_samples(self):
             self._runner.allocate = take
 
     def digest(self) -> str:
@@ -516,6 +515,11 @@ class SampleIndex(int):
         index = cls(visit.dataset_index)
         index.visit = visit
         return index
+
+
+def may_keep_samples(dataset: VideoDataset) -> bool:
+    """Return whether samples pass through a subclass, which might keep them and their memory."""
+    return any(map(dataset.overrides, ("__getitem__", "__getitems__", "finish")))
 
 
 def begin_batch(dataset: VideoDataset, visits: Sequence[Visit]) -> Callable[[], Any]:

@@ -64,7 +64,7 @@ class Clips(VideoDataset):
         world: The world size.
         held_out: (dataset, video) of the videos that give no samples.
         has_lanes: False keeps the sample order of earlier versions; see `shuffle_in_lanes`.
-        may_pin: False keeps batches out of pinned memory, also in a process that uses CUDA.
+        may_pin: False keeps the batches of `loader` out of pinned memory.
         hooks: The clip sampler and the transform of the network.
     """
 
@@ -84,7 +84,8 @@ class Clips(VideoDataset):
         dataset_readers = [sources.wrap_store(reader) for reader in readers]
         _check_flow_vectors(dataset_readers, stage)
         spec = specify_stage(dataset_readers, stage, weights, held_out, hooks)
-        super().__init__(replace(spec, warns_of_unused_videos=False, may_pin=may_pin))
+        super().__init__(replace(spec, warns_of_unused_videos=False))
+        self.may_pin = may_pin
         valid_batch = spell_options(set=f"batch={math.ceil(stage.batch / world) * world}")
         ranks = Ranks(rank, world, batch_name="recipe key batch", remedy=f"Use {valid_batch}.")
         ranks.check_batch(stage.batch)
@@ -246,9 +247,10 @@ def needs_flow(stage: Stage, split: Split) -> bool:
 def loader(clips: Clips, epoch: int, start: int, workers: int) -> Iterator[Sample]:
     """Yield the batches of `epoch`, starting at step `start`, prefetched by `workers` threads."""
     items = clips.batches(epoch, start)
-    with closing(buffers.map_in_order(clips.begin_items, items, workers, 2 * workers)) as finishers:
+    begin_batch = buffers.pin_batches(clips.begin_items, clips.may_pin)
+    with closing(buffers.map_in_order(begin_batch, items, workers, 2 * workers)) as finishers:
         for finish_batch in finishers:
-            yield finish_batch()
+            yield buffers.pin_batches(finish_batch, clips.may_pin)()
 
 
 # The name under which this function was released.

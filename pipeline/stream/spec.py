@@ -66,8 +66,6 @@ class DatasetSpec:
     tuple_names: tuple[str, ...] | None = None
     """The keys of a sample that is returned as a tuple; None for dicts."""
     warns_of_unused_videos: bool = True
-    may_pin: bool = True
-    """False if the batches never go to a GPU."""
 
     @property
     def has_times(self) -> bool:

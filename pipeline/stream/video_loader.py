@@ -15,7 +15,7 @@ from vsodpipe.errors import UsageError, check_whole
 from vsodpipe.stream import arguments
 from vsodpipe.stream.batching import buffers
 from vsodpipe.stream.batching.workers import Workers
-from vsodpipe.stream.dataset import VideoDataset
+from vsodpipe.stream.dataset import VideoDataset, may_keep_samples
 from vsodpipe.stream.sampling.anchor_table import Visit
 from vsodpipe.stream.sampling.epoch_sampler import EpochSampler, Ranks, is_distributed
 
@@ -55,7 +55,9 @@ class VideoLoader(EpochSampler):
         clips_per_video: Take so many samples of each video in each epoch, evenly spaced over its
             distinct clips; with `shuffle`, from a random start. By default, all samples, or as in
             the recipe of `VideoDataset.from_recipe`.
-        pin_memory: Accepted as in DataLoader. Batches are always pinned for CUDA.
+        pin_memory: Whether batches are in pinned memory once the process uses a CUDA device; by
+            default they are. If the system refuses to pin memory, the loader warns once and goes
+            on without it.
         persistent_workers: Accepted as in DataLoader. With False, each epoch starts new workers,
             which see later changes of a transform. By default, workers last.
         **unsupported: Other arguments of torch's DataLoader. Any value but their default raises a
@@ -68,8 +70,7 @@ class VideoLoader(EpochSampler):
     Note:
         Workers last across epochs, with a copy of the dataset. Assigning `dataset.transform`
         restarts them at the next loop, but other changes do not reach them. They ignore Ctrl-C, so
-        a script can catch `KeyboardInterrupt` and go on. Batches are in pinned memory as soon as
-        the process uses CUDA.
+        a script can catch `KeyboardInterrupt` and go on.
 
         The loader cannot seed a random generator that is a global variable of an installed package.
         If a transform draws from one, the batches depend on the workers. Make the generator an
@@ -141,6 +142,7 @@ class VideoLoader(EpochSampler):
         )
         self.threads = threads
         self.num_workers = num_workers
+        self.pin_memory = pin_memory is None or bool(pin_memory)
         self._context = multiprocessing_context
         self._workers: Workers | None = None
         self._keeps_workers = persistent_workers is None or bool(persistent_workers)
@@ -190,21 +192,21 @@ class VideoLoader(EpochSampler):
             self._workers = None
         if self._workers is None or not self._workers.is_usable(self.dataset, self.num_workers):
             self._workers = Workers(self.dataset, self.num_workers, self._context)
-        return self._workers.load_batches(visits)
+        return self._workers.load_batches(visits, self.pin_memory)
 
     def _load_in_threads(self, visits: Iterable[list[Visit]]) -> Iterator[Any]:
         """Read batches ahead in threads, and transform each in the caller's thread.
 
         Transforms cannot run in parallel threads, as they share the global random generators.
         """
-        finishers = buffers.map_in_order(
-            self.dataset.begin_batch, visits, self.threads, 2 * self.threads
-        )
+        is_pinned = self.pin_memory and not may_keep_samples(self.dataset)
+        begin_batch = buffers.pin_batches(self.dataset.begin_batch, is_pinned)
+        finishers = buffers.map_in_order(begin_batch, visits, self.threads, 2 * self.threads)
         loop_start = None
         transform_seconds = 0.0
         for finish in finishers:
             start = time.perf_counter()
-            batch = finish()
+            batch = buffers.pin_batches(finish, is_pinned)()
             end = time.perf_counter()
             if loop_start is None:  # the first batch may import libraries
                 loop_start = end

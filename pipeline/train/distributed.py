@@ -187,15 +187,15 @@ def explain_communication_error(error: BaseException, resuming: str = "") -> Vso
 
 @contextmanager
 def join_process_group(device: str) -> Iterator[Distributed]:
-    """Connect the ranks of torchrun or srun (nccl on GPUs, gloo on CPUs)."""
+    """Connect the ranks of torchrun or srun (nccl on GPUs, gloo on CPUs).
+
+    A GPU must be the current device.
+    """
     launch = read_launch()
     if launch.world_size == 1:
         yield Distributed()
         return
-    cuda = device.startswith("cuda")
-    if cuda:
-        torch.cuda.set_device(device)
-    backend = "cpu:gloo,cuda:nccl" if cuda else "gloo"
+    backend = "cpu:gloo,cuda:nccl" if device.startswith("cuda") else "gloo"
     try:
         store = _connect_store(launch.rank, launch.world_size)
     except (ValueError, distributed.DistError) as error:

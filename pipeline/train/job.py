@@ -140,7 +140,11 @@ def run(options: TrainOptions, reporter: Reporter) -> Outcome:
     device = distributed.assign_device(devices.resolve_device(options.device))
     if note := distributed.explain_independence():
         reporter.say(f"note: {note}")
-    with distributed.join_process_group(device) as ranks, ExitStack() as reservation:
+    with (
+        devices.select_device(device),
+        distributed.join_process_group(device) as ranks,
+        ExitStack() as reservation,
+    ):
         cuda.prevent_spilling(device)
         reporter = reporter if ranks.is_main else Reporter(quiet=True)
         try:

@@ -167,7 +167,7 @@ def open_plain_clips(run: StageRun) -> Clips:
     """Return the training samples of a stage one by one, and without augmentation."""
     data = replace(run.stage.data, features=False)
     unaugmented = replace(run.stage, augment=Augment(), data=data, batch=1, accumulate=1)
-    return Clips(run.clips.readers, unaugmented, held_out=run.data.held_out, may_pin=False)
+    return Clips(run.clips.readers, unaugmented, held_out=run.data.held_out)
 
 
 def predict_sample(model: str, state: TrainState, sample: Sample) -> tuple[Sample, torch.Tensor]:

@@ -156,6 +156,8 @@ def computing():
     answers = {
         "device_count": 1,
         "current_device": 0,
+        "_exchange_device": 0,
+        "_maybe_exchange_device": 0,
         "init": None,
         "synchronize": None,
         "get_device_capability": (8, 6),

@@ -100,7 +100,6 @@ class BatchBuilder:
         record_flips: Add `flipped`, bool (B, T), to each batch, for labels that are refined later.
         uint8: Whether images stay uint8, without normalisation.
         flow_span: Where the flow vectors of a clip lead.
-        may_pin: False if the batches never go to a GPU.
     """
 
     def __init__(
@@ -112,7 +111,6 @@ class BatchBuilder:
         record_flips: bool = False,
         uint8: bool = False,
         flow_span: FlowSpan = "step",
-        may_pin: bool = True,
     ) -> None:
         self._readers = list(readers)
         self._data = data
@@ -125,7 +123,7 @@ class BatchBuilder:
         self._maps = find_sparse_maps(readers, (*data.inputs, *data.aux_inputs), data.aux_inputs)
         self._zero_keys = [find_zero_keys(reader, data) for reader in readers]
         self._videos = [list_video_infos(reader) for reader in readers]
-        self._buffers = Buffers(may_pin)
+        self._buffers = Buffers()
 
     def build(self, samples: list[SampleFrames], size: tuple[int, int] | None = None) -> Sample:
         """Read the samples as one batch. Raises DataError for a file that does not decode.

@@ -1,7 +1,8 @@
 """Two tools for fast loading: reused memory, and prefetching in threads.
 
 `Buffers.allocate` replaces `np.empty` for the arrays of a batch, and `view_as_tensor` replaces
-`torch.from_numpy` for these arrays. `map_in_order` is a `map` that works ahead in threads.
+`torch.from_numpy` for these arrays. Only a loader has them pinned, with `pin_batches`.
+`map_in_order` is a `map` that works ahead in threads.
 """
 
 import math
@@ -11,7 +12,8 @@ import sys
 import threading
 from collections.abc import Callable, Generator, Iterable
 from contextlib import suppress
-from typing import Any, Self, TypeVar
+from contextvars import ContextVar
+from typing import Any, ParamSpec, Self, TypeVar
 
 import numpy as np
 import torch
@@ -19,9 +21,11 @@ from numpy.typing import NDArray
 from torch import Tensor
 from torch.utils.data import get_worker_info
 
+from vsodpipe.runtime import cuda, pinned_memory
 from vsodpipe.runtime.background import map_ahead
 from vsodpipe.runtime.devices import torch_thread_pool
 
+P = ParamSpec("P")
 T = TypeVar("T")
 R = TypeVar("R")
 
@@ -31,6 +35,8 @@ MAX_ARRAYS = 64
 """Arrays of one shape that are kept for reuse."""
 _HUGE_PAGE_BYTES = 2 * 2**20
 """Bytes of a huge page."""
+_is_pinning: ContextVar[bool] = ContextVar("is_pinning", default=False)
+"""Whether this thread is in a function of `pin_batches`."""
 
 
 class Buffers:
@@ -39,13 +45,9 @@ class Buffers:
     New memory causes page faults, which take up to half of the time to fill a batch. Only the
     most recently used shapes are remembered, so samples of many sizes do not fill the memory.
     Pinned memory comes from torch's own cache; hand it out with `view_as_tensor`.
-
-    Args:
-        may_pin: False if the batches never go to a GPU.
     """
 
-    def __init__(self, may_pin: bool = True) -> None:
-        self._may_pin = may_pin
+    def __init__(self) -> None:
         self._reset()
 
     def _reset(self) -> None:
@@ -53,26 +55,28 @@ class Buffers:
         self._lock = threading.Lock()
         self._arrays_by_shape: dict[tuple[tuple[int, ...], np.dtype[Any]], list[NDArray[Any]]] = {}
 
-    def __reduce__(self) -> tuple[type[Self], tuple[bool]]:
-        return type(self), (self._may_pin,)
+    def __reduce__(self) -> tuple[type[Self], tuple[()]]:
+        return type(self), ()
 
     @property
     def pins_output(self) -> bool:
-        """Whether batches are pinned: once this process uses CUDA, and never in a worker.
+        """Whether batches are pinned: in `pin_batches` once a GPU is in use, and not in a worker.
 
-        Pinning earlier would initialise CUDA, and even `is_available` bars later forks from it.
+        Pinning earlier would create a context on cuda:0, and bar later forks from CUDA.
         """
-        return self._may_pin and torch.cuda.is_initialized() and get_worker_info() is None
+        is_wanted = _is_pinning.get() and get_worker_info() is None
+        return is_wanted and cuda.has_context() and not pinned_memory.is_refused()
 
     def allocate_output(self, shape: tuple[int, ...], dtype: Any) -> NDArray[Any]:
-        """Return an uninitialised array for a finished batch, pinned if a GPU is in use."""
-        return self.allocate(shape, dtype, self.pins_output)
+        """Return an uninitialised array for a finished batch; see `pins_output`."""
+        if not self.pins_output:
+            return self.allocate(shape, dtype)
+        like = torch.from_numpy(np.empty(0, dtype))
+        return pinned_memory.allocate_tensor(shape, like.dtype).numpy()
 
-    def allocate(self, shape: tuple[int, ...], dtype: Any, pinned: bool = False) -> NDArray[Any]:
-        """Return an uninitialised array; if `pinned`, in page-locked memory for copies to a GPU."""
+    def allocate(self, shape: tuple[int, ...], dtype: Any) -> NDArray[Any]:
+        """Return an uninitialised array in pageable memory."""
         dtype = np.dtype(dtype)
-        if pinned:
-            return _create_array(shape, dtype, pinned)
         if self._pid != os.getpid():  # a thread may have held the lock during the fork
             self._reset()
         with self._lock:
@@ -85,8 +89,21 @@ class Buffers:
                     return arrays[index]
             if len(arrays) >= MAX_ARRAYS:  # the caller keeps its samples
                 del arrays[0]
-            arrays.append(_create_array(shape, dtype, pinned))
+            arrays.append(_create_array(shape, dtype))
             return arrays[-1]
+
+
+def pin_batches(function: Callable[P, R], is_enabled: bool) -> Callable[P, R]:
+    """Return `function` such that the batches that it builds are pinned, if `is_enabled`."""
+
+    def call_pinning(*arguments: P.args, **keywords: P.kwargs) -> R:
+        token = _is_pinning.set(is_enabled)
+        try:
+            return function(*arguments, **keywords)
+        finally:
+            _is_pinning.reset(token)
+
+    return call_pinning
 
 
 def view_as_tensor(array: NDArray[Any]) -> Tensor:
@@ -106,11 +123,8 @@ def view_as_tensor(array: NDArray[Any]) -> Tensor:
     return tensor.new_empty(0).set_(storage, offset, tensor.shape, tensor.stride())
 
 
-def _create_array(shape: tuple[int, ...], dtype: np.dtype[Any], pinned: bool) -> NDArray[Any]:
-    """Return an array in new memory: pinned by torch, or else page-aligned."""
-    if pinned:
-        like = torch.from_numpy(np.empty(0, dtype))
-        return torch.empty(shape, dtype=like.dtype, pin_memory=True).numpy()
+def _create_array(shape: tuple[int, ...], dtype: np.dtype[Any]) -> NDArray[Any]:
+    """Return an array in new memory."""
     # Page-aligned; numpy's memory begins 16 bytes after a page. Frames in files are page-aligned
     # too, and some processors (AMD Zen 4) copy at half the speed to an address 16 bytes further.
     size = max(1, math.prod(shape) * dtype.itemsize)

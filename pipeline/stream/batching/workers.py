@@ -26,7 +26,7 @@ from torch.utils.data import DataLoader, Dataset
 
 from vsodpipe.errors import UsageError, VsodpipeError
 from vsodpipe.runtime import allocator
-from vsodpipe.stream.batching.buffers import map_in_order
+from vsodpipe.stream.batching.buffers import map_in_order, pin_batches
 from vsodpipe.stream.batching.handover import (
     MAX_VIEWED_BATCHES,
     SHARED_FOLDER,
@@ -116,7 +116,9 @@ class Workers:
         is_same = self._setup == (dataset, dataset.transform, count)
         return is_alive and is_same and not self._is_interrupted
 
-    def load_batches(self, visits: Iterable[list[Visit]]) -> Generator[Any, None, None]:
+    def load_batches(
+        self, visits: Iterable[list[Visit]], pin_memory: bool
+    ) -> Generator[Any, None, None]:
         """Yield the batch of each list of `visits`. Raises VsodpipeError if a worker dies.
 
         A nested loop over the same loader resets the DataLoader, which discards the prefetched
@@ -136,9 +138,8 @@ class Workers:
                 self._start_processes()
             while True:
                 self._sampler.visits = steps = list_steps()
-                batches = map_in_order(
-                    self._restore_or_raise, self._loader, threads=1, depth=_RESTORED_AHEAD
-                )
+                restore = pin_batches(self._restore_or_raise, pin_memory)
+                batches = map_in_order(restore, self._loader, threads=1, depth=_RESTORED_AHEAD)
                 with closing(batches):
                     for batch in batches:
                         pending.popleft()

@@ -163,7 +163,6 @@ class VisitReader:
             record_flips=spec.stage.relabel_from is not None,
             uint8=uint8,
             flow_span=self._choose_flow_span(purpose),
-            may_pin=spec.may_pin and not is_plain,
         )
 
     def _has_user_frames(self, purpose: _Purpose) -> bool:

@@ -6,9 +6,10 @@ import torch
 
 from helpers.made_frames import Made
 from vsodpipe.models.recipe import Data, Stage
+from vsodpipe.runtime import cuda, pinned_memory
 from vsodpipe.stream import loader
 from vsodpipe.stream.batching import handover
-from vsodpipe.stream.batching.buffers import view_as_tensor
+from vsodpipe.stream.batching.buffers import pin_batches, view_as_tensor
 from vsodpipe.stream.dataset import VideoDataset
 from vsodpipe.stream.video_loader import VideoLoader
 
@@ -28,7 +29,8 @@ def pinned(monkeypatch):
         return tensor
 
     monkeypatch.setattr(torch, "empty", empty)
-    monkeypatch.setattr(torch.cuda, "is_initialized", lambda: True)
+    monkeypatch.setattr(cuda, "has_context", lambda: True)
+    monkeypatch.setattr(pinned_memory, "_is_refused", False)
     return tensors
 
 
@@ -51,7 +53,7 @@ def test_a_batch_of_a_worker_has_the_storage_of_torch(pinned):
     sender = handover.BatchSender()
     sender.begin()
     tensor = torch.arange(4096.0).view(4, -1)
-    batch = handover.BatchReceiver(1).restore(sender.share(tensor))
+    batch = pin_batches(handover.BatchReceiver(1).restore, True)(sender.share(tensor))
     assert batch.equal(tensor) and has_pinned_storage(batch[1], pinned)
 
 
@@ -62,17 +64,22 @@ def test_any_view_of_an_array_becomes_the_same_view_of_its_tensor():
     assert view_as_tensor(np.arange(3)).tolist() == [0, 1, 2]
 
 
-def test_memory_is_pinned_only_once_cuda_is_in_use(source, pinned, monkeypatch):
-    data = VideoDataset(source.file, "train")
+def test_memory_is_pinned_only_once_cuda_is_in_use(source, monkeypatch):
     monkeypatch.setattr(torch.cuda, "is_available", lambda: pytest.fail("this bars forks"))
     monkeypatch.setattr(torch.cuda, "is_initialized", lambda: False)
+    monkeypatch.setattr(pinned_memory, "allocate_tensor", lambda *_: pytest.fail("pinned"))
+    assert len(next(iter(VideoLoader(VideoDataset(source.file, "train"), 2)))["img"]) == 2
+
+
+def test_only_a_loader_that_may_pin_does(source, pinned):
+    data = VideoDataset(source.file, "train")
     data[0]
+    list(VideoLoader(data, 2, pin_memory=False))
     assert not pinned
-    monkeypatch.setattr(torch.cuda, "is_initialized", lambda: True)
-    assert has_pinned_storage(data[0]["img"], pinned)
+    assert has_pinned_storage(next(iter(VideoLoader(data, 2)))["img"], pinned)
 
 
 @pytest.mark.parametrize("may_pin", [False, True])
 def test_a_training_decides_whether_to_pin(pinned, may_pin):
-    loader.Clips([Made((4,))], STAGE, may_pin=may_pin).batch([(0, 0, 0)])
+    list(loader.loader(loader.Clips([Made((4,))], STAGE, may_pin=may_pin), 0, 0, 0))
     assert bool(pinned) == may_pin

@@ -1,14 +1,11 @@
 """Every parameter that should learn gets a gradient, or the training says so."""
 
-from contextlib import nullcontext
-
 import pytest
 import torch
 from torch import nn
 
 from vsodpipe import models
 from vsodpipe.models import recipe
-from vsodpipe.runtime import devices
 from vsodpipe.train.distributed import Distributed
 from vsodpipe.train.review import GradientWatch
 from vsodpipe.train.state import create_state
@@ -62,33 +59,3 @@ def test_mixed_precision_does_not_cache_a_weight_that_was_used_without_gradient(
             network(torch.ones(2))
         assert network(torch.ones(2)).requires_grad
         assert not torch.is_autocast_cache_enabled()
-
-
-def test_a_loss_is_read_without_waiting_for_later_work(monkeypatch):
-    queue = []
-
-    class Event:
-        def __init__(self, blocking):
-            assert blocking
-
-        def record(self, stream):
-            queue.append(f"event on {stream}")
-
-        def synchronize(self):
-            queue.append("wait for the event")
-
-    class Loss:
-        is_cuda = True
-        device = "cuda:0"
-
-        def to(self, device, non_blocking):
-            queue.append(f"copy to {device}" if non_blocking else "wait for all")
-            return 0.5
-
-    monkeypatch.setattr(torch.cuda, "current_stream", lambda device: device)
-    monkeypatch.setattr(torch.cuda, "Event", Event)
-    monkeypatch.setattr(torch.cuda, "device", nullcontext)
-    read_loss = devices.start_copy_to_host(Loss())
-    queue.append("next step")
-    assert read_loss() == 0.5
-    assert queue == ["copy to cpu", "event on cuda:0", "next step", "wait for the event"]

@@ -42,13 +42,11 @@ def test_each_rank_is_assigned_its_own_device(backend, monkeypatch):
             distributed.assign_device(device)
 
 
-def test_a_rank_joins_the_process_group_on_its_gpu(backend, monkeypatch):
-    monkeypatch.setattr(torch.cuda, "set_device", backend.set_device)
+def test_a_rank_joins_the_process_group_on_its_gpu(backend):
     with distributed.join_process_group("cuda:1") as ranks:
         assert (ranks.rank, ranks.world) == (1, 2)
         ranks.barrier()
         Distributed().barrier()
-    backend.set_device.assert_called_once_with("cuda:1")
     backend.init_process_group.assert_called_once_with(
         "cpu:gloo,cuda:nccl", store=backend.PrefixStore.return_value, rank=1, world_size=2
     )
