@@ -8,7 +8,8 @@
 
 `launch_flows` runs the first two stages, and `compute_flows` all three. The frames are always taken
 from their iterator in the calling thread, and an engine runs there unless it has `parallel_pairs`.
-*Live* frames, as from a camera, are not read ahead: all stages then run in the calling thread.
+*Live* frames, as from a camera, are not read ahead and wait for no batch: all stages then run in
+the calling thread.
 """
 
 from abc import ABC, abstractmethod
@@ -19,7 +20,7 @@ from dataclasses import dataclass
 from functools import cache, partial
 from inspect import signature
 from itertools import chain
-from typing import Any, TypeVar
+from typing import Any, TypeVar, cast
 
 import numpy as np
 
@@ -65,6 +66,10 @@ class StagedEngine(ABC):
         """Whether it collects frames into batches for a GPU, and so is not meant for live ones."""
         return False
 
+    def adapt_to_live_frames(self) -> "StagedEngine":
+        """Return an engine with the same flow that launches each pair as soon as it is read."""
+        return self
+
     @abstractmethod
     def make_stages(self, direction: str, gap: int, in_parallel: bool) -> Stages:
         """Return the stages of a new clip; the arguments are those of `launch_flows`."""
@@ -78,6 +83,13 @@ class StagedEngine(ABC):
             frames = map(np.array, frames)
         stages = self.make_stages(direction, gap, in_parallel=False)
         return _run_all_stages(stages, frames, is_live=not self.reads_ahead)
+
+
+def adapt_engine_to_live_frames(engine: Engine) -> Engine:
+    """Return any engine in its form for live frames; see `StagedEngine.adapt_to_live_frames`."""
+    if isinstance(engine, StagedEngine):
+        return cast(Engine, engine.adapt_to_live_frames())
+    return engine
 
 
 def split_into_stages(engine: Engine, direction: str, gap: int, in_parallel: bool) -> Stages:
@@ -104,6 +116,8 @@ def launch_flows(
     Unless the frames are live, some are read ahead, so they must not share a buffer. With
     `in_parallel`, an engine that has `parallel_pairs` computes a pair on each core.
     """
+    if is_live:
+        engine = adapt_engine_to_live_frames(engine)
     return _launch_stages(split_into_stages(engine, direction, gap, in_parallel), frames, is_live)
 
 

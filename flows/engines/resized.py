@@ -20,6 +20,7 @@ from vsodpipe.flows.pipeline import (
     PendingPair,
     StagedEngine,
     Stages,
+    adapt_engine_to_live_frames,
     split_into_stages,
 )
 
@@ -57,6 +58,12 @@ class Resized(StagedEngine):
     def reads_ahead(self) -> bool:
         """The inner engine's."""
         return isinstance(self.engine, StagedEngine) and self.engine.reads_ahead
+
+    def adapt_to_live_frames(self) -> "Resized":
+        """See `StagedEngine`."""
+        return Resized(
+            adapt_engine_to_live_frames(self.engine), self.max_side, upscales=self.upscales
+        )
 
     def make_stages(self, direction: str, gap: int, in_parallel: bool) -> Stages:
         """See `StagedEngine`."""

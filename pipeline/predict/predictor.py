@@ -63,7 +63,8 @@ class Predictor(FramePredictor):
         engine: Flow engine, if the network uses flow: a name such as dis, FILE.py or a function of
             two frames; by default the engine used for training, or raft_large.
         crf: Refine the maps with a dense CRF: dss or a2s.
-        batch_size: Clips or frames at once; 0 chooses by device.
+        batch_size: Clips or frames at once; 0 chooses by device. The frames of an iterator, such
+            as a camera, then wait for no batch.
         **engine_options: Options of the engine, such as `weights` or `max_side`.
 
     Raises:

@@ -139,6 +139,25 @@ def read_ahead(items: Iterable[T], depth: int) -> Iterator[Iterator[T]]:
 
 
 @contextmanager
+def postpone_error(items: Iterable[T]) -> Iterator[Iterator[T]]:
+    """Yield an iterator over `items` that ends at their error, which the block raises at its end.
+
+    So code that collects batches still delivers the results of the items before the error.
+    """
+    errors: list[Exception] = []
+
+    def take_items() -> Iterator[T]:
+        try:
+            yield from items
+        except Exception as error:
+            errors.append(error)
+
+    yield take_items()
+    if errors:
+        raise errors.pop()
+
+
+@contextmanager
 def run_behind(threads: int, depth: int) -> Iterator[Submit]:
     """Yield a function that submits a task to a pool of `threads`.
 

@@ -17,6 +17,7 @@ from scipy.special import expit
 
 from helpers import fake_gpu
 from vsodpipe import flows, models
+from vsodpipe.errors import DataError
 from vsodpipe.flows.colour import flow_to_picture
 from vsodpipe.flows.flow_options import FlowOptions
 from vsodpipe.models.recipe import Data, Maps
@@ -207,6 +208,20 @@ def test_any_number_of_threads_may_read(monkeypatch, reads_ahead):
     )
     maps = dict(make_task(("img",)).predictor.video(files, 0, reads_ahead=reads_ahead))
     np.testing.assert_allclose(list(maps.values()), compute_maps(("img",)), atol=1e-5)
+
+
+@pytest.mark.parametrize("batch", [1, 5])
+def test_the_complete_maps_before_a_corrupt_frame_are_delivered(batch):
+    def load_clip(video, frames, *_):
+        if 10 in frames:
+            raise DataError("corrupt")
+        return {"img": torch.tensor(FRAMES[frames]).movedim(3, 1)}
+
+    files = SimpleNamespace(size=lambda _: SIZE, frames=lambda _: FRAMES, load_clip=load_clip)
+    maps = {}
+    with pytest.raises(DataError, match="corrupt"):
+        maps.update(make_task(("img",), batch=batch).predictor.video(files, 0))
+    np.testing.assert_allclose(list(maps.values()), compute_maps(("img",))[:6], atol=1e-5)
 
 
 def test_a_batch_that_exceeds_the_memory_is_split():

@@ -29,6 +29,7 @@ from vsodpipe.flows.engines.raft.transfer import ArrayTransfer, TensorTransfer, 
 from vsodpipe.flows.engines.raft.weights import RANDOM_SOURCE, Weights, build_network, load_weights
 from vsodpipe.flows.interface import locate_in_padding
 from vsodpipe.flows.pipeline import PendingPair, StagedEngine, Stages
+from vsodpipe.runtime.background import postpone_error
 from vsodpipe.runtime.devices import (
     has_cpu_bf16,
     has_tf32,
@@ -63,7 +64,7 @@ class Raft(StagedEngine):
         tolerance: A pair stops after the iteration that moves its flow by less than this many
             pixels on average, but not before the third.
         batch: Batch size in frame pairs. The default is 4 on a GPU, and one pair per thread on a
-            CPU. It is larger for small frames, and smaller if memory is short.
+            CPU. It is larger for small frames, smaller if memory is short, and 1 for live frames.
         precision: That of the convolutions: `fp32`, `tf32` (NVIDIA since Ampere), `bf16`, `fp16`.
             By default, torch's setting chooses between the first two.
         memory: Limit of the working memory in GiB; by default a share of the free memory.
@@ -100,6 +101,7 @@ class Raft(StagedEngine):
         self._make_planner = partial(MemoryPlanner, name, batch=batch, memory=memory)
         self._set_up_network(precision, compile)
         self._batch = batch
+        self._is_live = False
         self._iterations = updates
         self._tolerance = None if tolerance is None else float(tolerance)
         self.tally = IterationTally()
@@ -181,7 +183,13 @@ class Raft(StagedEngine):
     @property
     def reads_ahead(self) -> bool:
         """See `StagedEngine`."""
-        return torch.device(self.device).type == "cuda" and self._batch != 1
+        return torch.device(self.device).type == "cuda" and self._batch != 1 and not self._is_live
+
+    def adapt_to_live_frames(self) -> "Raft":
+        """See `StagedEngine`. Only a `batch` that the user has chosen is kept."""
+        other = copy(self)
+        other._is_live = True
+        return other
 
     def make_stages(self, direction: str, gap: int, in_parallel: bool) -> Stages:
         """See `StagedEngine`."""
@@ -217,15 +225,15 @@ class Raft(StagedEngine):
         if head is None:
             return
         first, window = head
-        request = PlanRequest((first.shape[0], first.shape[1]), gap)
-        images = chain([first], (image for image, _ in frames))
-        results = self._compute_flows(images, ArrayTransfer(window), request, direction)
-        if self.reads_ahead:
-            # The next batch is queued before anything can wait for this one.
-            results = _delay_items(results, self._planner.choose_plan(request).batch)
-        with closing(results):
-            for result in results:
-                yield result if direction == "both" else (result,)
+        request = PlanRequest((first.shape[0], first.shape[1]), gap, is_live=self._is_live)
+        with postpone_error(chain([first], (image for image, _ in frames))) as images:
+            results = self._compute_flows(images, ArrayTransfer(window), request, direction)
+            if self.reads_ahead:
+                # The next batch is queued before anything can wait for this one.
+                results = _delay_items(results, self._planner.choose_plan(request).batch)
+            with closing(results):
+                for result in results:
+                    yield result if direction == "both" else (result,)
 
     def _compute_flows(
         self, images: Frames, transfer: Transfer, request: PlanRequest, direction: str

@@ -59,6 +59,8 @@ class PlanRequest:
     """The number of clips that these pairs are from. Clips share no frame."""
     kept_flows: int = 0
     """Flow fields of each pair that stay in memory during its iterations."""
+    is_live: bool = False
+    """Whether the frames come from a camera, so that a batch would delay their flow."""
 
     def count_frames(self, batch: int) -> int:
         """Return how many frames a `batch` of pairs needs at most."""
@@ -182,6 +184,8 @@ class MemoryPlanner:
         """Return how many pairs to process at once if there is enough memory."""
         if self._batch is not None:
             return self._batch
+        if request.is_live:
+            return 1
         size = request.size
         if self._is_gpu:
             if request.pairs is None:

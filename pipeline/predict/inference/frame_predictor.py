@@ -41,7 +41,7 @@ from vsodpipe.predict.inference.groups import (
     split_into_uneven_groups,
 )
 from vsodpipe.predict.inference.tracking_state import StateRelay, track_clip
-from vsodpipe.runtime.background import map_ahead, map_lazily
+from vsodpipe.runtime.background import map_ahead, map_lazily, postpone_error
 from vsodpipe.runtime.cores import THREAD_BYTES_PER_PIXEL, choose_threads
 from vsodpipe.runtime.cuda import propose_free_gpu
 from vsodpipe.runtime.devices import (
@@ -54,6 +54,7 @@ from vsodpipe.runtime.devices import (
     start_copy_to_host,
     torch_thread_pool,
 )
+from vsodpipe.runtime.pinned_memory import pin_tensor
 from vsodpipe.runtime.python_call import spell_options
 from vsodpipe.score.map_records import InferenceCost
 from vsodpipe.stream import transforms
@@ -130,7 +131,7 @@ class FramePredictor:
     stage: Stage
     device: str
     batch: int
-    """Groups per batch; 0 chooses by device. Halved if memory runs out."""
+    """Groups per batch; 0 chooses by device, and 1 for live frames. Halved if memory runs out."""
     crf: str | None
     """Name of the parameters of the dense CRF that refines the maps."""
     stop: threading.Event
@@ -148,10 +149,13 @@ class FramePredictor:
     """Whether the user has asked for fp32 here, whatever the precision of the recipe."""
     _returns_probabilities: bool | None = field(default=None, init=False)
     """Whether the network returns probabilities instead of logits; None before the first batch."""
+    _batches_live_frames: bool = field(default=False, init=False)
+    """Whether the user has chosen the batch size, for which live frames then wait."""
     rates: list[float] = field(default_factory=list, init=False)
     """Frames per second of the network in each batch but the first, which is a warm-up."""
 
     def __post_init__(self) -> None:
+        self._batches_live_frames = self.batch > 0
         if self.follows:
             if self.batch > 1:
                 self.say(f"{self.model} takes one clip after the other, not {self.batch} at once.")
@@ -285,7 +289,8 @@ class FramePredictor:
             relay: The tracking states. A network that `follows` needs them restored at `start`.
             reads_ahead: Whether threads read `files` in advance, which would delay live frames.
 
-        Raises DataError for a frame that cannot be decoded, and Stopped.
+        Raises DataError for a frame that cannot be decoded, after the maps that are complete
+        without it, and Stopped.
         """
         assert relay or not (start and self.follows), "it would wait for the clip before forever"
         readers = self._count_readers(files.size(video)) if reads_ahead else 0
@@ -303,8 +308,15 @@ class FramePredictor:
         reader = _run_loads(self._plan_loads(files, video, step, reach, start), readers, self.batch)
         collector = _MapCollector(keeps_first=self.stage.maps.twice == "first")
         running: deque[_RunningBatch] = deque()
-        with _open_executor(predict, parallel) as submit, reader as loaded:
-            for batch in make_batches(loaded, lambda: self.batch):
+        is_batched = reads_ahead or self._batches_live_frames
+        with (
+            _open_executor(predict, parallel) as submit,
+            reader as all_loaded,
+            postpone_error(all_loaded) as loaded,
+        ):
+            complete_before = start  # a group that cannot be loaded may have later frames too
+            for batch in make_batches(loaded, lambda: self.batch if is_batched else 1):
+                complete_before = batch.groups[-1].first
                 first_pending = running[0].batch.first if running else batch.first
                 yield from collector.release(before=first_pending)
                 if self.stop.is_set():
@@ -315,6 +327,7 @@ class FramePredictor:
             while running:
                 yield from collector.release(before=running[0].batch.first)
                 collector.add(running.popleft())
+            yield from collector.release(before=complete_before)
         yield from collector.release(before=math.inf)
 
     def _plan_loads(
@@ -326,7 +339,7 @@ class FramePredictor:
         def load_group(group: Group, frames: Sequence[int]) -> tuple[Group, Sample]:
             sample = load_sample(files, video, frames, self.stage.data, traits.any_flow_size)
             if self._is_cuda:
-                sample = {key: tensor.pin_memory() for key, tensor in sample.items()}
+                sample = {key: pin_tensor(tensor) for key, tensor in sample.items()}
             return group, sample
 
         split = split_into_uneven_groups if traits.any_clip_length else split_into_full_groups

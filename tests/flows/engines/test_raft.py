@@ -20,7 +20,8 @@ from helpers import TESTS, fake_gpu
 from helpers.raft_clips import assert_same_flow, made_clip, network
 from helpers.slow import slow_except
 from vsodpipe import flows
-from vsodpipe.errors import UsageError, WeightsError
+from vsodpipe.errors import DataError, UsageError, WeightsError
+from vsodpipe.flows import pipeline
 from vsodpipe.flows.engines.raft import stream
 from vsodpipe.runtime import devices
 
@@ -92,6 +93,27 @@ def test_the_batched_encoders_of_a_gpu_equal_torchvision(name, networks, states,
         engine = flows.create(name, weights=states[name], updates=1, batch=2, device="cuda")
         assert_same_flow(list(engine.clip(clip)), expected)
     assert batches == [3, 2, 1, 1], "features and contexts of two batches"
+
+
+def test_the_flow_before_a_corrupt_frame_is_delivered(states):
+    def read_frames():
+        yield from made_clip(1, 3, 128, 128)
+        raise DataError("corrupt")
+
+    engine = flows.create("raft_small", weights=states["raft_small"], updates=1, batch=4)
+    delivered = []
+    with pytest.raises(DataError, match="corrupt"):
+        delivered.extend(engine.clip(read_frames()))
+    assert len(delivered) == 2
+
+
+@pytest.mark.parametrize(("batch", "read_frames"), [(None, 2), (2, 3)])
+def test_live_frames_wait_only_for_a_batch_that_the_user_has_chosen(states, batch, read_frames):
+    options = {"weights": states["raft_small"], "updates": 1, "batch": batch, "max_side": 128}
+    camera = iter(made_clip(1, 6, 128, 136))
+    engine = flows.create("raft_small", **options)
+    (finish,) = next(pipeline.launch_flows(engine, camera, "forward", 1, is_live=True))
+    assert finish().shape == (128, 136, 2) and len(list(camera)) == 6 - read_frames
 
 
 @pytest.mark.slow
