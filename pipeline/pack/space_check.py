@@ -1,7 +1,7 @@
 """Warn if a store is not going to fit on its disk, and propose settings with which it would."""
 
 import math
-from collections.abc import Collection, Iterator, Mapping
+from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, replace
 
 import numpy as np
@@ -30,18 +30,18 @@ class StoreContent:
     """What a job is going to write."""
 
     settings: PackSettings
-    arrays: Collection[str]
-    frame_counts: Mapping[Size, float]
-    """By native size."""
+    frame_counts: Mapping[str, Mapping[Size, float]]
+    """By array and native size."""
 
     def estimate_bytes(self) -> float:
         """Return the size of usual footage, without reading any."""
         total = 0.0
-        for role in (get_array(name).role for name in self.arrays):
+        for array, counts in self.frame_counts.items():
+            role = get_array(array).role
             share = _SHARES.get(role.name, {}).get(self.settings.compression, 1)
             share = _DISCRETE_SHARE if role.is_discrete else share
             pixel_bytes = share * role.channels * np.dtype(role.dtype).itemsize
-            for size, count in self.frame_counts.items():
+            for size, count in counts.items():
                 total += count * math.prod(self.settings.choose_size(size)) * pixel_bytes
         return total
 

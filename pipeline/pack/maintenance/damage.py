@@ -11,6 +11,7 @@ from typing import Any
 from vsodpipe.arrays import SOFT_MASKS
 from vsodpipe.errors import DataError, few
 from vsodpipe.io.output import OutputFolder
+from vsodpipe.pack.transaction.journal import PackJournal
 from vsodpipe.pack.writer.layout import Damage, Shard, ShardLayout
 from vsodpipe.pack.writer.rows import list_copied_arrays
 from vsodpipe.store import spare_metadata, zarr_format
@@ -29,6 +30,20 @@ def locate_shard_file(store: Store, index: int, array: str) -> str:
     """Return the file of a zarr store that holds `array` of the frame `index`."""
     group, number = store.shard_of(index)
     return zarr_format.name_shard_file(store.groups[group].named(array), number)
+
+
+def has_signs_of_damage(store: Store) -> bool:
+    """Return whether `store --check` has reported a shard, or one has a wrong size."""
+    if store.container != "zarr":  # no check leaves a report there
+        return True
+    output = OutputFolder(store.url)
+    sizes = output.measure_files()
+    return bool(PackJournal(output).load_damaged()) or any(
+        sizes.get(zarr_format.name_shard_file(group.named(array), number), -1) not in (None, size)
+        for group in store.groups
+        for array in store.arrays
+        for number, size in enumerate(group.bytes[array])
+    )
 
 
 def find_wrong_sizes(
@@ -73,24 +88,23 @@ def verify_shards(
     if not wrong_size_files and not suspect_files:
         return Damage()
     store = Store(url, allow_damage=True)
-    shard_keys = set()
+    arrays_by_shard: dict[str, set[str]] = {}
     indices_by_array: dict[str, set[int]] = {}
     videos: dict[str, None] = {}  # an ordered set
     arrays = list_copied_arrays(store, layout.arrays)
     for shard in layout.shards:
         for array, file in zip(arrays, shard.name_files(arrays), strict=True):
+            # Soft masks (grey levels) are rebuilt together with `gt`.
+            rebuilt = "gt" if array == SOFT_MASKS else array
             if file in wrong_size_files:
-                shard_keys.add(shard.key)
+                arrays_by_shard.setdefault(shard.key, set()).add(rebuilt)
             elif file not in suspect_files:
                 continue
             for video, indices in _find_unreadable(store, layout, shard, array):
-                shard_keys.add(shard.key)
-                # Soft masks (grey levels) are rebuilt together with `gt`.
-                indices_by_array.setdefault("gt" if array == SOFT_MASKS else array, set()).update(
-                    indices
-                )
+                arrays_by_shard.setdefault(shard.key, set()).add(rebuilt)
+                indices_by_array.setdefault(rebuilt, set()).update(indices)
                 videos[video] = None
-    return Damage(shard_keys, indices_by_array, list(videos))
+    return Damage(arrays_by_shard, indices_by_array, list(videos))
 
 
 def _find_unreadable(

@@ -61,6 +61,8 @@ def warn_of_flow(result: PackResult, reporter: Reporter) -> None:
     if warning := store_inputs.describe_mixed_flow(result.attributes):
         reporter.warn(warning)
     record = result.attributes["flow_vectors"]["record"]
+    if result.written_arrays and {"img", *VECTOR_ARRAYS}.isdisjoint(result.written_arrays):
+        return  # only labels have changed
     if is_given(record) and "made_from" not in record:  # else they were checked in their dataset
         store = Store(result.path)
         for key in (key for key in VECTOR_ARRAYS if key in store.arrays):

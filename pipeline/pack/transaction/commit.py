@@ -36,7 +36,14 @@ from vsodpipe.pack.features import outgrown_features
 from vsodpipe.pack.source import PackVideo, Provenance
 from vsodpipe.pack.transaction import user_arrays
 from vsodpipe.pack.transaction.journal import PackJournal, ShardNote
-from vsodpipe.pack.writer.layout import Shard, ShardLayout, StoredState, add_soft_array
+from vsodpipe.pack.writer.layout import (
+    Shard,
+    ShardChange,
+    ShardLayout,
+    StoredState,
+    add_soft_array,
+)
+from vsodpipe.pack.writer.rows import list_copied_arrays
 from vsodpipe.store import (
     features,
     frame_facts,
@@ -79,6 +86,8 @@ class Commit:
     layout: ShardLayout[Any]
     provenance: Provenance
     stored: StoredState[Any]
+    changes: Sequence[ShardChange]
+    """The files that were written. All other shard files stay as they are."""
     is_resumed: bool
     """Whether an earlier job has left a journal, and so perhaps other files."""
     old_attributes: Mapping[str, Any]
@@ -99,7 +108,7 @@ def commit_store(commit: Commit) -> None:
     if stored.layout.videos and stored.occupied:  # an existing zarr store is updated
         old_store = Store(stored.url, allow_damage=True)
         stored_rows = _read_unchanged_tables(old_store, stored.layout, layout)
-    notes = _collect_notes(commit.journal, layout, stored, old_store)
+    notes = _collect_notes(commit, old_store)
     attributes, tables = _describe_store(layout, commit.provenance, notes, stored_rows)
     for key, value in commit.old_attributes.items():
         if key not in _OPTIONAL_ATTRIBUTES:
@@ -143,7 +152,7 @@ def _commit_zarr(
     # If any mask has grey levels, each shard needs a file of soft masks, even an empty one.
     shards_to_fill = layout.shards
     if old_store is not None and SOFT_MASKS in old_store.arrays:  # old shards have their file
-        shards_to_fill = [shard for shard in layout.shards if shard.key not in stored.shards]
+        shards_to_fill = [change.shard for change in commit.changes if "gt" in change.arrays]
     new_files.update(_build_empty_files(attributes, shards_to_fill))
 
     # The staged files are listed, because an abandoned plan may have staged other shards.
@@ -153,10 +162,11 @@ def _commit_zarr(
     kept_files.update(new_files)
     kept_files |= user_arrays.select_user_files(existing_files, commit.old_attributes)
     for shard in layout.shards:
-        shard_files = shard.name_files(attributes["arrays"])
-        kept_files.update(shard_files)
-        if shard.key not in stored.shards and stored.is_occupied(shard):
-            staged_files += shard_files
+        kept_files.update(shard.name_files(attributes["arrays"]))
+    for change in commit.changes:
+        if stored.is_occupied(change.shard):
+            arrays = (a for a in add_soft_array(change.arrays) if a in attributes["arrays"])
+            staged_files += change.shard.name_files(arrays)
     obsolete_files = [
         name for name in existing_files if name not in kept_files and _is_store_file(name)
     ]
@@ -270,39 +280,41 @@ def _is_shard_file(name: str) -> bool:
     return bool(has_chunks and _is_store_file(name) and find_array(array.rpartition("/")[2]))
 
 
-def _collect_notes(
-    journal: PackJournal,
-    layout: ShardLayout[Any],
-    stored: StoredState[Any],
-    old_store: Store | None,
-) -> Iterator[ShardNote]:
-    """Yield the note of each shard: from the store if the shard stays, else from the journal."""
-    notes = journal.load_notes(s.key for s in layout.shards if s.key not in stored.shards)
-    for shard in layout.shards:
-        if old_store is not None and shard.key in stored.shards:
-            yield _restore_note(old_store, stored.layout, stored.shards[shard.key])
-        elif (note := next(notes)) is not None:
-            yield note
-        else:
+def _collect_notes(commit: Commit, old_store: Store | None) -> Iterator[ShardNote]:
+    """Yield the note of each shard: from the journal for written files, else from the store."""
+    journal = commit.journal
+    written_arrays = {change.shard.key: change.arrays for change in commit.changes}
+    written_notes = journal.load_notes(change.key for change in commit.changes)
+    for shard in commit.layout.shards:
+        note: ShardNote | None = {"bytes": {}, "stored": {}, "source": {}, "soft_rows": []}
+        if shard.key in written_arrays:
+            note = next(written_notes)
+        if note is None:
             raise VsodpipeError(
                 f"{journal.output.url}: a shard is missing; another process may be packing there. "
                 "Run again."
             )
+        if kept := [a for a in commit.layout.arrays if a not in written_arrays.get(shard.key, ())]:
+            assert old_store is not None
+            old_shard = commit.stored.shards[shard.group.path, shard.number]
+            _add_kept_files(note, kept, old_store, commit.stored.layout, old_shard)
+        yield note
 
 
-def _restore_note(store: Store, layout: ShardLayout[Any], shard: Shard) -> ShardNote:
-    """Rebuild the note of an unchanged shard from the tables of its store."""
+def _add_kept_files(
+    note: ShardNote, arrays: Sequence[str], store: Store, layout: ShardLayout[Any], shard: Shard
+) -> None:
+    """Complete the `note` of a shard with what the tables of its `store` say of these `arrays`."""
     rows = np.concatenate(
         [layout.offsets[span.video] + np.arange(span.start, span.stop) for span in shard.spans]
     )
     (group,) = (group for group in store.groups if group.path == shard.group.path)
-    note: ShardNote = {"bytes": {}, "stored": {}, "source": {}}
-    note["soft_rows"] = np.flatnonzero(store.has(SOFT_MASKS)[rows]).tolist()
-    for column, array in enumerate(store.arrays):
+    if "gt" in arrays:
+        note["soft_rows"] = np.flatnonzero(store.has(SOFT_MASKS)[rows]).tolist()
+    for array in list_copied_arrays(store, arrays):
         note["bytes"][array] = group.bytes[array][shard.number]
         note["stored"][array] = store.checksums(array)[rows]
-        note["source"][array] = store.source_crc32c[rows, column]
-    return note
+        note["source"][array] = store.source_crc32c[rows, store.arrays.index(array)]
 
 
 # The metadata

@@ -4,7 +4,7 @@ owner            token of the job that owns the store; see `destination`
 damaged.json     the shard files in which `store --check` has found damage
 scans/HASH/...   scanned videos, by the settings that select their frames
 order.json       the videos in their planned order, which new arrivals must not shift
-notes/KEY.json   one for each finished shard; KEY is a hash of the shard's content
+notes/KEY.json   one for each finished shard; KEY hashes its content, and which arrays were written
 staged/...       files that replace those of the store, which stays readable meanwhile
 commit.json      all files are staged; lists those to delete after moving them
 """
@@ -35,7 +35,7 @@ _EARLIER_JOURNAL = (record_files.PLAN, ".done/")
 
 
 class ShardNote(TypedDict):
-    """The summary of a finished shard, from which the metadata of the store is built."""
+    """The summary of the written files of a shard, from which the store's metadata is built."""
 
     bytes: dict[str, int]
     """Array -> the size of its shard file."""
@@ -114,9 +114,9 @@ class PackJournal:
         """Return the frames and bytes of the shards whose notes are these `files`."""
         frames = size = 0
         for data in self.output.read_many(files):
-            with suppress(ValueError, TypeError, KeyError):
+            with suppress(ValueError, TypeError, KeyError, AttributeError):
                 note = json.loads(data or b"")
-                frames += len(note["stored"]["img"])
+                frames += max(map(len, note["stored"].values()))
                 size += sum(note["bytes"].values())
         return f"{counted(frames, 'frame')}, {filesize.decimal(size)}"
 
@@ -135,6 +135,11 @@ class PackJournal:
         if "://" not in self.output.url:
             remove(Path(self.output.url, record_files.PACK_JOURNAL))
         self.output.remove_empty_folders()
+
+
+def read_shard_key(note: str) -> str:
+    """Return the key of the shard that the file `note` belongs to."""
+    return note.rpartition("/")[2].removesuffix(".json").partition("-")[0]
 
 
 def select_notes(files: Iterable[str]) -> set[str]:

@@ -1,8 +1,9 @@
 """Assigning the frames of all videos to shards, and finding those that a store has already.
 
 Videos with the same stored size form a *group*. The frames of a group are concatenated, and cut
-into shards of equal *capacity*. An update keeps each shard whose `key` is unchanged. A store may
-have millions of frames, so nothing here loops over single frames.
+into shards of equal *capacity*. Each array has one file for each shard, and an update keeps every
+file whose content is unchanged. A store may have millions of frames, so nothing here loops over
+single frames.
 """
 
 import hashlib
@@ -15,7 +16,7 @@ from typing import Any, Generic, NamedTuple
 
 from vsodpipe.arrays import SOFT_MASKS, sort_names
 from vsodpipe.io.precision import unify_precision
-from vsodpipe.pack.source import V
+from vsodpipe.pack.source import PackVideo, V
 from vsodpipe.store import h264, schema, zarr_format
 from vsodpipe.store.settings import PackSettings, Size
 
@@ -111,6 +112,15 @@ class ShardLayout(Generic[V]):
             for number, spans in enumerate(self._fill_shards(videos, group.shard))
         ]
 
+    def identify_file(self, shard: Shard, array: str) -> list[object]:
+        """Return all that the file of `array` in `shard` depends on, except the settings."""
+        inputs: list[object] = [shard.group.size, shard.group.shard]
+        for number, start, stop in shard.spans:
+            video = self.videos[number]
+            content_hash = video.hash_arrays(self.settings).get(array)
+            inputs.append((content_hash, video.size, video.count, start, stop))
+        return inputs
+
     def _describe_group(self, size: Size, videos: list[int], is_alone: bool) -> schema.SizeGroup:
         """Return the group of the videos with these numbers. A store's only group has no folder."""
         return schema.SizeGroup(
@@ -167,8 +177,8 @@ class ShardLayout(Generic[V]):
 class Damage:
     """The shards of a store that have to be rewritten, and the frames that cannot be copied."""
 
-    shards: Collection[str] = frozenset()
-    """The keys of the shards with a damaged file."""
+    shards: Mapping[str, Collection[str]] = field(default_factory=dict)
+    """The key of each shard with a damaged file -> the arrays of these files."""
     frames: Mapping[str, set[int]] = field(default_factory=dict)
     """For each array, the indices of the frames that cannot be read."""
     videos: Collection[str] = ()
@@ -177,6 +187,16 @@ class Damage:
     def has_frames(self, array: str, indices: range) -> bool:
         """Return whether `array` is damaged in any of these frames."""
         return array in self.frames and not self.frames[array].isdisjoint(indices)
+
+
+@dataclass(frozen=True, slots=True)
+class ShardChange:
+    """The files of a shard that an update writes. Those of its other arrays stay in the store."""
+
+    shard: Shard
+    arrays: tuple[str, ...]
+    key: str
+    """Under which the journal marks these files as finished. It begins with the shard's key."""
 
 
 @dataclass(frozen=True)
@@ -195,11 +215,62 @@ class StoredState(Generic[V]):
     damage: Damage = Damage()
 
     @cached_property
-    def shards(self) -> dict[str, Shard]:
-        """The intact shards by their content hash. Empty for HDF5, which is always rewritten."""
+    def shards(self) -> dict[tuple[str, int], Shard]:
+        """The shards by group path and number. Empty for HDF5, which is always rewritten."""
         is_zarr = self.layout.settings.container == "zarr"
         shards = self.layout.shards if is_zarr else []
-        return {shard.key: shard for shard in shards if shard.key not in self.damage.shards}
+        return {(shard.group.path, shard.number): shard for shard in shards}
+
+    def plan_changes(self, layout: ShardLayout[V]) -> list[ShardChange]:
+        """Return the files that the store lacks for `layout`, or has only damaged."""
+        changes = []
+        for shard in layout.shards:
+            arrays = tuple(a for a in layout.arrays if not self._has_file(layout, shard, a))
+            if arrays == layout.arrays:
+                changes.append(ShardChange(shard, arrays, shard.key))
+            elif arrays:
+                suffix = hashlib.sha256(" ".join(arrays).encode()).hexdigest()[:8]
+                changes.append(ShardChange(shard, arrays, f"{shard.key}-{suffix}"))
+        return changes
+
+    def _has_file(self, layout: ShardLayout[V], shard: Shard, array: str) -> bool:
+        old = self.shards.get((shard.group.path, shard.number))
+        if old is None or array not in self.layout.arrays:
+            return False
+        if array in self.damage.shards.get(old.key, ()):
+            return False
+        return old.key == shard.key or (
+            self.layout.identify_file(old, array) == layout.identify_file(shard, array)
+        )
+
+    @cached_property
+    def _offsets(self) -> dict[tuple[str, str, Size, int], int]:
+        """(array, hash, size, length) of a stored video -> the index of its first frame.
+
+        The key has no name in it, so that a renamed video is copied too.
+        """
+        return {
+            (array, content_hash, video.size, video.count): offset
+            for video, offset in zip(self.layout.videos, self.layout.offsets, strict=False)
+            for array, content_hash in video.hash_arrays(self.layout.settings).items()
+        }
+
+    def locate_copies(
+        self, video: PackVideo, span: Span, arrays: Collection[str]
+    ) -> dict[str, range | None]:
+        """Return where the store has a `span` of `video`, for those `arrays` that the video has.
+
+        None means that the store lacks the array, or has it only damaged.
+        """
+        copies: dict[str, range | None] = {}
+        for array, content_hash in video.hash_arrays(self.layout.settings).items():
+            if array in arrays:
+                copies[array] = None
+                offset = self._offsets.get((array, content_hash, video.size, video.count))
+                if offset is not None:
+                    indices = range(offset + span.start, offset + span.stop)
+                    copies[array] = None if self.damage.has_frames(array, indices) else indices
+        return copies
 
     def is_occupied(self, shard: Shard) -> bool:
         """Return whether the path of a new shard is taken, so that it must wait for the commit."""

@@ -114,9 +114,9 @@ def release_edited_files(sources: OldSources, stored: StoredState[Any], reporter
     if os.path.isfile(url):
         with suppress(DataError):
             files = [Path(url)] if hdf5_format.has_other_content(sources.store.url) else []
-    arrays = [array for array in stored.damage.frames if is_label(get_array(array))]
-    for shard in stored.layout.shards if arrays else ():
-        if shard.key in stored.damage.shards:
+    labels = [array for array in stored.damage.frames if is_label(get_array(array))]
+    for shard in stored.layout.shards if labels else ():
+        if arrays := [a for a in labels if a in stored.damage.shards.get(shard.key, ())]:
             metadata = (f"{shard.group.named(array)}/{METADATA_FILE}" for array in arrays)
             files += (Path(url, name) for name in (*shard.name_files(arrays), *metadata))
     with FileKeeper(Path(url), reporter) as keeper:

@@ -1,7 +1,7 @@
 """The argument and the result of `write.pack_store`, which creates or updates a store."""
 
 import os
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, Generic
@@ -49,6 +49,8 @@ class PackResult:
     """Whether the store was up to date."""
     still_frames: StillFrames
     """Those among the frames whose flow images the writer has computed."""
+    written_arrays: Collection[str]
+    """The arrays of which it has written a shard."""
 
     @property
     def frames(self) -> int:

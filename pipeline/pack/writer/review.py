@@ -6,7 +6,6 @@ is always the planned content, `attributes` describe the existing store, and `st
 messages.
 """
 
-import math
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any
 
@@ -14,7 +13,7 @@ from vsodpipe.arrays import SOFT_MASKS, Array, find_array, get_array
 from vsodpipe.datasets.keeping import OutgoingVideo
 from vsodpipe.errors import DataError, UsageError, counted, shell
 from vsodpipe.pack.source import Listing, PackVideo
-from vsodpipe.pack.writer.layout import ShardLayout, StoredState
+from vsodpipe.pack.writer.layout import ShardLayout
 from vsodpipe.pack.writer.request import PackRequest
 from vsodpipe.provenance.records.damaged_options import list_damaged_options
 from vsodpipe.provenance.records.store_record import (
@@ -25,8 +24,6 @@ from vsodpipe.provenance.records.store_record import (
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.store.settings import format_size
 
-MAX_NAMED_VIDEOS = 5
-"""Videos that a remedy names."""
 _FLOW = ("flow", "flow_picture")
 
 
@@ -146,32 +143,3 @@ def _find_lost_arrays(
     if has_flow and not gets_flow and not has_computed_flow(attributes):
         lost_arrays.append("flow")
     return lost_arrays
-
-
-def report_rewrite(
-    store: str,
-    attributes: Mapping[str, Any],
-    removed: Sequence[str],
-    stored: StoredState[Any],
-    layout: ShardLayout[Any],
-    reporter: Reporter,
-) -> None:
-    """Say how much `--remove` copies, if that is more than the rest of one shard."""
-    names = {video.name for video in stored.layout.videos}
-    shards = [shard for shard in layout.shards if shard.key not in stored.shards]
-    spans = (span for shard in shards for span in shard.spans)
-    rewritten_frames = sum(s.stop - s.start for s in spans if layout.videos[s.video].name in names)
-    if not (removed and rewritten_frames and len(shards) > 1):
-        return
-    groups = attributes["groups"]
-    store_bytes = sum(sum(sizes) for group in groups for sizes in group["bytes"].values())
-    total_frames = sum(group["frames"] for group in groups)
-    condition = " and ".join(f"video != {name!r}" for name in removed[:MAX_NAMED_VIDEOS])
-    command = shell("vsodpipe", "manifest", store, "--where", condition, "--name", "selection")
-    limit_note = f" (for the first {MAX_NAMED_VIDEOS})" if len(removed) > MAX_NAMED_VIDEOS else ""
-    megabytes = math.ceil(store_bytes * rewritten_frames / total_frames / 1e6)
-    reporter.say(
-        f"{store}: --remove writes {rewritten_frames} of {counted(total_frames, 'frame')} again, "
-        f"about {megabytes} MB. To copy nothing, stop this and leave the "
-        f"videos out of a manifest{limit_note}: {command}"
-    )

@@ -1,6 +1,6 @@
 """From a missing shard to its files.
 
-`TaskPlanner` says for each video in the shard which arrays are copied from the existing store, and
+`plan_task` says for each video in the shard which arrays are copied from the existing store, and
 which are read from the source. A task carries nothing else, since a long video has thousands.
 
 `ShardWriter` carries out tasks in four stages that run at the same time. One thread decodes video
@@ -22,7 +22,7 @@ from contextvars import copy_context
 from dataclasses import dataclass, field
 from functools import partial
 from itertools import islice
-from typing import Any, Generic, NamedTuple
+from typing import Any, NamedTuple
 
 import numpy as np
 from numpy.typing import NDArray
@@ -35,9 +35,10 @@ from vsodpipe.flows.still_frames import StillFrames
 from vsodpipe.io.video import video_index
 from vsodpipe.pack.source import PackSource, V
 from vsodpipe.pack.transaction.journal import PackJournal, ShardNote
-from vsodpipe.pack.writer.layout import Shard, ShardLayout, Span, StoredState, add_soft_array
+from vsodpipe.pack.writer.layout import ShardChange, ShardLayout, Span, StoredState, add_soft_array
 from vsodpipe.pack.writer.rows import (
     Cell,
+    FetchedRows,
     LazyRow,
     ReadContext,
     Row,
@@ -78,62 +79,47 @@ class Segment:
 
 @dataclass(frozen=True, slots=True)
 class ShardTask:
-    """The work of writing one shard, which has one file for each array."""
+    """The work of writing the files of some `arrays` for one shard."""
 
     group: schema.SizeGroup
     number: int
+    arrays: tuple[str, ...]
     key: str
-    """The hash of the shard's content, under which the journal marks it as finished."""
+    """That of its `ShardChange`."""
     is_staged: bool
     """Whether it replaces a shard of the store, and so has to wait for the commit."""
     segments: tuple[Segment, ...]
 
 
-class TaskPlanner(Generic[V]):
-    """Plans the tasks of `layout`. Arrays that the store has are copied, the others are read."""
+def plan_task(
+    source: PackSource[V], layout: ShardLayout[V], stored: StoredState[V], change: ShardChange
+) -> ShardTask:
+    """Return the task for a `change`. Arrays that the store has are copied, the others are read."""
+    shard = change.shard
+    segments = tuple(
+        _plan_segment(source, stored, layout.videos[span.video], span, change.arrays)
+        for span in shard.spans
+    )
+    is_staged = stored.is_occupied(shard)
+    return ShardTask(shard.group, shard.number, change.arrays, change.key, is_staged, segments)
 
-    def __init__(
-        self, source: PackSource[V], layout: ShardLayout[V], stored: StoredState[V]
-    ) -> None:
-        self._source = source
-        self._layout = layout
-        self._stored = stored
-        self._offsets = {
-            (array, content_hash, video.size, video.count): offset
-            for video, offset in zip(stored.layout.videos, stored.layout.offsets, strict=False)
-            for array, content_hash in video.hash_arrays(layout.settings).items()
-        }
-        """(array, hash, size, length) of a stored video -> the index of its first frame.
 
-        The key has no name in it, so that a renamed video is copied too.
-        """
-
-    def plan_task(self, shard: Shard) -> ShardTask:
-        segments = tuple(map(self._plan_segment, shard.spans))
-        is_staged = self._stored.is_occupied(shard)
-        return ShardTask(shard.group, shard.number, shard.key, is_staged, segments)
-
-    def _plan_segment(self, span: Span) -> Segment:
-        """Decide for each array of a range of one video's frames whether it is copied or read."""
-        video = self._layout.videos[span.video]
-        # The offset None collects the arrays that the store lacks, or has only damaged.
-        arrays_by_offset: dict[int | None, list[str]] = {}
-        for array, content_hash in video.hash_arrays(self._layout.settings).items():
-            offset = self._offsets.get((array, content_hash, video.size, video.count))
-            if offset is not None:
-                indices = range(offset + span.start, offset + span.stop)
-                offset = None if self._stored.damage.has_frames(array, indices) else offset
-            arrays_by_offset.setdefault(offset, []).append(array)
-        stored = self._stored
-        readers: list[RowReader] = []
-        copies = []
-        for offset, arrays in arrays_by_offset.items():
-            if offset is None:
-                readers += self._source.plan_readers(video, span.start, span.stop, arrays)
-            else:
-                indices = range(offset + span.start, offset + span.stop)
-                copies.append(StoredRows(stored.url, stored.fingerprint, tuple(arrays), indices))
-        return Segment(video.name, video.size, readers, copies)
+def _plan_segment(
+    source: PackSource[V], stored: StoredState[V], video: V, span: Span, arrays: Sequence[str]
+) -> Segment:
+    arrays_by_indices: dict[range | None, list[str]] = {}
+    for array, indices in stored.locate_copies(video, span, arrays).items():
+        arrays_by_indices.setdefault(indices, []).append(array)
+    readers: list[RowReader] = []
+    copies = []
+    for indices, names in arrays_by_indices.items():
+        if indices is None:
+            readers += source.plan_readers(video, span.start, span.stop, names)
+        else:
+            copies.append(StoredRows(stored.url, stored.fingerprint, tuple(names), indices))
+    if not arrays_by_indices:  # as for a video without masks, whose rows in their file are empty
+        readers.append(FetchedRows([{}] * (span.stop - span.start)))
+    return Segment(video.name, video.size, readers, copies)
 
 
 # On a worker
@@ -145,7 +131,6 @@ class ShardWriter:
 
     journal: PackJournal
     context: ReadContext
-    arrays: tuple[str, ...]
     may_run_twice: bool = True
     """Whether a cluster may repeat a task, because its first worker has died."""
 
@@ -178,7 +163,7 @@ class ShardWriter:
         return count_still_frames(zip(pending.videos, rows, strict=True))
 
     def write_files(self, task: ShardTask, rows: Sequence[EncodedRow]) -> ShardNote:
-        """Write one shard file for each array, and return their sizes and checksums.
+        """Write a file for each array of the task, and return their sizes and checksums.
 
         `rows` has the encoded arrays of each frame. Soft masks (grey levels) get a file only if a
         frame has one. An array that a frame lacks has the checksum 0.
@@ -186,7 +171,7 @@ class ShardWriter:
         output = self.journal.staging if task.is_staged else self.journal.output
         note: ShardNote = {"bytes": {}, "stored": {}, "source": {}}
         note["soft_rows"] = [number for number, row in enumerate(rows) if SOFT_MASKS in row]
-        arrays = add_soft_array(self.arrays) if note["soft_rows"] else self.arrays
+        arrays = add_soft_array(task.arrays) if note["soft_rows"] else task.arrays
         for array in arrays:
             chunks = [row.get(array) for row in rows]
             frames = [None if chunk is None else chunk.data for chunk in chunks]

@@ -3,11 +3,12 @@
 The journal, a hidden folder in the store, lets an interrupted job resume.
 """
 
-from collections import Counter
+from collections import Counter, defaultdict
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import asdict, replace
 from functools import partial
+from itertools import product
 from typing import Any, Generic
 
 from vsodpipe.datasets import keeping
@@ -26,12 +27,12 @@ from vsodpipe.pack.transaction import commit, destination, user_arrays
 from vsodpipe.pack.transaction import journal as journal_files
 from vsodpipe.pack.transaction.destination import Destination
 from vsodpipe.pack.transaction.journal import PackJournal
-from vsodpipe.pack.writer import review
-from vsodpipe.pack.writer.layout import ShardLayout, StoredState, describe_stored
+from vsodpipe.pack.writer import copy_notice, review
+from vsodpipe.pack.writer.layout import ShardChange, ShardLayout, StoredState, describe_stored
 from vsodpipe.pack.writer.outgoing import copy_aside, list_outgoing, release_edited_files
 from vsodpipe.pack.writer.outgoing_labels import list_dropped_labels, release_labels, report_labels
 from vsodpipe.pack.writer.request import PackRequest, PackResult
-from vsodpipe.pack.writer.shard_writer import ShardWriter, TaskPlanner
+from vsodpipe.pack.writer.shard_writer import ShardWriter, plan_task
 from vsodpipe.provenance.records import removed_videos, store_record
 from vsodpipe.provenance.records.relocation import Relocator
 from vsodpipe.provenance.records.removed_videos import RemovedVideo
@@ -83,18 +84,18 @@ def pack_store(request: PackRequest[V], cluster: Cluster, reporter: Reporter) ->
         )
         has_all_arrays = layout.arrays == stored.layout.arrays  # older stores lack object IDs
         is_up_to_date = listing.is_stored and has_all_arrays and not stored.damage.shards
+        changes = [] if is_up_to_date else stored.plan_changes(layout)
         if is_up_to_date:
             update.remove_leftovers(layout)
         else:
             ledger.check_not_being_read(name)
-            if request.remove:
-                review.report_rewrite(name, attributes, removed, stored, layout, reporter)
+            copy_notice.report_copies(name, attributes, stored, layout, changes, reporter)
             dropped_labels = []
             if not request.is_disposable:
                 dropped_labels = list_dropped_labels(sources, stored_videos, layout, outgoing)
             provenance = update.describe_source(listing, stored)
-            with update.commit_afterwards(layout, provenance, stored) as journal:
-                update.write_shards(journal, layout, stored)
+            with update.commit_afterwards(layout, provenance, stored, changes) as journal:
+                update.write_shards(journal, layout, stored, changes)
                 write_copy = partial(pack_store, cluster=cluster, reporter=reporter)
                 set_aside = partial(copy_aside, name, write_copy)
                 keeping.release_videos(name, outgoing, set_aside, reporter)
@@ -116,6 +117,7 @@ def pack_store(request: PackRequest[V], cluster: Cluster, reporter: Reporter) ->
             removed,
             is_up_to_date,
             update.still_frames,
+            {array for change in changes for array in change.arrays},
         )
 
 
@@ -232,8 +234,9 @@ class _StoreUpdate(Generic[V]):
 
     def remove_leftovers(self, layout: ShardLayout[V]) -> None:
         """Delete the journal and empty folders, unless they have the work of another command."""
-        own_notes = {self._journal.locate_note(shard.key) for shard in layout.shards}
-        if other_notes := journal_files.select_notes(self._files) - own_notes:
+        own_keys = {shard.key for shard in layout.shards}
+        notes = journal_files.select_notes(self._files)
+        if other_notes := [n for n in notes if journal_files.read_shard_key(n) not in own_keys]:
             self._reporter.say(
                 f"note: {self._target.name} keeps the work of an interrupted pack "
                 f"({self._journal.describe_notes(other_notes)}). Repeat that command to finish it."
@@ -267,37 +270,39 @@ class _StoreUpdate(Generic[V]):
         return provenance
 
     def write_shards(
-        self, journal: PackJournal, layout: ShardLayout[V], stored: StoredState[V]
+        self,
+        journal: PackJournal,
+        layout: ShardLayout[V],
+        stored: StoredState[V],
+        changes: Sequence[ShardChange],
     ) -> None:
-        """Write the shards that neither the store nor an interrupted job has."""
-        shard_by_note = {
-            journal.locate_note(s.key): s for s in layout.shards if s.key not in stored.shards
-        }
+        """Write those of the `changes` that no interrupted job has finished."""
+        change_by_note = {journal.locate_note(change.key): change for change in changes}
         finished_notes = journal_files.select_notes(journal.output.list_files(journal_files.NOTES))
         # A note marks a shard as finished. The shards of an abandoned plan will be overwritten.
-        if outdated := sorted(finished_notes - shard_by_note.keys()):
+        if outdated := sorted(finished_notes - change_by_note.keys()):
             self._reporter.warn(
                 f"{self._target.name}: discards {counted(len(outdated), 'finished shard')} of an "
                 f"interrupted pack ({journal.describe_notes(outdated)}), whose videos or settings "
                 "were not those of this one."
             )
             journal.output.remove(outdated)
-        planner = TaskPlanner(self.source, layout, stored)
-        missing = [shard for note, shard in shard_by_note.items() if note not in finished_notes]
-        tasks = [planner.plan_task(shard) for shard in missing]
-        frame_counts: Counter[Size] = Counter()
-        for span in (span for shard in missing for span in shard.spans):
-            frame_counts[layout.videos[span.video].size] += span.stop - span.start
-        content = StoreContent(self._settings, layout.arrays, frame_counts)
+        missing = [change for note, change in change_by_note.items() if note not in finished_notes]
+        tasks = [plan_task(self.source, layout, stored, change) for change in missing]
+        frame_counts: dict[str, Counter[Size]] = defaultdict(Counter)
+        for change in missing:
+            for array, span in product(change.arrays, change.shard.spans):
+                frame_counts[array][layout.videos[span.video].size] += span.stop - span.start
+        content = StoreContent(self._settings, frame_counts)
         warn_of_full_disk(self._target.name, content, self._reporter)
         if self._request.announce is not None:
             self._request.announce(tasks, layout)
         has_workers = self._cluster.has_workers
         # Within a batch, a shard is encoded while the one before it is written and synced.
         batches = split_tasks(tasks, MAX_SHARDS_PER_TASK) if has_workers else [tasks]
-        writer = ShardWriter(journal, self.source.context, layout.arrays, has_workers)
+        writer = ShardWriter(journal, self.source.context, has_workers)
         total = layout.offsets[-1]
-        finished_frames = total - sum(shard.frames for shard in missing)
+        finished_frames = total - sum(change.shard.frames for change in missing)
         title = f"pack {self.source.dataset}"
         with self._reporter.task(title, total, "frame", finished_frames) as counter:
             # Workers must be able to read this file, so a local store has to be shared with them.
@@ -309,7 +314,11 @@ class _StoreUpdate(Generic[V]):
 
     @contextmanager
     def commit_afterwards(
-        self, layout: ShardLayout[V], provenance: Provenance, stored: StoredState[V]
+        self,
+        layout: ShardLayout[V],
+        provenance: Provenance,
+        stored: StoredState[V],
+        changes: Sequence[ShardChange],
     ) -> Iterator[PackJournal]:
         """Claim the store, and commit the shards that the block writes, unless it fails."""
         output = self._target.output
@@ -330,7 +339,7 @@ class _StoreUpdate(Generic[V]):
                     commit.abandon_work(journal, self.attributes if is_zarr else {})
             raise
         pending_commit = commit.Commit(
-            journal, layout, provenance, stored, is_resumed, self.attributes, user_nodes
+            journal, layout, provenance, stored, changes, is_resumed, self.attributes, user_nodes
         )
         if layout.offsets[-1] > MAX_CLIENT_FRAMES:
             list(self._cluster.map_unordered(commit.commit_store, [pending_commit]))

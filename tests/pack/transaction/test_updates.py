@@ -2,6 +2,7 @@
 
 import itertools
 import json
+import re
 import shlex
 import shutil
 from pathlib import Path
@@ -12,9 +13,10 @@ import numpy as np
 import pytest
 import torch
 
-from helpers.stores import add_feature_array, use_small_shards
+from helpers.stores import add_feature_array, have_same_files, use_small_shards
 from helpers.videos import read_store, render_shot, write_file, write_masks
 from helpers.web import serve_site
+from vsodpipe import write_store
 from vsodpipe.errors import DataError
 from vsodpipe.io.output import OutputFolder
 from vsodpipe.manifest.schema import read_manifest
@@ -149,6 +151,108 @@ def test_only_new_and_changed_videos_are_read(project, monkeypatch):
     project.pack()
     assert project.frames_read == ["a"] * 2
     project.assert_fresh()
+
+
+def watch_frame_shards(monkeypatch):
+    """Return a list of the shards of frames and flow that are written, moved or copied from."""
+    touched = []
+
+    def watch(owner, method, list_names):
+        real = getattr(owner, method)
+
+        def call(self, first, *rest):
+            names = list_names(first)
+            touched.extend(name for name in names if re.search(r"\b(img|flow\w*)(/c/|$)", name))
+            return real(self, first, *rest)
+
+        monkeypatch.setattr(owner, method, call)
+
+    watch(OutputFolder, "write", lambda name: [name])
+    watch(OutputFolder, "move", lambda name: [name])
+    watch(Store, "read_chunks", list)
+    return touched
+
+
+@pytest.mark.slow
+@EACH_SOURCE
+def test_masks_and_maps_are_added_without_touching_frames_or_flow(project, monkeypatch):
+    folder = "truth/{}" if project.source == "videos" else "datasets/clips/{}/GT"
+    for name in "ab":
+        shutil.rmtree(folder.format(name))
+    flow = ("--engine", "dis", "--preset", "ultrafast") if project.source == "videos" else ()
+    project.run("clips", "--size", "32x40", *flow, "--out", project.url)
+    ramp = np.indices(NATIVE)[1].astype(np.uint8) * 8
+    maps = ()
+    steps = [
+        lambda: write_masks(folder.format("b"), [0, 4], NATIVE),
+        lambda: cv2.imwrite(f"{folder.format('b')}/00004.png", 255 * (ramp > 99).view(np.uint8)),
+        lambda: write_masks(folder.format("a"), [1], NATIVE),
+        lambda: write_masks("edges/a", range(5), NATIVE),
+    ]
+    for step in steps:
+        step()
+        maps = ("--map", "edge=edges") if Path("edges").exists() else ()
+        with monkeypatch.context() as patch:
+            touched = watch_frame_shards(patch)
+            assert not project.pack(*maps)["kept"]
+        assert not touched and not project.frames_read
+        project.assert_fresh(*maps)
+
+
+@pytest.mark.parametrize("wrap", [np.asarray, pytest.param(iter, marks=pytest.mark.slow)])
+def test_write_store_adds_labels_without_touching_frames_or_flow(vsodpipe, monkeypatch, wrap):
+    use_small_shards(monkeypatch)
+    shots = {"a": np.stack(render_shot(1, 5, (32, 40))), "b": np.stack(render_shot(2, 6, (32, 40)))}
+
+    def write(url, **labels):
+        videos = {name: {"img": wrap(shot)} | labels.get(name, {}) for name, shot in shots.items()}
+        write_store(url, videos, size="native", manifest=False, quiet=True)
+
+    write("s.zarr")
+    ids = shots["b"][..., 0] // 100
+    for number, labels in enumerate([{"gt": ids > 0}, {"object_ids": ids}]):
+        with monkeypatch.context() as patch:
+            touched = watch_frame_shards(patch)
+            write("s.zarr", b=labels)
+        assert not touched
+        write(f"{number}/s.zarr", b=labels)
+        assert have_same_files(Path("s.zarr"), Path(f"{number}/s.zarr"))
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("project", [("files", "bucket")], indirect=True, ids="-".join)
+def test_grey_levels_come_and_go_with_the_masks_alone(project, monkeypatch):
+    project.create()
+    ramp = np.indices(NATIVE)[1].astype(np.uint8) * 8
+    hard = 255 * (ramp > 99).view(np.uint8)
+    for name, mask in [("a", ramp), ("b", hard), ("b", ramp), ("a", hard), ("b", hard)]:
+        cv2.imwrite(f"datasets/clips/{name}/GT/00003.png", mask)
+        with monkeypatch.context() as patch:
+            touched = watch_frame_shards(patch)
+            project.pack("--masks-as", "white")
+        assert not touched
+        assert mask is hard or "gt.soft" in Store(project.url).arrays
+        project.assert_fresh("--masks-as", "white")
+
+
+@pytest.mark.slow
+@EACH_SOURCE
+def test_an_interrupted_update_of_masks_is_readable_and_continues(project, monkeypatch):
+    project.create()
+    folder = "truth/b" if project.source == "videos" else "datasets/clips/b/GT"
+    own = ("--masks", "truth") if project.source == "videos" else ()
+    for count, (method, pattern) in enumerate(
+        [("write", "gt/c"), ("write", "notes"), ("move", "")]
+    ):
+        before = read_store(project.url)
+        write_masks(folder, [count + 1, 5], NATIVE)
+        with monkeypatch.context() as patch:
+            interrupt_after(patch, method, 1, pattern)
+            assert project.vsodpipe("pack", "clips", *own, "--out", project.url)[0] == 130
+        between = read_store(project.url)
+        project.pack()
+        assert between == (read_store(project.url) if method == "move" else before)
+        project.assert_fresh()
 
 
 @pytest.mark.slow
@@ -356,8 +460,8 @@ def test_remove_says_what_it_copies_and_how_to_do_without(vsodpipe, monkeypatch)
     project.pack("--size", "32x40")
     shutil.copytree("s.zarr", "copy.zarr")
     code, _, err = vsodpipe("pack", "s.zarr", "--remove", "a")
-    assert code == 0 and "s.zarr: --remove writes 6 of 11 frames again, about 1 MB." in err
-    command = err.partition("out of a manifest: ")[2].splitlines()[0]
+    assert code == 0 and "s.zarr: this update writes 6 of 11 frames again, about 1 MB," in err
+    command = err.partition("out of a manifest instead: ")[2].splitlines()[0]
     monkeypatch.delattr(measure, "measure_video")
     assert vsodpipe(*shlex.split(command.replace("s.zarr", "copy.zarr"))[1:])[0] == 0
     (split,) = read_manifest("manifests/selection.json").manifest.datasets

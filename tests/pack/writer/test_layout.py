@@ -3,7 +3,7 @@
 from types import SimpleNamespace
 
 from vsodpipe.pack.writer.layout import Damage, ShardLayout, StoredState
-from vsodpipe.pack.writer.shard_writer import TaskPlanner
+from vsodpipe.pack.writer.shard_writer import plan_task
 from vsodpipe.store.settings import PackSettings
 
 
@@ -30,10 +30,11 @@ def test_the_frames_of_each_size_fill_their_shards_in_order():
 def test_an_update_reads_only_new_changed_and_damaged_arrays():
     old = make_layout(make_video("a", 2), make_video("b", 6))
     new = make_layout(make_video("b", 6), make_video("a", 2, masks="new"), make_video("c", 1))
-    stored = StoredState("s.zarr", "", old, {"": 2}, Damage([old.shards[1].key], {"gt": {5}}))
-    assert list(stored.shards.values()) == old.shards[:1]
+    damage = Damage({old.shards[1].key: {"gt"}}, {"gt": {5}})
+    stored = StoredState("s.zarr", "", old, {"": 2}, damage)
+    assert [(c.shard.number, c.arrays) for c in stored.plan_changes(old)] == [(1, ("gt",))]
     source = SimpleNamespace(plan_readers=lambda _, *request: [request])
-    tasks = list(map(TaskPlanner(source, new, stored).plan_task, new.shards))
+    tasks = [plan_task(source, new, stored, change) for change in stored.plan_changes(new)]
     assert [task.is_staged for task in tasks] == [True, True, False]
     assert [
         (segment.video, segment.readers, [(part.arrays, part.indices) for part in segment.stored])

@@ -17,8 +17,8 @@ def journal(monkeypatch):
 
 
 def write_shards(journal, *keys):
-    ShardWriter(journal, None, ())(
-        [Mock(key=key, segments=(), group=Mock(size=(8, 8))) for key in keys], Mock()
+    ShardWriter(journal, None)(
+        [Mock(key=key, arrays=(), segments=(), group=Mock(size=(8, 8))) for key in keys], Mock()
     )
 
 

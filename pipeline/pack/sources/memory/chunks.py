@@ -73,6 +73,8 @@ class VideoChunks:
     store: Store | None = None
     indices: range = range(0)
     """The frames of the video of this name in `store`."""
+    may_be_damaged: bool = False
+    """Whether `store` has to be read to know that it has a chunk; else its checksums tell."""
     _spans: dict[str, "array[int]"] = field(default_factory=dict)
     """For each array, the offset and the length of one frame after the other."""
     still_frames: StillFrames = field(default_factory=StillFrames)
@@ -120,7 +122,8 @@ class VideoChunks:
         if store is None or row >= len(self.indices) or name not in store.arrays:
             return False
         index = self.indices[row]
+        if not store.has(name)[index] or store.checksums(name)[index] != shards.crc32c(data):
+            return False
         with suppress(DataError):  # a damaged frame is written again
-            is_alike = store.checksums(name)[index] == shards.crc32c(data)
-            return bool(is_alike and store.chunk(index, name) == bytes(data))
+            return not self.may_be_damaged or store.chunk(index, name) == bytes(data)
         return False

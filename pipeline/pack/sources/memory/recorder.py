@@ -10,7 +10,7 @@ from collections import Counter
 from collections.abc import Iterator, Mapping
 from contextlib import ExitStack, chdir, contextmanager, suppress
 from dataclasses import replace
-from functools import partial
+from functools import cache, partial
 from pathlib import Path, PurePath
 from typing import Any
 
@@ -22,6 +22,7 @@ from vsodpipe.datasets.removal import Removal
 from vsodpipe.errors import DataError, VsodpipeError, counted, few
 from vsodpipe.flows.timing import advice
 from vsodpipe.io.files import get_partial_path, remove, shorten_location
+from vsodpipe.pack.maintenance import damage
 from vsodpipe.pack.options import PackOptions
 from vsodpipe.pack.source import BadVideo
 from vsodpipe.pack.sources.decoded.naming import clean_name
@@ -116,6 +117,7 @@ class Recorder:
         for name in self.given.names:
             places.arrays.update(list_columns(name, self.given.mapping[name]))
         example_by_arrays = {}
+        may_be_damaged = cache(lambda: store is not None and damage.has_signs_of_damage(store))
         with (
             Cluster(
                 self._options.cluster if source.engine else None, self._reporter.say
@@ -135,6 +137,7 @@ class Recorder:
                 old = stored.get(clean_name(name))
                 chunks = locate_chunks(store, old.name) if store and old else VideoChunks(None)
                 chunks.file = self._file
+                chunks.may_be_damaged = old is not None and may_be_damaged()
                 locate = partial(places.locate, clean_name(name))
                 encoder = VideoEncoder(
                     name, source.context, chunks, cluster, locate, partial(advance, name), propose
