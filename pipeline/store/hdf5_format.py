@@ -12,9 +12,9 @@ import signal
 import subprocess
 import sys
 import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
-from functools import cache
+from functools import cache, partial
 from pathlib import Path
 from typing import Any
 
@@ -23,7 +23,7 @@ import numpy as np
 from vsodpipe.arrays import get_array
 from vsodpipe.errors import DataError, VsodpipeError
 from vsodpipe.io.files import summarise_error
-from vsodpipe.store import schema, shards
+from vsodpipe.store import optional_tables, schema, shards
 from vsodpipe.store.fetch import Files
 from vsodpipe.store.zarr_format import name_shard_file
 
@@ -153,23 +153,30 @@ def _read_metadata(files: Files) -> schema.Parts:
         except (ValueError, TypeError, RecursionError) as error:
             raise schema.corrupt(files.url, "its attributes are not JSON") from error
         about = schema.check_attributes(attributes, files.url)
-        tables = {}
-        for name, shape in schema.compute_table_shapes(about).items():
-            table = _get_dataset(file, name, files.url)
-            if table.dtype != np.dtype(schema.table_kind(name)[0]):
-                raise schema.corrupt(files.url, f"type of {name}")
-            if table.chunks is not None or table.id.get_storage_size() != table.nbytes:
-                raise schema.corrupt(files.url, f"unexpected layout of {name}")
-            try:
-                tables[name] = np.asarray(table[()]).reshape(shape)
-            except ValueError as error:
-                raise schema.corrupt(files.url, f"shape of {name}") from error
+        about, tables = optional_tables.read_fitting_tables(
+            files.url, about, partial(_read_tables, file, files.url)
+        )
         pixels = {
             (group.path, array): _index_pixels(file, array, about, group, files)
             for group in about.groups
             for array in about.arrays
         }
         return schema.Parts(about, tables, pixels)
+
+
+def _read_tables(file: Any, where: str, shapes: Mapping[str, list[int]]) -> schema.Tables:
+    tables = {}
+    for name, shape in shapes.items():
+        table = _get_dataset(file, name, where)
+        if table.dtype != np.dtype(schema.table_kind(name)[0]):
+            raise schema.corrupt(where, f"type of {name}")
+        if table.chunks is not None or table.id.get_storage_size() != table.nbytes:
+            raise schema.corrupt(where, f"unexpected layout of {name}")
+        try:
+            tables[name] = np.asarray(table[()]).reshape(shape)
+        except ValueError as error:
+            raise schema.corrupt(where, f"shape of {name}") from error
+    return tables
 
 
 @contextmanager

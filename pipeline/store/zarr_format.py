@@ -6,6 +6,7 @@ other programs. Opening reads zarr.json, and then all tables in parallel.
 
 import json
 from collections.abc import Mapping
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Literal
 
@@ -15,7 +16,7 @@ from numpy.typing import NDArray
 from vsodpipe.arrays import get_array
 from vsodpipe.errors import DataError
 from vsodpipe.io.files import summarise_error
-from vsodpipe.store import schema, shards
+from vsodpipe.store import optional_tables, schema, shards
 from vsodpipe.store.fetch import Files
 
 if TYPE_CHECKING:
@@ -184,7 +185,10 @@ def load(files: Files) -> schema.Parts:
         for group in about.groups
         for array in about.arrays
     }
-    return schema.Parts(about, _read_tables(files, about), pixels)
+    about, tables = optional_tables.read_fitting_tables(
+        files.url, about, partial(_read_tables, files)
+    )
+    return schema.Parts(about, tables, pixels)
 
 
 def check_shard_sizes(files: Files, parts: schema.Parts) -> None:
@@ -210,9 +214,8 @@ def _index_pixels(
     )
 
 
-def _read_tables(files: Files, about: schema.Attributes) -> schema.Tables:
-    """Return the tables; each is one chunk with a checksum at its end."""
-    shapes = schema.compute_table_shapes(about)
+def _read_tables(files: Files, shapes: Mapping[str, list[int]]) -> schema.Tables:
+    """Return the tables with these `shapes`; each is one chunk with a checksum at its end."""
     chunks = [_name_table_file(name) for name in shapes]
     tables = {}
     for name, chunk, data in zip(shapes, chunks, files.read_whole(chunks), strict=True):

@@ -48,6 +48,7 @@ from vsodpipe.store import (
     features,
     frame_facts,
     hdf5_format,
+    optional_tables,
     schema,
     shards,
     spare_metadata,
@@ -71,6 +72,7 @@ NOT_CONTENT = ("packed_from", "created_with")
 _OPTIONAL_ATTRIBUTES = (
     *("has_cuts", "keeps_soft_masks", "has_lossy_source", "skipped"),
     *schema.FACT_TABLES.values(),
+    optional_tables.ATTRIBUTE,
     inheritance.ATTRIBUTE,
 )
 """Attributes that `_build_attributes` may leave out. An update keeps all other old attributes that
@@ -107,7 +109,8 @@ def commit_store(commit: Commit) -> None:
     stored_rows = {}
     if stored.layout.videos and stored.occupied:  # an existing zarr store is updated
         old_store = Store(stored.url, allow_damage=True)
-        stored_rows = _read_unchanged_tables(old_store, stored.layout, layout)
+        if not optional_tables.has_ignored_tables(commit.old_attributes, old_store.attributes):
+            stored_rows = _read_unchanged_tables(old_store, stored.layout, layout)
     notes = _collect_notes(commit, old_store)
     attributes, tables = _describe_store(layout, commit.provenance, notes, stored_rows)
     for key, value in commit.old_attributes.items():
@@ -137,7 +140,10 @@ def _commit_zarr(
     output = commit.journal.output
     layout = commit.layout
     stored = commit.stored
-    if old_store is None or commit.is_resumed or not _only_appends_videos(stored.layout, layout):
+    has_leftovers = commit.is_resumed or optional_tables.is_from_earlier_version(
+        commit.old_attributes
+    )
+    if old_store is None or has_leftovers or not _only_appends_videos(stored.layout, layout):
         existing_files = output.list_files()
     else:  # no shard becomes obsolete, and listing a large store is slow
         existing_files = output.match_files(f"{features.PREFIX}*/*")
@@ -419,6 +425,8 @@ def _build_attributes(
     }
     attributes["fingerprint"] = _hash_content(attributes, tables)
     attributes |= {flag: True for name, flag in schema.FACT_TABLES.items() if name in tables}
+    if table_fingerprints := optional_tables.fingerprint_tables(attributes, tables):
+        attributes[optional_tables.ATTRIBUTE] = table_fingerprints
     if provenance.keeps_soft_masks:
         attributes["keeps_soft_masks"] = True
     if provenance.has_lossy_source:

@@ -39,7 +39,7 @@ from vsodpipe.provenance.records.removed_videos import RemovedVideo
 from vsodpipe.provenance.records.store_record import check_settings
 from vsodpipe.runtime.cluster import Cluster, split_tasks
 from vsodpipe.runtime.progress import Reporter
-from vsodpipe.store import view
+from vsodpipe.store import optional_tables, view
 from vsodpipe.store.settings import Size, check_frame_count
 from vsodpipe.store.updates import COMMIT
 
@@ -83,7 +83,8 @@ def pack_store(request: PackRequest[V], cluster: Cluster, reporter: Reporter) ->
             stored, compare_sizes=listing.is_stored or target.output.is_local
         )
         has_all_arrays = layout.arrays == stored.layout.arrays  # older stores lack object IDs
-        is_up_to_date = listing.is_stored and has_all_arrays and not stored.damage.shards
+        needs_repair = stored.damage.shards or optional_tables.is_from_earlier_version(attributes)
+        is_up_to_date = listing.is_stored and has_all_arrays and not needs_repair
         changes = [] if is_up_to_date else stored.plan_changes(layout)
         if is_up_to_date:
             update.remove_leftovers(layout)
