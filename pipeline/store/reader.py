@@ -29,7 +29,7 @@ from vsodpipe.io import remote
 from vsodpipe.io.files import summarise_error
 from vsodpipe.io.text import make_name_key
 from vsodpipe.runtime.python_call import name_keywords, spell_options
-from vsodpipe.store import containers, schema, shards, updates
+from vsodpipe.store import containers, schema, sequential_reads, shards, updates
 from vsodpipe.store.features import FeatureArray, FeatureLayout
 from vsodpipe.store.fetch import Files, ReplacedError
 from vsodpipe.store.tables import StoreTables
@@ -64,14 +64,19 @@ class _Run:
     """Adjacent or overlapping frames of an array in a file, which are read at once."""
 
     key: str
-    codec: shards.Codec
     file: str
     start: int
     end: int
+    pixels: schema.PixelArray
+    shard: int
     slots: list[int] = field(default_factory=list)
     """Positions of the frames in the batch."""
     parts: list[slice] = field(default_factory=list)
     """Their bytes within the run."""
+
+    @property
+    def codec(self) -> shards.Codec:
+        return self.pixels.codec
 
     def is_continued_by(self, key: str, file: str, start: int, most: int) -> bool:
         """Return whether the chunk at byte `start` of `file` fits into this run of `most`."""
@@ -396,6 +401,7 @@ class Store(StoreTables):
                 }
                 result = read(latest.store, located)
             except (DataError, RemoteError) as error:
+                sequential_reads.forget_blocks(files)
                 files.staged.refresh()
                 if len(files.staged) < staged_count:
                     continue
@@ -443,8 +449,7 @@ class Store(StoreTables):
             self._files.read_into(run.file, run.start, slots)
             for slot, frame in zip(slots, frames[run.slots].tolist(), strict=True):
                 self._verify_checksum(run, frame, slot)
-        parts = self._files.read_ranges([(run.file, run.start, run.end) for run in coded])
-        for run, data in zip(coded, parts, strict=True):
+        for run, data in zip(coded, self._read_runs(coded), strict=True):
             for slot, part in zip(run.slots, run.parts, strict=True):
                 index = int(frames[slot])
                 self._verify_checksum(run, index, data[part])
@@ -457,6 +462,14 @@ class Store(StoreTables):
                     raise shards.corruption_error(
                         self._files.path(run.file), summarise_error(error)
                     ) from error
+
+    def _read_runs(self, runs: Sequence[_Run]) -> Sequence[shards.Data]:
+        """Return the bytes of each run. After a lone remote frame, the next may be asked for."""
+        if self._files.is_on_disk or len(runs) != 1 or len(runs[0].slots) != 1:
+            return self._files.read_ranges([(run.file, run.start, run.end) for run in runs])
+        (run,) = runs
+        limit = run.pixels.find_end(run.shard)
+        return [sequential_reads.read_frame_range(self._files, run.file, run.start, run.end, limit)]
 
     def _render_flow(
         self, chunk: shards.Data, codec: shards.Codec, index: int, out: NDArray[Any]
@@ -496,7 +509,7 @@ class Store(StoreTables):
             if start == shards.ABSENT or not shards.is_plausible_length(length, pixels.codec, size):
                 raise shards.corruption_error(self._files.path(file), "a frame is missing")
             if not (runs and runs[-1].is_continued_by(key, file, start, most)):
-                runs.append(_Run(key, pixels.codec, file, start, end=start))
+                runs.append(_Run(key, file, start, start, pixels, shard))
             run = runs[-1]
             run.end = max(run.end, start + length)
             run.slots.append(slot)
@@ -577,9 +590,8 @@ class Store(StoreTables):
                 chunks = self._locate_chunks(key, group, frames[slots])
                 located += [chunk._replace(slot=slots.item(chunk.slot)) for chunk in chunks]
         runs = self._plan_reads(located, MAX_RUN_FRAMES)
-        parts = self._files.read_ranges([(run.file, run.start, run.end) for run in runs])
         encoded = {}
-        for run, data in zip(runs, parts, strict=True):
+        for run, data in zip(runs, self._read_runs(runs), strict=True):
             for index, part in zip(indices[run.key][run.slots].tolist(), run.parts, strict=True):
                 self._checked[self.name_source(run.key)][index] = False
                 self._verify_checksum(run, index, data[part])

@@ -2,7 +2,7 @@
 
 import math
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from functools import cached_property
 from pathlib import Path
 from typing import Annotated, Any
@@ -18,7 +18,7 @@ from vsodpipe.io.images import MAX_PIXELS
 from vsodpipe.io.precision import are_equivalent
 from vsodpipe.io.text import read_toml
 from vsodpipe.io.validation import check_plain_text, check_single_name, valid
-from vsodpipe.store.shards import Codec
+from vsodpipe.store.shards import ABSENT, Codec
 
 SCHEMA = "vsodpipe-store"
 VERSION = 1
@@ -212,6 +212,14 @@ class PixelArray:
     """Their sizes in bytes."""
     index: dict[int, NDArray[np.uint64]]
     """Offset and length of each frame, by shard; loaded on first use."""
+    _ends: dict[int, int] = field(default_factory=dict, init=False)
+
+    def find_end(self, shard: int) -> int:
+        """Return the byte after the last frame in a shard whose `index` is loaded."""
+        if shard not in self._ends:
+            index = self.index[shard]
+            self._ends[shard] = int(index[index[:, 0] != ABSENT].sum(axis=1).max(initial=0))
+        return self._ends[shard]
 
     @cached_property
     def frame_bytes(self) -> int:

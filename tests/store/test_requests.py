@@ -6,7 +6,10 @@ import pytest
 
 from helpers.stores import pack_train, use_small_shards
 from helpers.videos import read_store, render_shot, write_file, write_masks
+from vsodpipe import write_store
+from vsodpipe.errors import DataError
 from vsodpipe.io import remote
+from vsodpipe.runtime.cores import use_cores
 from vsodpipe.store import read_ahead, reader
 from vsodpipe.store.read_ahead import ReadAhead
 from vsodpipe.store.reader import Store
@@ -87,3 +90,64 @@ def test_selecting_and_splitting_after_stats_read_no_frame(vsodpipe, rounds):
     ):
         code, _, err = vsodpipe("manifest", *words)
         assert code == 0 and not rounds, err
+
+
+def write_long_video(url=URL, **options):
+    images = np.random.default_rng(0).integers(0, 255, (80, 16, 16, 3), np.uint8)
+    video = {"img": images, "gt": images[..., 0] > 99}
+    write_store(url, {"v": video}, size="native", manifest=False, quiet=True, force=True, **options)
+    return Store(url)
+
+
+@pytest.mark.parametrize("compression", ["raw", pytest.param("video", marks=pytest.mark.slow)])
+def test_frames_that_are_read_in_order_share_their_requests(vsodpipe, rounds, compression):
+    store = write_long_video(compression=compression)
+    expected = store.read_clip(0, slice(None), "img")
+    rounds.clear()
+    assert np.array_equal([store.read(0, frame, "img") for frame in range(80)], expected)
+    assert len(rounds) <= 4
+
+
+def test_random_access_fetches_nothing_ahead(vsodpipe, monkeypatch):
+    store = write_long_video()
+    store.read(0, 79, "img")
+    lengths = []
+    read_ranges = remote.read_ranges
+
+    def measure(ranges):
+        lengths.extend(end - start for _, start, end in ranges)
+        return read_ranges(ranges)
+
+    monkeypatch.setattr(remote, "read_ranges", measure)
+    for frame in (0, 2, 40, 39, 4):
+        store.read(0, frame, "img")
+    assert lengths == [16 * 16 * 3] * 5
+
+
+def test_a_damaged_frame_does_not_spoil_those_that_are_fetched_with_it(vsodpipe):
+    store = write_long_video()
+    expected = store.read_clip(0, slice(5), "img")
+    files = fsspec.filesystem("memory")
+    shard = f"{URL}/img/c/0/0/0/0"
+    files.pipe_file(shard, files.cat_file(shard)[: expected.nbytes + 9])
+    assert np.array_equal([store.read(0, frame, "img") for frame in range(5)], expected)
+    with pytest.raises(DataError, match="truncated"):
+        store.read(0, 5, "img")
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    "words",
+    [
+        ("store", URL, "--check"),
+        ("unpack", URL, "--out", "files"),
+        ("pack", URL, "--out", "c.zarr"),
+    ],
+    ids=lambda words: words[0],
+)
+def test_commands_that_read_a_whole_store_fetch_runs_of_frames(vsodpipe, rounds, words):
+    write_long_video()
+    rounds.clear()
+    with use_cores(1):  # threads may ask for frames out of turn
+        code, _, err = vsodpipe(*words)
+    assert code == 0 and sum(rounds) <= 16, err

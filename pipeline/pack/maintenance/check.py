@@ -2,6 +2,7 @@
 
 import math
 from collections.abc import Callable, Iterator
+from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import partial
 from operator import call
@@ -22,6 +23,8 @@ from vsodpipe.store.reader import Store
 
 FRAMES_PER_TASK = 32
 """Frames in one task of the thread pool, so that all threads share a long video."""
+BYTES_PER_TASK = 32 * 2**20
+"""Average size of the frames of a task at most, since they are read at once."""
 
 
 @dataclass
@@ -80,12 +83,13 @@ def _list_tasks(
     store: Store, source_checker: SourceChecker | None
 ) -> Iterator[Callable[[], _TaskResult]]:
     """Yield functions for the thread pool: each checks a video's sources, or some stored frames."""
+    length = max(1, min(FRAMES_PER_TASK, BYTES_PER_TASK * len(store) // store.nbytes))
     for number in range(len(store.videos)):
         if source_checker is not None:
             yield partial(_compare_video, source_checker, number)
         indices = range(store.offsets[number], store.offsets[number + 1])
-        for start in range(0, len(indices), FRAMES_PER_TASK):
-            yield partial(_check_frames, store, indices[start : start + FRAMES_PER_TASK])
+        for start in range(0, len(indices), length):
+            yield partial(_check_frames, store, indices[start : start + length])
 
 
 def _compare_video(source_checker: SourceChecker, number: int) -> _TaskResult:
@@ -97,6 +101,9 @@ def _compare_video(source_checker: SourceChecker, number: int) -> _TaskResult:
 def _check_frames(store: Store, indices: range) -> _TaskResult:
     """Read all arrays of the frames at `indices`, which verifies their checksums."""
     task_result = _TaskResult(frames=len(indices))
+    with suppress(DataError):  # then only single frames tell what is damaged
+        task_result.chunks = len(store.read_chunks(dict.fromkeys(store.arrays, indices)))
+        return task_result
     for index in indices:
         for array in store.arrays:
             try:
