@@ -1,5 +1,6 @@
 """Create the flow engine of a job: for this process, and for the workers of a cluster."""
 
+import secrets
 from collections.abc import Callable, Mapping
 from typing import Any
 
@@ -7,6 +8,7 @@ from vsodpipe import flows
 from vsodpipe.datasets.engine_options import DEFAULT_ENGINE, find_weights_file
 from vsodpipe.errors import UsageError
 from vsodpipe.flows import Engine
+from vsodpipe.flows.compute.engine_code import hash_own_code
 from vsodpipe.flows.compute.workers import EngineSpec
 from vsodpipe.flows.timing.advice import RAFT_ENGINES
 from vsodpipe.runtime import cluster as clusters
@@ -73,7 +75,9 @@ def create_engine(
         elif name in RAFT_ENGINES and "precision" not in settings and may_have_remote_gpus:
             engine.fingerprint["precision"] = "tf32"  # their default, unlike the stand-in's
     threads, workers_per_machine = clusters.divide_cores(cluster)
-    return engine, EngineSpec(name, worker_settings, threads, workers_per_machine)
+    job = secrets.token_hex(8)
+    spec = EngineSpec(name, worker_settings, threads, workers_per_machine, job, hash_own_code(name))
+    return engine, spec
 
 
 def _match_engine_to_weights(name: str, weights: object, say: Callable[[str], None]) -> str:

@@ -1,8 +1,8 @@
 """Create and cache flow engines on the workers of a dask cluster.
 
 The client sends an `EngineSpec` instead of an engine. Each worker builds an engine from it, on its
-share of the GPUs and memory, and keeps that for the next video. `require_engine` also checks that
-the engine's fingerprint (all settings that affect the flow) equals the client's.
+share of the GPUs and memory, and keeps that for the next video of the same job. `require_engine`
+also checks that the engine's fingerprint (all settings that affect the flow) equals the client's.
 """
 
 import socket
@@ -14,6 +14,7 @@ from typing import Any
 
 from vsodpipe import flows
 from vsodpipe.errors import UsageError, VsodpipeError
+from vsodpipe.flows.compute import engine_code
 from vsodpipe.io.precision import are_equivalent
 from vsodpipe.runtime import cluster
 
@@ -28,6 +29,10 @@ class EngineSpec:
     """Threads per engine; None for the cores of its worker."""
     workers_per_machine: int = 1
     """Workers per machine, which share the memory of its CPU or GPUs."""
+    job: str = ""
+    """Differs between jobs, since code or weights may have changed from one to the next."""
+    code_hash: str = ""
+    """The client's result of `engine_code.hash_own_code`."""
 
 
 # Engines need not be thread-safe. One with a device plans with all memory of that, so the tasks of
@@ -36,11 +41,13 @@ _worker_states: dict[int | None, dict[str, Any]] = {}
 _thread_state = threading.local()
 # Python 3.11 cannot parse source code in two threads at once, which `flows.create` does.
 _creation_lock = threading.Lock()
+_prepared_jobs: dict[str, str] = {}
+"""Engine name -> the last job for which this process has loaded its code."""
 
 
 def get_engine(spec: EngineSpec) -> flows.Engine:
     """Return the cached engine of this worker, and tell the client on which device it computes."""
-    key = repr((spec.name, sorted(spec.options.items()), spec.threads))
+    key = repr((spec.name, sorted(spec.options.items()), spec.threads, spec.job))
     if "device" in spec.options:
         cluster.reserve_worker(_use_torch_threads)
         state = _worker_states.setdefault(cluster.get_worker_number(), {})
@@ -49,7 +56,11 @@ def get_engine(spec: EngineSpec) -> flows.Engine:
     if state.get("key") != key:
         state.clear()  # frees the memory of the last job's engine
         with _creation_lock:
-            state["engine"], state["device"] = _create_engine(spec)
+            if _prepared_jobs.get(spec.name) != spec.job:
+                engine_code.prepare_job(spec.name, spec.code_hash)
+                _prepared_jobs[spec.name] = spec.job
+            with engine_code.record_imports(spec.name):
+                state["engine"], state["device"] = _create_engine(spec)
         state["key"] = key
     if state["device"] is not None:
         cluster.report_device(state["device"])
@@ -107,7 +118,8 @@ def require_engine(spec: EngineSpec, fingerprint: Mapping[str, object]) -> flows
     if not are_equivalent(engine.fingerprint, fingerprint):
         raise VsodpipeError(
             f"cluster: the engine of a worker is {engine.fingerprint}, expected {fingerprint}. "
-            "Install the same packages there, and set --weights and --precision."
+            "Install the same packages and weights there, and restart the workers. Or set "
+            "--weights and --precision."
         )
     return engine
 

@@ -59,6 +59,19 @@ def import_file(file: Path) -> ModuleType:
     return _import_file_cached(file, files, tuple(own.stat().st_mtime_ns for own in files))
 
 
+def forget_files(files: Sequence[Path]) -> None:
+    """Have `import_file` run these `files` again, which are resolved paths, even if unchanged."""
+    _import_file_cached.cache_clear()
+    _unload_local_modules()
+    names = {file.name for file in files}
+    for name, module in list(sys.modules.items()):
+        file = getattr(module, "__dict__", {}).get("__file__")
+        if isinstance(file, str) and Path(file).name in names and Path(file).resolve() in files:
+            if name != "__main__":
+                del sys.modules[name]
+    importlib.invalidate_caches()
+
+
 def list_own_imports(file: Path) -> list[Path]:
     """Return the user's modules that a file imports, directly or not, and also inside functions.
 
