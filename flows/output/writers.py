@@ -3,6 +3,7 @@
 `raw.py` has the writer of zarr. The two 16-bit formats get their flow through a `MotionLimiter`.
 """
 
+import logging
 from abc import ABC, abstractmethod
 from collections.abc import Mapping
 from dataclasses import dataclass, field
@@ -24,8 +25,9 @@ from vsodpipe.flows.flow_options import (
 from vsodpipe.flows.occlusion import find_occlusion
 from vsodpipe.flows.records.journal import Journal
 from vsodpipe.io import images, numpy_files
-from vsodpipe.runtime import cluster
 from vsodpipe.runtime.background import Submit
+
+log = logging.getLogger(__name__)
 
 MAX_COMPONENT = np.iinfo(np.int16).max / STEPS
 """Largest u or v in pixels that 16-bit flow holds in both directions: just under 512."""
@@ -172,7 +174,7 @@ class MotionLimiter:
     def warn(self, remedy: str) -> None:
         """Say how many vectors were shortened, if any."""
         if self._counts:
-            cluster.warn_client(
+            log.warning(
                 f"video {self.video}: shortened {counted(sum(self._counts), 'flow vector')} in "
                 f"{counted(len(self._counts), 'frame')} to 512 px, the limit of 16-bit flow. "
                 f"If that motion is real, {remedy}."

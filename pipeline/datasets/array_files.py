@@ -35,6 +35,7 @@ from vsodpipe.errors import DataError
 from vsodpipe.io import images, numpy_files
 from vsodpipe.io.files import read_bytes
 from vsodpipe.io.fingerprints import read_time_stamp
+from vsodpipe.runtime import task_messages
 from vsodpipe.runtime.python_call import spell_options
 
 log = logging.getLogger(__name__)
@@ -205,12 +206,12 @@ def _is_numpy(path: str | Path) -> bool:
 
 def _decode_grey_image(array: Array, path: str | Path, data: bytes) -> NDArray[np.uint8]:
     if _has_colours(path, data):
-        _warn_of_lost_colours(array.key, str(path).rpartition("/")[0])
+        _warn_of_lost_colours(array.key, str(path).rpartition("/")[0], task_messages.get_job())
     return images.decode_depth(path, data)
 
 
 @cache
-def _warn_of_lost_colours(key: str, folder: str) -> None:
+def _warn_of_lost_colours(key: str, folder: str, _job: str) -> None:
     """Warn that colour images are read as grey; `cache` limits this to once per folder."""
     log.warning(
         f"{folder}: has {key} images in colour among grey ones, and a store keeps only their first "

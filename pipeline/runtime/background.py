@@ -13,6 +13,8 @@ from contextvars import copy_context
 from queue import SimpleQueue
 from typing import Any, Generic, ParamSpec, TypeVar
 
+from vsodpipe.runtime.task_messages import current_outbox
+
 P = ParamSpec("P")
 T = TypeVar("T")
 R = TypeVar("R")
@@ -64,6 +66,17 @@ def map_lazily(
         yield from map_ahead(function, items, pool, depth)
 
 
+def _prepare_threads(prepare: Callable[[], None] = lambda: None) -> Callable[[], None]:
+    """Return an initializer that calls `prepare`, and sends warnings where the caller's go."""
+    outbox = current_outbox.get()
+
+    def initialize() -> None:
+        current_outbox.set(outbox)
+        prepare()
+
+    return initialize
+
+
 class _LastingPool(ThreadPoolExecutor):
     """Once the main thread has ended, Python starts no task. This pool then runs them in place."""
 
@@ -90,7 +103,7 @@ class _LastingPool(ThreadPoolExecutor):
 def _open_pool(threads: int, name: str) -> Iterator[ThreadPoolExecutor]:
     """Yield a pool for a generator, which the garbage collector may close in any thread."""
     members: set[int] = set()
-    pool = _LastingPool(threads, name, lambda: members.add(threading.get_ident()))
+    pool = _LastingPool(threads, name, _prepare_threads(lambda: members.add(threading.get_ident())))
     try:
         yield pool
     finally:
@@ -106,7 +119,8 @@ def map_in_threads(
     The end of the block waits for the running calls. Long ones should `check_cancelled`.
     """
     ended = threading.Event()
-    with ThreadPoolExecutor(threads, "map", setattr, (_running_task, "ended", ended)) as pool:
+    prepare = _prepare_threads(lambda: setattr(_running_task, "ended", ended))
+    with ThreadPoolExecutor(threads, "map", prepare) as pool:
         try:
             with closing(map_ahead(function, items, pool, 2 * threads)) as results:
                 yield results
@@ -172,7 +186,7 @@ def run_behind(threads: int, depth: int) -> Iterator[Submit]:
             pending.popleft().result()
         return future
 
-    pool = ThreadPoolExecutor(threads, "run-behind")
+    pool = ThreadPoolExecutor(threads, "run-behind", _prepare_threads())
     try:
         yield submit
         while pending:

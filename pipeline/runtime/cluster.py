@@ -24,10 +24,11 @@ from urllib.parse import urlsplit
 from weakref import WeakKeyDictionary
 
 from vsodpipe.errors import UsageError, VsodpipeError, format_notes
-from vsodpipe.runtime import allocator, cores, worker_errors
+from vsodpipe.runtime import allocator, cores, task_messages, worker_errors
 from vsodpipe.runtime.background import check_cancelled, map_in_threads
 from vsodpipe.runtime.cluster_watch import ClusterWatch, describe_workers
 from vsodpipe.runtime.global_state import hide_main_script, keep_variables
+from vsodpipe.runtime.progress import Reporter
 from vsodpipe.runtime.signals import ignore_interrupt
 
 if TYPE_CHECKING:
@@ -106,6 +107,7 @@ class Cluster(ExitStack):
         self._where = where
         self._say = say
         self._connection: tuple[Client, ClusterWatch] | None = None
+        self._inbox = _Inbox(say)
 
     @property
     def has_workers(self) -> bool:
@@ -147,7 +149,24 @@ class Cluster(ExitStack):
             files = [worker_errors.select_local_files(list_files(task)) for task in tasks]
         with _translate_cluster_errors(client, self._where), watch.keep_watching():
             share = divide_cores(self._where)[0] or _count_host_tasks(client)
-            yield from _run_tasks(client, function, tasks, files, advance, watch, share)
+            yield from _run_tasks(
+                client, function, tasks, files, advance, watch, share, self._inbox
+            )
+
+
+class _Inbox:
+    """Shows each message of the workers once, as a task of this process would show it."""
+
+    def __init__(self, say: Callable[[str], None]) -> None:
+        self._show = {"log": log.warning, "warning": Reporter().warn, "note": say}
+        self._shown: set[tuple[str, str]] = set()
+        self._lock = threading.Lock()
+
+    def receive(self, kind: str, text: str) -> None:
+        with self._lock:
+            if (kind, text) not in self._shown:
+                self._shown.add((kind, text))
+                self._show[kind](text)
 
 
 def _bind_advance(function: Callable[..., R], advance: Advance | None) -> Callable[[object], R]:
@@ -191,6 +210,7 @@ def _run_tasks(
     advance: Advance | None,
     watch: ClusterWatch,
     share: CoreShare,
+    inbox: _Inbox,
 ) -> Iterator[R]:
     """Submit one task per item and yield the results; cancel the rest after an error."""
     from dask.distributed import KilledWorker, as_completed
@@ -199,7 +219,7 @@ def _run_tasks(
     finished_count = 0
     options: dict[str, Any] = {
         "function": _send_function(client, function),
-        "topic": _subscribe_to_reports(client, advance, watch, units_by_task),
+        "topic": _subscribe_to_reports(client, advance, watch, inbox, units_by_task),
         "has_progress": advance is not None,
         "share": share,
     }
@@ -224,13 +244,15 @@ def _run_tasks(
             # Without a future, dask forgets a task, and does not repeat it when its worker expires.
             number, progress_at_start = futures.pop(future)
             try:
-                result = future.result()
+                result, messages = future.result()
             except KilledWorker:
                 if measure_progress() == progress_at_start:
                     raise
                 submit([number])
                 continue
             finished_count += 1
+            for message in messages:
+                inbox.receive(*message)
             if isinstance(result, worker_errors.Failure):
                 raise result.explain()
             yield result
@@ -290,9 +312,9 @@ def _translate_cluster_errors(client: Client, cluster: str) -> Iterator[None]:
 
 
 def _subscribe_to_reports(
-    client: Client, advance: Advance | None, watch: ClusterWatch, counts: list[int]
+    client: Client, advance: Advance | None, watch: ClusterWatch, inbox: _Inbox, counts: list[int]
 ) -> str:
-    """Return a new topic on which tasks report their progress, their device and warnings.
+    """Return a new topic on which tasks report their progress, their device and messages.
 
     `counts` gets the most units that each task has reported.
     """
@@ -302,8 +324,8 @@ def _subscribe_to_reports(
         report = event[1]
         if "device" in report:
             watch.note_device(report["address"], report["device"])
-        elif "warning" in report:
-            log.warning("worker %s: %s", report["address"], report["warning"])
+        elif "message" in report:
+            inbox.receive(*report["message"])
         elif advance is not None:
             number = report["task"]
             for _ in range(report["count"] - counts[number]):  # a second try starts from 0
@@ -316,8 +338,11 @@ def _subscribe_to_reports(
 
 def _run_on_worker(
     number: int, item: Any, files: list[str] | None, *, share: CoreShare, topic: str, **options: Any
-) -> Any:
-    """Run a task that reads `files` of the client; these are None on a worker of `local:N`."""
+) -> tuple[Any, list[task_messages.Message]]:
+    """Return the result and the messages of a task.
+
+    It reads `files` of the client; these are None on a worker of `local:N`.
+    """
     from dask.distributed import get_worker
 
     worker = get_worker()
@@ -325,7 +350,10 @@ def _run_on_worker(
     task_cores = max(1, _count_worker_cores(worker, share) // worker.state.nthreads)
     with cores.use_cores(task_cores), ExitStack() as resources:
         _running_task.set(_RunningTask(worker, topic, share, resources))
-        return task() if files is None else worker_errors.run_checked(task, files)
+        outbox = task_messages.Outbox(topic, lambda m: worker.log_event(topic, {"message": m}))
+        with task_messages.open_outbox(outbox):
+            result = task() if files is None else worker_errors.run_checked(task, files)
+    return result, outbox.messages
 
 
 def _count_worker_cores(worker: Worker, share: CoreShare) -> int:
@@ -390,12 +418,9 @@ def report_device(device: str) -> None:
 
 
 def warn_client(message: str) -> None:
-    """Log a warning where the user sees it: from a task on a worker, in its client."""
+    """Log a warning about the machine, which names the worker if a task on one gives it."""
     task = _running_task.get()
-    if task is None:
-        log.warning("%s", message)
-    else:
-        task.worker.log_event(task.topic, {"address": task.worker.address, "warning": message})
+    log.warning(message if task is None else f"worker {task.worker.address}: {message}")
 
 
 def get_worker_number() -> int | None:

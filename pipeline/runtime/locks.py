@@ -16,6 +16,7 @@ from functools import cache, partial
 from pathlib import Path
 
 from vsodpipe import record_files
+from vsodpipe.runtime import task_messages
 
 log = logging.getLogger(__name__)
 
@@ -93,7 +94,7 @@ def _acquire_lock(path: Path, wait: bool) -> Release | None:
             os.close(handle)
             return None
         except OSError:
-            _warn_of_missing_locks()
+            _warn_of_missing_locks(task_messages.get_job())
         except BaseException:  # Ctrl-C while waiting
             os.close(handle)
             raise
@@ -150,7 +151,7 @@ def _release_lock(file: Path, handle: int, owner: int) -> None:
 
 
 @cache
-def _warn_of_missing_locks() -> None:
+def _warn_of_missing_locks(_job: str) -> None:
     log.warning(
         "a file system has no file locks, so do not run two commands on the same data at once, "
         "except for flow. Lustre has them with the mount option flock."

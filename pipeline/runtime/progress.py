@@ -22,6 +22,7 @@ from rich.text import Text
 
 from vsodpipe import environment
 from vsodpipe.redaction import redact
+from vsodpipe.runtime.task_messages import send_message
 from vsodpipe.runtime.wrapping import fit_to_terminal
 
 FIRST_PLAIN_SECONDS = 2.0
@@ -136,6 +137,8 @@ class Reporter:
 
     def warn(self, text: str) -> None:
         """Print a warning, even when quiet."""
+        if send_message("warning", text):
+            return
         message = self._format_message(f"warning: {text}")
         message.stylize("yellow", 0, len("warning:"))
         self.console.print(message)

@@ -18,7 +18,6 @@ import math
 from collections.abc import Callable, Generator, Iterable, Iterator, Sequence
 from concurrent.futures import Future
 from contextlib import closing, contextmanager
-from contextvars import copy_context
 from dataclasses import dataclass, field
 from functools import partial
 from itertools import islice
@@ -147,9 +146,7 @@ class ShardWriter:
             with run_behind(writer_threads, writer_threads) as submit_upload:
                 for task in tasks:
                     pending = encoder.submit_segments(task.segments, task.group.size, advance)
-                    # The thread needs our context variables, to send warnings to the client.
-                    finish = partial(copy_context().run, self._finish_shard, task, pending)
-                    counts.append(submit_upload(finish))
+                    counts.append(submit_upload(partial(self._finish_shard, task, pending)))
         still_frames = StillFrames()
         for count in counts:
             still_frames.add(count.result())

@@ -1,0 +1,105 @@
+"""Workers that outlast a job compute with the present engine, and report like a local job."""
+
+import logging
+import sys
+from pathlib import Path
+
+import numpy as np
+import pytest
+
+from helpers.cluster import start_scheduler
+from vsodpipe import flows
+from vsodpipe.errors import VsodpipeError
+from vsodpipe.flows.compute import engine_code, workers
+from vsodpipe.flows.compute.engine_creation import create_engine
+from vsodpipe.runtime import cluster, own_code, task_messages
+from vsodpipe.runtime.background import map_in_threads, read_ahead, run_behind
+from vsodpipe.runtime.progress import Reporter
+
+ENGINE = """
+import pathlib
+import numpy as np
+WEIGHT = float(pathlib.Path("weight.txt").read_text())
+
+def flow(frame, following):
+    import lab_model
+    return np.full((*frame.shape[:2], 2), WEIGHT * lab_model.SPEED)
+"""
+
+
+@pytest.fixture
+def project(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setattr(engine_code, "_file_stamps", {})
+    Path("engine.py").write_text(ENGINE)
+    Path("weight.txt").write_text("1")
+    Path("lab_model.py").write_text("SPEED = 2")
+    yield
+    own_code.forget_files([tmp_path.resolve() / "lab_model.py"])
+
+
+def start_job(name="engine.py"):
+    return create_engine(name, {}, cluster="tcp://127.0.0.1:1")[1]
+
+
+def measure_speed(spec):
+    return next(workers.get_engine(spec).clip(np.zeros((2, 4, 4, 3), np.uint8)))[0, 0, 0]
+
+
+def test_each_job_gets_the_present_modules_and_weights(project):
+    spec = start_job()
+    assert measure_speed(spec) == 2 and workers.get_engine(spec) is workers.get_engine(spec)
+    Path("lab_model.py").write_text("SPEED = 3.0")
+    assert measure_speed(start_job()) == 3
+    Path("weight.txt").write_text("5")
+    assert measure_speed(start_job()) == 15
+
+
+def test_a_worker_with_other_files_than_the_client_refuses(project):
+    spec = start_job()
+    Path("lab_model.py").write_text("SPEED = 3.0")
+    with pytest.raises(VsodpipeError, match="differs between this machine and a worker"):
+        measure_speed(spec)
+
+
+def test_a_changed_package_needs_new_workers(project, monkeypatch):
+    package = Path("site-packages/lab_package.py").absolute()
+    package.parent.mkdir()
+    package.write_text("")
+    monkeypatch.syspath_prepend(package.parent)
+    Path("engine.py").write_text(f"import lab_package\n{ENGINE}")
+    spec = start_job()
+    del sys.modules["lab_package"]  # which only the client has imported so far
+    try:
+        assert measure_speed(spec) == measure_speed(start_job())
+        package.write_text("VERSION = 2")
+        with pytest.raises(VsodpipeError, match="lab_package.py has changed .* Restart"):
+            measure_speed(start_job())
+    finally:
+        del sys.modules["lab_package"]
+
+
+def test_a_built_in_engine_is_created_again_for_each_job(monkeypatch):
+    first = workers.get_engine(start_job("dis"))
+    assert isinstance(first, flows.Engine) and workers.get_engine(start_job("dis")) is not first
+
+
+def give_messages(_):
+    warn = logging.getLogger("vsodpipe.datasets").warning
+    with map_in_threads(warn, ["from a map"], 1) as results:
+        list(results)
+    with run_behind(1, 1) as submit:
+        submit(lambda: Reporter(quiet=True).warn("from a writer"))
+    with read_ahead(map(task_messages.send_note, ["from a reader"]), 1) as items:
+        list(items)
+
+
+@pytest.mark.slow
+def test_the_client_shows_each_message_of_its_tasks_once(caplog, capsys):
+    notes = []
+    with start_scheduler(workers=1) as scheduler:
+        address = scheduler.scheduler_address
+        list(cluster.map_unordered(give_messages, range(3), address, say=notes.append))
+    shown = [record.message for record in caplog.records if record.name == cluster.__name__]
+    assert shown == ["from a map"] and notes.count("from a reader") == 1
+    assert capsys.readouterr().err.count("warning: from a writer") == 1
