@@ -5,10 +5,12 @@ which a later command notices changes. A known layout is a folder structure that
 such as VIDEO/RGB with VIDEO/GT.
 """
 
+import json
 import os
+import zlib
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 
 from vsodpipe.datasets.discovery import locations, mask_folders
@@ -46,6 +48,17 @@ class FileSet:
     """Whether the label format cannot tell a frame without objects from an unlabelled frame."""
     has_class_names: bool = False
     """Whether the labels name their classes, so that their conversion has applied `--class`."""
+    listing: bytes = field(default=b"", compare=False, repr=False)
+    """The stamps of remote files from the listing that has found them; see `add_stamps`."""
+
+    def add_stamps(self, stamps: Mapping[str, str | None]) -> "FileSet":
+        """Return the set with the result of `read_stamps`, which then sends no request.
+
+        Nothing is added if a stamp is unknown.
+        """
+        if None in stamps.values():
+            return self
+        return replace(self, listing=zlib.compress(json.dumps(stamps).encode()))
 
     def list_files(self) -> list[str]:
         """Return the path or URL of each file."""
@@ -55,6 +68,8 @@ class FileSet:
 
     def read_stamps(self) -> dict[str, str]:
         """Return the path or URL of each file, with its size and version. Raises DataError."""
+        if self.listing:
+            return dict(json.loads(zlib.decompress(self.listing)))
         if self.folder is not None:
             stamps = mask_folders.read_mask_stamps(self.folder)
             for file in folders.list_images(Path(self.folder)):

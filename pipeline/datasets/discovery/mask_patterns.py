@@ -68,7 +68,7 @@ def find_masks(
                 label_files=frozenset(map(Path, origins.values())),
                 omits_empty=review.omits_empty,
                 has_class_names=bool(review.seen_classes),
-            )
+            ).add_stamps({entry.file: pattern.stamps.get(entry.file) for entry in mask_files})
     if pattern.has("frame"):
         review.report(str(pattern), reporter)
     return masks

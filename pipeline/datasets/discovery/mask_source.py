@@ -7,7 +7,7 @@ beside the user's videos but was not named; the masks of neighbours are left out
 
 import os
 import uuid
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import cached_property
 from itertools import chain
@@ -18,6 +18,7 @@ from vsodpipe.datasets.discovery.footage import Footage
 from vsodpipe.datasets.discovery.found import FileSet, FoundVideo
 from vsodpipe.datasets.discovery.mask_folders import MaskFolders
 from vsodpipe.datasets.discovery.patterns import PatternFile
+from vsodpipe.datasets.discovery.remote_masks import RemoteMasks
 from vsodpipe.datasets.importing.annotations import annotation_masks, array_masks
 from vsodpipe.datasets.importing.annotations.label_review import LabelReview
 from vsodpipe.datasets.naming import file_tree, flat, folders
@@ -79,21 +80,24 @@ class MaskSource:
         """The files that have told the colours of the selected classes."""
         self._root = source
         """The folder with the mask images."""
+        self._remote: RemoteMasks | None = None
+        self._top_stamps: Mapping[str, str | None]
+        """The name of each file directly in that folder, with its stamp if that is known."""
         if "://" in source:
-            tree = locations.scan_tree(source)
+            self._remote = RemoteMasks(source, footage, self._make_index)
+            self._top_stamps = self._remote.list_images("")
+            image_folders = self._remote.list_folders()
         else:
             tree = self._scan_or_convert(self._unpack(Path(source), reporter), is_beside)
             self._review.report(source, reporter)
-        self._top_files = tree.get("", [])  # the tree maps subfolders to file names; "" is the root
-        self._image_folders = [f for f in tree if any(map(locations.is_image_file, tree[f]))]
-        stem = locations.to_path(source).stem
-        self.index = MaskFolders(
-            self._root,
-            self._image_folders,
-            stem,
-            list(footage.by_alias),
-            self._list_neighbours() - {stem},
-        )
+            self._top_stamps = dict.fromkeys(tree.get("", ()))
+            image_folders = [f for f in tree if any(map(locations.is_image_file, tree[f]))]
+        self.index = self._make_index(image_folders)
+
+    def _make_index(self, image_folders: list[str]) -> MaskFolders:
+        stem = locations.to_path(self.source).stem
+        neighbours = self._list_neighbours(image_folders) - {stem}
+        return MaskFolders(self._root, image_folders, stem, [*self._footage.by_alias], neighbours)
 
     def _unpack(self, path: Path, reporter: Reporter) -> Path:
         """Unpack `path` if it is an archive, and return the folder; return other paths as given."""
@@ -135,15 +139,15 @@ class MaskSource:
             self._class_files = [f for f in files if f.name == annotation_masks.VOC_CLASS_FILE]
         return file_tree.scan_folder(target)
 
-    def _list_neighbours(self) -> set[str]:
+    def _list_neighbours(self, image_folders: Sequence[str]) -> set[str]:
         """Return the names of the other videos that the source may have masks of."""
-        if not self._image_folders:
+        if not image_folders:
             return set()
         footage = self._footage
         names = {n for n, path in footage.neighbours.items() if not path.is_relative_to(self._root)}
-        if "" in self._image_folders:  # the masks are at the top, so subfolders are not needed
+        if "" in image_folders:  # the masks are at the top, so subfolders are not needed
             return names
-        for folder in self._image_folders:
+        for folder in image_folders:
             parts = folder.split("/")
             if not names.isdisjoint(parts) and not footage.by_alias.keys().isdisjoint(parts):
                 # `train/cat` has masks of cat, also if some folder `train` lies beside that video
@@ -192,14 +196,19 @@ class MaskSource:
 
     def make_file_set(self, folder: PurePosixPath) -> FileSet:
         """Return the masks in one of the folders of `index`."""
-        return self._add_source_details(FileSet(folder=self.index.locate(folder)))
+        masks = FileSet(folder=self.index.locate(folder))
+        if self._remote is not None:
+            stamps = self._remote.list_video_masks("".join(f"{part}/" for part in folder.parts))
+            masks = masks.add_stamps({f"{masks.folder}/{name}": stamps[name] for name in stamps})
+        return self._add_source_details(masks)
 
     def find_first_frame_mask(self, video: FoundVideo) -> FileSet | None:
         """Return the first frame's mask if it is named like the video, as `cat.png`; else None."""
         files = self._top_images.get(video.name)
         if not files or any(frame.name == video.name for frame in video.frames):
             return None
-        return self._add_source_details(FileSet(files=tuple(files)))
+        stamps = {file: self._top_stamps[file.removeprefix(f"{self._root}/")] for file in files}
+        return self._add_source_details(FileSet(files=tuple(files)).add_stamps(stamps))
 
     def find_roboflow_masks(self, video: FoundVideo) -> FileSet | None:
         """Return the masks of a video from the labelling tool Roboflow; None without any.
@@ -218,7 +227,7 @@ class MaskSource:
     def _top_images(self) -> dict[str, list[str]]:
         """File stem -> the images with that stem directly in the root folder."""
         by_stem: dict[str, list[str]] = {}
-        for name in filter(locations.is_image_file, self._top_files):
+        for name in filter(locations.is_image_file, self._top_stamps):
             by_stem.setdefault(os.path.splitext(name)[0], []).append(f"{self._root}/{name}")
         return by_stem
 

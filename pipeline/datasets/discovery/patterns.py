@@ -21,7 +21,7 @@ from vsodpipe.datasets.discovery import locations
 from vsodpipe.datasets.masks import objects
 from vsodpipe.datasets.naming import file_tree, folders
 from vsodpipe.errors import DataError, UsageError, counted, few, use_slashes
-from vsodpipe.io import images
+from vsodpipe.io import images, remote
 from vsodpipe.io.files import shorten_location
 from vsodpipe.io.remote import url_listing
 from vsodpipe.io.text import make_name_key
@@ -91,6 +91,8 @@ class PathPattern:
 
     def __init__(self, text: str | Path, among: Sequence[str] | None = None) -> None:
         self._among = among
+        self.stamps: dict[str, str] = {}
+        """The stamps of remote `files`, as far as their listing has told them."""
         self.base, rest = _split_base(str(text))
         self.text = f"{self.base.removesuffix('/')}/{rest}"
         """The pattern as an absolute path or a URL."""
@@ -130,7 +132,7 @@ class PathPattern:
         wildcards = "*".join(map(glob.escape, literals)) + (".*" if extension else "")
         if self._among is not None or "://" in self.base:
             start = len(locations.to_path(self.base).parts)
-            urls = self._among or url_listing.match_files(f"{self.base}/{wildcards}")
+            urls = self._among or self._list_urls(wildcards)
             paths = {url: "/".join(locations.to_path(url).parts[start:]) for url in urls}
         else:
             names = glob.glob(wildcards, root_dir=self.base)
@@ -147,6 +149,15 @@ class PathPattern:
                 f for f in matches if is_media(f) or os.path.splitext(paths[f])[0] not in stems
             ]
         return {file: paths[file] for file in sorted(matches, key=images.natural_key)}
+
+    def _list_urls(self, wildcards: str) -> list[str]:
+        *folder_globs, _ = wildcards.split("/")
+        if self.has("frame") and set(folder_globs) == {"*"} and not remote.is_web_url(self.base):
+            listing = url_listing.list_tree(self.base)  # rather than each of its folders
+        else:
+            listing = url_listing.match_files(f"{self.base}/{wildcards}")
+        self.stamps = {url: status.stamp for url, status in listing.items() if status}
+        return list(listing)
 
     def _is_ignored(self, path: str) -> bool:
         names = path.split("/")

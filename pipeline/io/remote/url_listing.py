@@ -20,6 +20,8 @@ Listing = dict[str, FileStatus | None]
 
 MAX_WEB_DEPTH = 32
 """Levels of folders that `**` follows on a web server, whose links may lead in a circle."""
+PAGE_FILES = 1000
+"""Files that S3 lists in one request."""
 
 
 def has_wildcards(url: str) -> bool:
@@ -38,6 +40,37 @@ def list_tree(url: str) -> Listing:
         return dict(_walk_web_folder(url, MAX_WEB_DEPTH))
     system, path = remote.open_filesystem(url)
     return _split_entries(url, lambda: system.find(path, detail=True).values())[0]
+
+
+def iterate_tree(url: str) -> Iterator[tuple[str, FileStatus | None]]:
+    """Yield the path below `url` and the status of each file of `list_tree`.
+
+    On S3, a page is requested only when it is needed, and is not kept.
+    """
+    system, path = remote.open_filesystem(url)
+    if not hasattr(system, "call_s3"):
+        depth = len(_split_names(url.partition("::")[0]))
+        for file, status in list_tree(url).items():
+            yield "/".join(_split_names(file.partition("::")[0])[depth:]), status
+        return
+    bucket, _, key = path.strip("/").partition("/")
+    prefix = f"{key}/".lstrip("/")
+    request = partial(
+        system.call_s3, "list_objects_v2", Bucket=bucket, Prefix=prefix, **system.req_kw
+    )
+    position: dict[str, str] = {}
+    while True:
+        try:
+            page = retry(partial(request, **position), url, "listed")
+        except MissingFileError:
+            return
+        for info in page.get("Contents", ()):
+            if not info["Key"].endswith("/"):  # as from "Create folder" in the console of S3
+                status = FileStatus.parse_info({**info, "size": info["Size"]})
+                yield info["Key"].removeprefix(prefix), status
+        if not page.get("IsTruncated"):
+            return
+        position = {"ContinuationToken": page["NextContinuationToken"]}
 
 
 def match_files(pattern: str) -> Listing:

@@ -1,0 +1,110 @@
+"""Masks in a bucket are listed once, and only as far as the videos of the command need."""
+
+import fsspec
+import pytest
+
+from helpers.s3 import serve_bucket
+from helpers.videos import render_shot, write_file, write_masks
+from vsodpipe.datasets.discovery import mask_folders, remote_masks
+from vsodpipe.datasets.discovery.footage import Footage
+from vsodpipe.datasets.discovery.found import FoundVideo
+from vsodpipe.datasets.discovery.mask_finder import MaskFinder
+from vsodpipe.datasets.discovery.mask_source import MaskRequest
+from vsodpipe.errors import DataError
+from vsodpipe.io.remote import url_listing
+from vsodpipe.runtime.progress import Reporter
+
+
+@pytest.fixture
+def root(tmp_path):
+    url = f"memory://{tmp_path.name}/masks"
+    yield url
+    fsspec.filesystem("memory").rm(f"memory://{tmp_path.name}", recursive=True)
+
+
+@pytest.fixture
+def listed(monkeypatch):
+    """The paths of all files that a listing has yielded."""
+    paths = []
+    iterate_tree = url_listing.iterate_tree
+
+    def record(url):
+        for path, status in iterate_tree(url):
+            paths.append(f"{url}/{path}".partition("/masks/")[2])
+            yield path, status
+
+    monkeypatch.setattr(url_listing, "iterate_tree", record)
+    return paths
+
+
+def find_masks(root, files, *names):
+    system, path = fsspec.url_to_fs(root)
+    system.pipe({f"{path}/{file}": file.encode() for file in files})
+    videos = [FoundVideo(f"memory://raw/dogs/{name}.mp4", name) for name in names]
+    request = MaskRequest(root, work=None, locate_unpacked=None)
+    finder = MaskFinder(Footage(videos), request, Reporter(quiet=True), may_be_part=True)
+    return list(finder.find_masks().values())
+
+
+@pytest.mark.parametrize(
+    "own", [["a/2.png", "a/10.png", "a/.0.png", "a/n.txt"], ["a/10/0.png", "a/2/0.png"]]
+)
+def test_only_the_folder_of_a_video_is_listed(root, listed, own):
+    (masks,) = find_masks(root, [*own, "ab/0.png", "b/0.png"], "a")
+    assert sorted(listed) == sorted(own) and masks.listing
+    expected = mask_folders.read_mask_stamps(f"{root}/a")
+    assert len(expected) == 2 and list(masks.read_stamps().items()) == list(expected.items())
+
+
+@pytest.mark.parametrize("other", ["train/b/0.png", "GT/b/0.png", "b.png"])
+def test_masks_elsewhere_are_found_by_listing_all(root, other):
+    found = find_masks(root, ["a/0.png", "b/RGB/0.png", other], "a", "b")
+    assert [masks.list_files() for masks in found] == [[f"{root}/a/0.png"], [f"{root}/{other}"]]
+
+
+def test_a_namesake_in_the_folder_of_the_video_is_noticed(root):
+    with pytest.raises(DataError, match="has masks in"):
+        find_masks(root, ["a/0.png", "dogs/a/0.png"], "a")
+
+
+@pytest.mark.parametrize(("others", "count"), [(1, 3), (9, 6)])
+def test_many_videos_get_the_cheaper_listing(root, listed, monkeypatch, others, count):
+    monkeypatch.setattr(remote_masks, "FEW_VIDEOS", 1)
+    monkeypatch.setattr(url_listing, "PAGE_FILES", 2)
+    files = ["a/0.png", "z/0.png", *(f"m/{number}.png" for number in range(others))]
+    found = find_masks(root, files, "a", "z")
+    assert [masks.list_files() for masks in found] == [[f"{root}/{n}/0.png"] for n in "az"]
+    assert len(listed) == count
+
+
+@pytest.mark.slow
+def test_s3_is_listed_page_by_page_with_the_usual_stamps():
+    with serve_bucket("lab"):
+        system = fsspec.filesystem("s3")
+        system.pipe({f"lab/masks/{name}": b"" for name in ("a/0.png", "a b/+.png", "c/d/1.png")})
+        system.pipe("lab/masks_other/0.png", b"")
+        expected = url_listing.list_tree("s3://lab/masks")
+        with pytest.MonkeyPatch.context() as patch:
+            patch.setattr(system, "req_kw", {"MaxKeys": 2})
+            patch.setattr(url_listing.remote, "open_filesystem", lambda _: (system, "lab/masks"))
+            files = dict(url_listing.iterate_tree("s3://lab/masks"))
+        assert {f"s3://lab/masks/{path}": status for path, status in files.items()} == expected
+        assert len(files) == 3 and not list(url_listing.iterate_tree("s3://none/masks"))
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("pattern", ["", "/{video}/{frame}.png"])
+def test_nothing_to_do_sends_no_request_for_each_video(vsodpipe, root, monkeypatch, pattern):
+    monkeypatch.setattr(remote_masks, "FEW_VIDEOS", 1)
+    for number in range(3):
+        write_file(f"clips/v{number}.mp4", render_shot(number, 3))
+        write_masks(f"masks/v{number}", [0, 2])
+    fsspec.filesystem("memory").put("masks", root, recursive=True)
+    words = ("pack", "clips", "--masks", root + pattern, "--size", 16, "--out", "s.zarr")
+    assert vsodpipe(*words)[0] == 0
+    requests = []
+    for name in ("list_folder", "list_tree", "match_files"):
+        real = getattr(url_listing, name)
+        monkeypatch.setattr(url_listing, name, lambda u, real=real: requests.append(u) or real(u))
+    monkeypatch.setattr(url_listing.remote, "read_status", requests.append)
+    assert "already up to date" in vsodpipe(*words)[2] and requests == [root]
