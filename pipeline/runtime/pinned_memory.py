@@ -7,10 +7,12 @@ return pageable memory for the rest of the process. That is slower, but gives th
 import logging
 import threading
 from collections.abc import Callable, Sequence
-from functools import partial
+from functools import cache, partial
 
 import torch
 from torch import Tensor
+
+from vsodpipe.runtime import cuda
 
 log = logging.getLogger(__name__)
 
@@ -36,11 +38,20 @@ def pin_tensor(tensor: Tensor) -> Tensor:
     return tensor if pinned is None else pinned
 
 
+@cache
+def _reserve_scalars() -> None:
+    """Leave blocks in torch's cache for `Tensor.item`, which fails if it cannot pin one."""
+    if cuda.has_context():
+        for size in (1, 2, 4, 8):
+            torch.empty(size, dtype=torch.uint8, device="cpu", pin_memory=True)
+
+
 def _try_pinning(pin: Callable[[], Tensor]) -> Tensor | None:
     global _is_refused
     if _is_refused:
         return None
     try:
+        _reserve_scalars()
         return pin()
     except RuntimeError as error:
         with _refusal_lock:
