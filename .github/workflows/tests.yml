@@ -31,6 +31,7 @@ jobs:
           - { part: checkout, python: "3.11" }
           - { part: slow, python: "3.11" }
           - { part: slurm, python: "3.11" }
+          - { part: cuda, python: "3.11" }
           - { part: newest, python: "3.14" }
           - { part: oldest, python: "3.11" }
     env:
@@ -47,7 +48,9 @@ jobs:
           cache: pip
           cache-dependency-path: constraints.txt
       - run: .ci/run ${{ matrix.part }}
-        if: matrix.part != 'slurm'
+        if: matrix.part != 'slurm' && matrix.part != 'cuda'
+      - run: env -u PIP_EXTRA_INDEX_URL .ci/run cuda # which needs the CUDA build
+        if: matrix.part == 'cuda'
       - run: sudo --preserve-env env "PATH=$PATH" .ci/run slurm
         if: matrix.part == 'slurm'
 

@@ -22,6 +22,7 @@ from helpers.stores import pack_train
 from helpers.systems import needs_posix
 from helpers.web import serve_site
 from vsodpipe.io import remote, torch_file
+from vsodpipe.models import optimisers
 from vsodpipe.runtime import connections
 from vsodpipe.store.reader import Store
 from vsodpipe.stream.transforms import fast_types
@@ -74,6 +75,21 @@ print(len(list(engine.clip(np.zeros((2, 128, 128, 3), np.uint8)))))
     command = [sys.executable, "-c", program]
     done = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True)
     assert done.stdout == "1\n", done.stderr
+
+
+def test_adam_on_the_cpu_asks_no_gpu_for_its_stream(monkeypatch):
+    network = nn.Linear(1, 1)
+    optimiser = optimisers.build_optimiser(network, optimisers.Optim())
+    network(torch.ones(1)).backward()
+    monkeypatch.setattr(torch.accelerator, "current_accelerator", lambda **_: torch.device("cuda"))
+    monkeypatch.setattr(torch.accelerator, "current_stream", lambda: pytest.fail("asked"))
+    optimiser.step()
+    assert optimiser.state[network.weight]["step"] == 1
+
+
+@pytest.mark.skipif(not torch.version.cuda, reason="needs torch's CUDA build")
+def test_torch_tells_whether_a_gpu_has_a_context():
+    assert callable(torch._C._cuda_hasPrimaryContext)
 
 
 def test_a_sequential_runs_the_callables_in_its_modules():

@@ -1,4 +1,4 @@
-"""Simulated GPUs, for any machine.
+"""Fake GPUs, for quick tests on any machine; tests/gpus runs torch's CUDA build instead.
 
 An NVIDIA GPU without data finds mixed devices and hidden waiting; one that computes on the CPU runs
 whole commands. Apple's GPU has data, for networks that choose their steps by it, and has the
@@ -117,9 +117,7 @@ def watched() -> Iterator[None]:
 
 
 class _ComputedOnHost(TorchFunctionMode):
-    """Gives the CPU to every call that names a CUDA device, and counts these calls."""
-
-    calls = 0
+    """Gives the CPU to every call that names a CUDA device."""
 
     def __torch_function__(self, func, types, args=(), kwargs=None):
         if func is not torch.device:
@@ -129,7 +127,6 @@ class _ComputedOnHost(TorchFunctionMode):
 
     def _redirect(self, value):
         if isinstance(value, str | torch.device) and str(value) in ("cuda", "cuda:0"):
-            self.calls += 1
             return "cpu"
         return value
 
@@ -168,7 +165,7 @@ def computing():
         "reset_peak_memory_stats": None,
         "current_stream": None,
     }
-    with pytest.MonkeyPatch.context() as patch, _ComputedOnHost() as gpu:
+    with pytest.MonkeyPatch.context() as patch, _ComputedOnHost():
         for name, answer in answers.items():
             patch.setattr(torch.cuda, name, lambda *_, answer=answer, **__: answer)
         patch.setattr(torch.cuda.amp.common, "amp_definitely_not_available", lambda: False)
@@ -177,7 +174,7 @@ def computing():
         patch.setattr(torch, "empty", lambda *a, pin_memory=False, **k: empty(*a, **k))
         patch.setattr(torch.cuda, "Event", Event)
         patch.setattr(devices, "find_best_device", lambda: "cuda")
-        yield gpu
+        yield
 
 
 class OnApple(Tensor):

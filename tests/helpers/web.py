@@ -32,6 +32,8 @@ class WebServer:
     """Path and range of each GET."""
     redirects: dict[str, str] = field(default_factory=dict)
     """The Location for a path."""
+    headers: dict[str, str] = field(default_factory=dict)
+    """Further headers of every answer."""
     cache: str = ""
     """A cache keeps files for ever. It obeys only the "header" no-cache, or only a new "query"."""
     cached: dict[str, tuple[bytes, str]] = field(default_factory=dict)
@@ -92,7 +94,7 @@ class _Handler(BaseHTTPRequestHandler):
         self.send_response(status)
         if self.server.site.lengths:
             self.send_header("Content-Length", str(len(body)))
-        for name, value in headers.items():
+        for name, value in (self.server.site.headers | headers).items():
             self.send_header(name, value)
         self.end_headers()
         if self.command == "GET":

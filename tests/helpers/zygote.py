@@ -172,8 +172,8 @@ def _run(
         os._exit(status)
 
 
-def serve() -> None:
-    """Execute the requests on stdin until it is closed."""
+def serve(imports: list[str]) -> None:
+    """Execute the requests on stdin until it is closed. `imports` are further modules to load."""
     import cv2
     import torch
     import typer.main
@@ -195,6 +195,8 @@ def serve() -> None:
             with suppress(ImportError):  # an optional package
                 importlib.import_module(module.name)
     # what children would otherwise do again and again
+    for name in imports:
+        importlib.import_module(name)
     Image.init()
     flows.names()
     card._load_built_in_cards()
@@ -261,15 +263,17 @@ class Ended:
 class Zygote:
     """Starts commands in folder `cwd` through the forking process, and waits for them."""
 
-    def __init__(self, logs: Path, cwd: Path | None = None, before: str = "") -> None:
-        """`before` is code that each child runs first."""
+    def __init__(
+        self, logs: Path, cwd: Path | None = None, before: str = "", imports: tuple[str, ...] = ()
+    ) -> None:
+        """`before` is code that each child runs first, and `imports` are modules that it needs."""
         self.cwd, self.logs, self.before = cwd or logs, logs, before
         logs.mkdir(parents=True, exist_ok=True)
         environment = {k: v for k, v in os.environ.items() if k != "VSODPIPE_DATA"}
         environment |= {"OMP_NUM_THREADS": "1", "OPENBLAS_NUM_THREADS": "1"}
         private = shutil.which("unshare") and os.geteuid() == 0
         self._process = subprocess.Popen(
-            [*(("unshare", "-m") if private else ()), sys.executable, __file__],
+            [*(("unshare", "-m") if private else ()), sys.executable, __file__, *imports],
             stdin=subprocess.PIPE,
             stdout=subprocess.PIPE,
             text=True,
@@ -385,4 +389,6 @@ class Zygote:
 
 if __name__ == "__main__":
     sys.path[0] = str(Path(__file__).resolve().parents[1])  # programs may import `helpers`
-    serve()
+    serve(sys.argv[1:])
+    if sys.modules.get("triton"):  # which would report frozen objects as leaks
+        gc.unfreeze()

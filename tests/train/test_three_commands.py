@@ -1,20 +1,21 @@
-"""The main job as it is typed, without any option: RAFT, then a zarr store, then streaming."""
+"""The main job as it is typed on a CPU: RAFT, then a zarr store, then streaming.
+
+tests/gpus has the same for a GPU.
+"""
 
 import hashlib
 import json
 import shlex
-from contextlib import contextmanager, nullcontext
+from contextlib import contextmanager
 from dataclasses import replace
 from pathlib import Path
 
 import huggingface_hub
 import pytest
-import timm
 import torch
-from safetensors.torch import save_file
 from torchvision.models import optical_flow
 
-from helpers import backbone, fake_gpu, write_video
+from helpers import backbone, write_video
 from vsodpipe import models
 from vsodpipe.models import choose
 from vsodpipe.models.networks import dbsnet
@@ -44,24 +45,17 @@ def offline(tmp_path, monkeypatch):
 
 @pytest.fixture
 def cached_weights(offline, tmp_path, monkeypatch):
-    """Random RAFT-large and MobileViT-S in these caches, and a stand-in for DINOv2."""
+    """Random RAFT-large in these caches, and a stand-in for DINOv2."""
     file = tmp_path / "torch/hub/checkpoints/raft.pth"
     file.parent.mkdir(parents=True)
     torch.save(optical_flow.raft_large().state_dict(), file)
     file = file.rename(file.with_stem(f"raft-{hashlib.sha256(file.read_bytes()).hexdigest()[:8]}"))
     monkeypatch.setattr(optical_flow.Raft_Large_Weights.DEFAULT.value, "url", file.as_uri())
-    model = tmp_path / "hub/models--timm--mobilevit_s.cvnets_in1k"
-    snapshot = model / "snapshots" / (40 * "a")
-    snapshot.mkdir(parents=True)
-    (model / "refs").mkdir()
-    (model / "refs/main").write_text(snapshot.name)
-    save_file(timm.create_model("mobilevit_s").state_dict(), snapshot / "model.safetensors")
     backbone.use(monkeypatch)
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(("kind", "stages"), [("cpu", ["cpu"]), ("cuda", ["pretrain", "finetune"])])
-def test_raft_then_a_store_then_streaming(vsodpipe, cached_weights, monkeypatch, kind, stages):
+def test_raft_then_a_store_then_streaming(vsodpipe, cached_weights, monkeypatch):
     for seed, video in enumerate(["bear", "bus"]):
         write_video(Path("datasets/DAVIS_train", video), seed, 4)
 
@@ -75,20 +69,18 @@ def test_raft_then_a_store_then_streaming(vsodpipe, cached_weights, monkeypatch,
     monkeypatch.setattr(train_job, "start_stage", run_without_files)
     printed = {}
     for words in COMMANDS:
-        with fake_gpu.computing() if kind == "cuda" else nullcontext() as gpu:
-            code, out, err = vsodpipe(*words)
+        code, out, err = vsodpipe(*words)
         assert code == 0, err
-        assert gpu is None or bool(gpu.calls) == (words[0] != "manifest")
         printed[words[0]] = out + err
     assert "Engine: raft_large" in printed["flow"] and "from raft_large" in printed["manifest"]
     (run,) = Path("runs").iterdir()
     note = json.loads((run / "run.json").read_text())
-    assert (note["device"], note["stages"], note["stages_from_files"]) == (kind, stages, [])
+    assert (note["device"], note["stages"], note["stages_from_files"]) == ("cpu", ["cpu"], [])
     assert note["flow_records"]["DAVIS_train"]["engine"]["engine"] == "raft_large"
-    assert len((run / "events.jsonl").read_text().splitlines()) == 2 * len(stages)
+    assert len((run / "events.jsonl").read_text().splitlines()) == 2
     assert printed["train"].count("packing DAVIS_train") == 1
-    assert printed["train"].count("streams from datasets/DAVIS_train.64x64.zarr") == len(stages)
-    assert ("meant for more data: without YouTubeVOS_train" in printed["train"]) == (kind == "cuda")
+    assert printed["train"].count("streams from datasets/DAVIS_train.64x64.zarr") == 1
+    assert "meant for more data" not in printed["train"]
 
 
 @pytest.mark.slow

@@ -1,0 +1,68 @@
+"""Calls of functions and commands in a process of their own, on the simulated GPUs.
+
+Each process begins without a CUDA context, and a fault of the runtime ends only that process.
+"""
+
+import importlib
+import pickle
+from pathlib import Path
+
+from vsodpipe.cli.main import app
+
+DEVICES = ("cuda:0", "cuda:1")
+
+
+class Crashed(AssertionError):
+    """A process has ended with an error or a signal; the message is what it has printed."""
+
+
+class Gpus:
+    """Starts processes in `folder`. They abort at a context on a GPU that they are not `given`.
+
+    `given` lists devices as `--device` does. `settings` are the variables of simulate.py, without
+    their prefix.
+    """
+
+    def __init__(self, zygote, folder):
+        self._zygote = zygote
+        self._folder = folder
+        self.printed = ""
+        """The output and the messages of the last process."""
+
+    def run(self, *words, given, before="", **settings):
+        """Run a command of vsodpipe, after the code `before`."""
+        zygote = self._zygote.at(self._folder, before)
+        self._check(zygote.run(*words, env=_make_variables(given, settings)))
+
+    def call(self, function, *arguments, given, **settings):
+        """Return the result of a `function` of this folder, which must not have CUDA tensors."""
+        file = self._folder / "call.pickle"
+        module = f"gpus.{function.__module__.rpartition('.')[2]}"
+        file.write_bytes(pickle.dumps((module, function.__name__, arguments)))
+        code = f"from gpus.calls import answer_call; answer_call({str(file)!r})"
+        zygote = self._zygote.at(self._folder)
+        self._check(zygote.run(code=code, env=_make_variables(given, settings)))
+        return pickle.loads(file.read_bytes())
+
+    def _check(self, ended):
+        self.printed = ended.out + ended.err
+        if ended.code:
+            raise Crashed(f"exit code {ended.code}\n{self.printed}")
+
+
+def _make_variables(given, settings):
+    forbidden = ",".join(device[-1] for device in DEVICES if device not in given.split(","))
+    settings = {"forbidden": forbidden, **settings}
+    return {f"SIMULATED_GPU_{name.upper()}": str(value) for name, value in settings.items()}
+
+
+def answer_call(file):
+    """Replace the call in `file` by its result."""
+    module, name, arguments = pickle.loads(Path(file).read_bytes())
+    result = getattr(importlib.import_module(module), name)(*arguments)
+    Path(file).write_bytes(pickle.dumps(result))
+
+
+def run_command(*words):
+    """Run a command of vsodpipe in this process."""
+    assert not app([str(word) for word in words], standalone_mode=False)
