@@ -25,7 +25,7 @@ from typing import Any, TypeVar, cast
 import numpy as np
 
 from vsodpipe.flows.interface import Engine, Flow, Image, check_clip, validate_frames
-from vsodpipe.runtime.background import map_lazily, read_ahead
+from vsodpipe.runtime.background import map_lazily, postpone_error, read_ahead
 from vsodpipe.runtime.cores import choose_threads
 
 T = TypeVar("T")
@@ -148,6 +148,11 @@ def compute_recorded_flows(
 def decode_ahead(frames: Iterable[T]) -> AbstractContextManager[Iterator[T]]:
     """Have a thread decode `frames` during the block. They must not come from a user's code."""
     return read_ahead(frames, DECODED_AHEAD)
+
+
+def end_clip_at_error(frames: Iterable[T]) -> AbstractContextManager[Iterator[T]]:
+    """For an engine with batches: end `frames` at a corrupt one, and raise after the block."""
+    return postpone_error(frames)
 
 
 def finish_ahead(

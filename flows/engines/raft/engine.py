@@ -28,8 +28,7 @@ from vsodpipe.flows.engines.raft.stream import SCALE, StreamingRaft
 from vsodpipe.flows.engines.raft.transfer import ArrayTransfer, TensorTransfer, Transfer, Window
 from vsodpipe.flows.engines.raft.weights import RANDOM_SOURCE, Weights, build_network, load_weights
 from vsodpipe.flows.interface import locate_in_padding
-from vsodpipe.flows.pipeline import PendingPair, StagedEngine, Stages
-from vsodpipe.runtime.background import postpone_error
+from vsodpipe.flows.pipeline import PendingPair, StagedEngine, Stages, end_clip_at_error
 from vsodpipe.runtime.devices import (
     has_cpu_bf16,
     has_tf32,
@@ -226,7 +225,7 @@ class Raft(StagedEngine):
             return
         first, window = head
         request = PlanRequest((first.shape[0], first.shape[1]), gap, is_live=self._is_live)
-        with postpone_error(chain([first], (image for image, _ in frames))) as images:
+        with end_clip_at_error(chain([first], (image for image, _ in frames))) as images:
             results = self._compute_flows(images, ArrayTransfer(window), request, direction)
             if self.reads_ahead:
                 # The next batch is queued before anything can wait for this one.
