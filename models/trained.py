@@ -12,9 +12,13 @@ from typing import Any, TypedDict
 import torch
 from torch import Tensor
 
-from vsodpipe.errors import WeightsError
-from vsodpipe.models import checkpoint
+from vsodpipe import models, record_files
+from vsodpipe.errors import VsodpipeError, WeightsError, few
+from vsodpipe.io import derived
+from vsodpipe.io.text import read_toml
+from vsodpipe.models import checkpoint, recipe
 from vsodpipe.models.provenance import SegmentExtents, VideoHashes
+from vsodpipe.runtime.python_call import name_option
 
 
 class Progress(TypedDict):
@@ -73,3 +77,26 @@ def describe_unfinished(saved: checkpoint.Checkpoint) -> str | None:
         raise WeightsError(f"{saved.file}: corrupt record of its progress.") from error
     part = f"stage {saved.stage.name}" if recorded["ended"] else part
     return f"{part}, before {following}" if following else part
+
+
+def describe_edited_recipe(saved: checkpoint.Checkpoint) -> str | None:
+    """Return a warning if `recipe.toml` of a run differs from the recipe in its checkpoint."""
+    run = saved.file.parent.parent
+    file = run / record_files.RECIPE
+    is_of_run = saved.file.parent.name == "checkpoints" and saved.provenance and file.is_file()
+    if not is_of_run or saved.trained_as or saved.model not in models.names():
+        return None
+    try:
+        table = read_toml(file)[saved.stage.name]
+        edited = recipe.to_dict(recipe.stage_from_dict(table, models.load(saved.model).Options))
+        trained = recipe.to_dict(saved.stage)
+        keys = derived.list_changed_keys(trained, edited)
+        changes = few([derived.describe_change(key, trained, edited) for key in keys])
+    except (VsodpipeError, KeyError, TypeError):
+        changes = f"its stage {saved.stage.name}"
+    if not changes:
+        return None
+    return (
+        f"{file} was edited, and is ignored: the checkpoint has its own recipe, with {changes}. "
+        f"To train with the edited one, pass it as {name_option('recipe')} to a new run."
+    )

@@ -67,9 +67,10 @@ If deleted: **data is lost**, since datasets link to these files, and uploads ha
 """
 
 SET_ASIDE = ".set-aside"
-"""Beside a result: its old videos, labels and files of the user that may exist nowhere else.
+"""Beside a result: its previous masks or manifests, and whatever may exist nowhere else.
 
-Writer: every update, through `datasets.keeping`, `io.set_aside` and `pack.writer.outgoing_labels`.
+Writer: every update, through `datasets.keeping`, `io.set_aside`, `manifest.versions` and
+    `pack.writer.outgoing_labels`.
 Reader: only a command that names one of them by its path.
 If deleted: **these files are lost.**
 """

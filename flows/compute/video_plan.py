@@ -16,7 +16,7 @@ from typing import Any, Literal
 from vsodpipe import record_files
 from vsodpipe.datasets.catalogue import DatasetFolder, VideoFiles
 from vsodpipe.datasets.naming import folders
-from vsodpipe.errors import DataError, shell
+from vsodpipe.errors import DataError, counted, few, shell
 from vsodpipe.flows import Engine
 from vsodpipe.flows.compute import pairs as flow_pairs
 from vsodpipe.flows.files import read_flo, read_kitti
@@ -306,7 +306,7 @@ def _is_untouched(video: VideoFiles, output: Output, record: derived.Record) -> 
     written_at = output.record_file.stat().st_mtime_ns
     files = index_video_flow_files(video, output.format_name, output.folder).values()
     is_older = all(max(s.st_mtime_ns, s.st_ctime_ns) < written_at for s in map(os.stat, files))
-    return is_older and _has_all_entries(video, output, record)
+    return is_older and _has_all_entries(video, output, record, say=lambda _: None)
 
 
 def is_intact(
@@ -322,7 +322,7 @@ def is_intact(
     Missing or undecodable files give False. Other changes may be the user's edits, so they give
     False only with `force`, which also rereads files whose size and times are unchanged.
     """
-    if not _has_all_entries(video, output, record):
+    if not _has_all_entries(video, output, record, say):
         return False
     files = index_video_flow_files(video, output.format_name, output.folder)
     recorded_hash = flow_record.get_details(record).get("content")
@@ -355,7 +355,9 @@ def index_video_flow_files(video: VideoFiles, form: str, folder: Path) -> dict[s
     return {path.relative_to(folder).as_posix(): path for path in paths if path.is_file()}
 
 
-def _has_all_entries(video: VideoFiles, output: Output, record: derived.Record) -> bool:
+def _has_all_entries(
+    video: VideoFiles, output: Output, record: derived.Record, say: Callable[[str], None]
+) -> bool:
     """Return whether the folder of `output`, whose flow.json is `record`, has all its entries."""
     if output.format_name == "raw" and record.made:
         from vsodpipe.flows.output import raw  # zarr takes half a second to import
@@ -369,7 +371,9 @@ def _has_all_entries(video: VideoFiles, output: Output, record: derived.Record) 
     first, last = flow_pairs.get_frame_range(
         len(video.frames), output.way, output.metadata["gap"], output.metadata["tail"]
     )
-    return {frame.name for frame in video.frames[first:last]} <= stems
+    if missing := [frame.name for frame in video.frames[first:last] if frame.name not in stems]:
+        say(f"{output.folder}: brings back {counted(len(missing), 'deleted file')}: {few(missing)}")
+    return not missing
 
 
 def _is_decodable(folder: Path, form: str, files: Mapping[str, Path]) -> bool:

@@ -99,12 +99,15 @@ def publish_result(
     record: Record,
     describe_old: Callable[[], OldResult],
     keeper: FileKeeper,
-) -> None:
-    """Give `draft` the `record` with its inventory, and let it replace the folder of `note`."""
+) -> list[str]:
+    """Give `draft` the `record` with its inventory, and let it replace the folder of `note`.
+
+    Returns the files that are brought back, as `replace_folder` does.
+    """
     files = inventory.index_files(draft, note.name)
     record.made[inventory.KEY] = inventory.FileInventory.take(files).dump()
     (draft / note.name).write_bytes(record.dump())
-    replace_folder(draft, note.parent, note.name, describe_old, keeper)
+    return replace_folder(draft, note.parent, note.name, describe_old, keeper)
 
 
 def list_changed_keys(old: Mapping[str, Any], new: Mapping[str, Any]) -> list[str]:
@@ -194,7 +197,9 @@ def build_result(
             yield partial
             check_unchanged(path, record, inputs)
             plan_file.unlink()
-            publish_result(partial, note, record, lambda: describe_files(partial), keeper)
+            names = publish_result(partial, note, record, lambda: describe_files(partial), keeper)
+            if names:
+                say(f"{path}: brings back {counted(len(names), 'deleted file')}: {few(names)}")
 
 
 def refuse_working_folder(path: Path) -> DataError:

@@ -1,7 +1,7 @@
 """Hand a copy in `.sources` to the datasets that link to it, before it is deleted or replaced.
 
-Imports link to unpacked archives, and to the files that a server has received. Such a copy may be
-the only one. Once a dataset has the file itself, `datasets.keeping` protects it.
+Imports link to the frames and flow of unpacked archives, and to those that a server has received.
+Such a copy may be the only one. Once a dataset has the file itself, `datasets.keeping` protects it.
 """
 
 import os
@@ -36,6 +36,11 @@ def hand_over_folder(folder: Path) -> None:
     for parent in folder.absolute().parents:
         if parent.name == record_files.SOURCES_FOLDER:
             hand_over_files(parent.parent, folder.rglob("*"))
+
+
+def is_own_copy(file: Path) -> bool:
+    """Return whether `file`, or what it links to, lies in `.sources`, where no user would look."""
+    return record_files.SOURCES_FOLDER in Path(os.path.realpath(file)).parts
 
 
 def share_file(source: str | Path, target: Path) -> None:

@@ -4,7 +4,7 @@
         keeper.set_aside([folder / "00001.png"], Reason.EDITED)
 
 The files keep their paths in `.set-aside/files-N_NAME` beside the result. `io.replacement` decides
-which files these are.
+which files these are. Each warning ends with the command that restores its files.
 """
 
 import os
@@ -31,11 +31,20 @@ MAX_DATASET_DEPTH = 3
 class Reason(Enum):
     """Why a file is set aside. The value describes such files in the warning."""
 
+    PREVIOUS = "that are the previous versions of masks"
     EDITED = "that you may have edited or added"
-    ONLY_COPY = "of masks or maps whose source is gone"
+    ONLY_COPY = "of maps whose source is gone"
     WITHOUT_FRAME = "of frames that the dataset no longer has"
     OLD_FRAME = "that you had painted for frames which are replaced now"
     FLOW = "of flow that was computed for another selection of frames"
+
+
+_RESTORING = {
+    Reason.WITHOUT_FRAME: "Once the dataset has their frames, this restores them",
+    Reason.FLOW: "Once the dataset has their frames, this restores them",
+    Reason.OLD_FRAME: "Only if the new frames show the same, this restores them",
+}
+"""The words before the restoring command, where that command has a condition."""
 
 
 class FileKeeper:
@@ -51,6 +60,7 @@ class FileKeeper:
         self._folders: dict[Reason, Path] = {}
         self._names: dict[Reason, list[str]] = {}
         self._staying_files: list[Path] = []
+        self._mask_condition = Reason.PREVIOUS
         self._lock = threading.Lock()
 
     @cached_property
@@ -81,6 +91,12 @@ class FileKeeper:
             refusal.exit_code = cause.exit_code
             raise refusal from error
 
+    def keep_masks(self, files: Sequence[Path], reason: Reason) -> None:
+        """Set masks aside, in one folder whatever the `reason`. Raises VsodpipeError."""
+        self.set_aside(files, Reason.PREVIOUS)
+        if files and reason in _RESTORING and self._mask_condition is not Reason.OLD_FRAME:
+            self._mask_condition = reason
+
     def note_staying(self, files: Sequence[Path]) -> None:
         """Remember files of the user that stay in the result, in order to name them."""
         self._staying_files += files
@@ -94,15 +110,9 @@ class FileKeeper:
         for file in files:
             name = self._name_file(file)
             copy = self._folders[reason] / name
-            sync.make_folders(copy.parent)
             if os.path.lexists(copy):
                 continue
-            if file.is_symlink() and file.is_file():  # the user may overwrite what it leads to
-                shutil.copyfile(file, copy)
-            elif file.is_symlink():
-                copy.symlink_to(os.path.realpath(file))
-            else:
-                share_file(file, copy)
+            copy_aside(file, copy)
             copies += [copy, copy.parent]
             self._names.setdefault(reason, []).append(name)
         sync.sync_paths(copies)
@@ -113,26 +123,53 @@ class FileKeeper:
 
     def _report(self) -> None:
         result = shorten_path(self._result)
+        is_file = self._result.is_file()
         for reason, names in self._names.items():
             folder = shorten_path(self._folders[reason])
-            remedy = "Delete that if you do not need them."
-            is_painted = reason in (Reason.WITHOUT_FRAME, Reason.OLD_FRAME)
-            command = format_restoring_copy(folder, result, replaces=is_painted)
-            if reason is Reason.ONLY_COPY:
-                remedy += f" To restore them: {command}"
-            elif reason is Reason.OLD_FRAME:
-                remedy += f" Only if the new frames show the same, this restores them: {command}"
-            elif reason is not Reason.EDITED:
-                remedy += f" Once the dataset has their frames, this restores them: {command}"
-            self.reporter.warn(
-                f"{result}: sets aside {counted(len(names), 'file')} {reason.value} "
-                f"({few(names, 3)}) in {folder}. {remedy}"
+            replaces = reason not in (Reason.ONLY_COPY, Reason.FLOW)
+            command = format_restoring_copy(
+                folder, result.parent if is_file else result, replaces=replaces
             )
+            if reason is Reason.PREVIOUS:
+                event = f"{self._describe_masks(names)}. The previous versions are in {folder}."
+                reason = self._mask_condition
+            else:
+                event = (
+                    f"sets aside {counted(len(names), 'file')} {reason.value} ({few(names, 3)}) "
+                    f"in {folder}. Delete that if you do not need them."
+                )
+            purpose = _RESTORING.get(reason, "To restore them")
+            self.reporter.warn(f"{result}: {event} {purpose}: {command}")
         if staying := [self._name_file(file) for file in self._staying_files if file.exists()]:
             self.reporter.say(
                 f"note: {result} keeps {counted(len(staying), 'file')} that you have edited or "
                 f"added: {few(staying, 3)}"
             )
+
+    def _describe_masks(self, names: Sequence[str]) -> str:
+        """Return `changes 2 masks (...) and drops 1 mask (...)`; object IDs count as their mask."""
+        name_by_frame: dict[tuple[Path, str], str] = {}
+        for path in map(Path, sorted(names)):
+            name_by_frame.setdefault((path.parent.parent, path.stem), path.as_posix())
+        names_by_verb: dict[str, list[str]] = {}
+        for name in name_by_frame.values():
+            verb = "changes" if (self._result / name).exists() else "drops"
+            names_by_verb.setdefault(verb, []).append(name)
+        return " and ".join(
+            f"{verb} {counted(len(masks), 'mask')} ({few(masks, 3)})"
+            for verb, masks in sorted(names_by_verb.items())
+        )
+
+
+def copy_aside(file: Path, copy: Path) -> None:
+    """Give `file` the second name `copy`, which outlasts its replacement. Raises OSError."""
+    sync.make_folders(copy.parent)
+    if file.is_symlink() and file.is_file():  # the user may overwrite what it leads to
+        shutil.copyfile(file, copy)
+    elif file.is_symlink():
+        copy.symlink_to(os.path.realpath(file))
+    else:
+        share_file(file, copy)
 
 
 def _find_dataset(folder: Path) -> Path:

@@ -26,6 +26,7 @@ from pydantic import BaseModel, ConfigDict, FiniteFloat
 
 from vsodpipe import record_files
 from vsodpipe.arrays import TABLE
+from vsodpipe.datasets.importing import frame_times
 from vsodpipe.errors import RefusedError
 from vsodpipe.io import remote
 from vsodpipe.io.files import read_json
@@ -121,6 +122,8 @@ class FolderRecord(BaseModel):
     """What earlier releases have written in place of `extent`."""
     times: dict[str, FiniteFloat] = {}
     """The seconds from the first frame of the recording to each frame, by its stem."""
+    digests: dict[str, str] = {}
+    """The content of the frames that have these times; see `importing.frame_times`."""
 
     @property
     def has_extents(self) -> bool:
@@ -206,18 +209,21 @@ def find_times(
     They are recorded for these files, or for the files that they link to.
     """
 
-    def read_times(image: str) -> dict[str, float]:
-        records = map(read_record, list_time_folders(image))
-        return next((record.times for record in records if record.times), {})
+    def find_record(image: str) -> FolderRecord | None:
+        return next((r for r in map(read_record, list_time_folders(image)) if r.times), None)
 
-    times = read_times(images[0])
-    if not times and os.path.islink(images[0]):  # as after `import` or `export`
-        if times := read_times(os.path.realpath(images[0])):
-            images = [os.path.realpath(image) for image in images]
-    if not times:
+    record = find_record(images[0])
+    if not record and os.path.islink(images[0]):  # as after `import` or `export`
+        images = [os.path.realpath(image) for image in images]
+        record = find_record(images[0])
+    if not record:
         return None
-    stems = [PurePath(unquote(image) if "://" in image else image).stem for image in images]
-    return [times[stem] for stem in stems] if times.keys() >= set(stems) else None
+    stems: list[str] | None = [PurePath(unquote(image)).stem for image in images]
+    if "://" not in images[0]:
+        stems = frame_times.identify_frames(images, record.times, record.digests)
+    if stems is None or not record.times.keys() >= set(stems):
+        return None
+    return [record.times[stem] for stem in stems]
 
 
 def apply_records(split: Split, root: Path) -> Split:

@@ -9,18 +9,24 @@ of a manifest, and a `Source` is a manifest with its absolute roots.
 
 import os
 from collections import Counter
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
+from contextlib import suppress
 from pathlib import Path
 
-from vsodpipe.errors import UsageError, unwritable, use_slashes
-from vsodpipe.io.files import make_relative, replace_atomically, write_bytes
+from vsodpipe.errors import DataError, UsageError, few, unwritable, use_slashes
+from vsodpipe.io.files import make_relative, remove, replace_atomically
 from vsodpipe.io.sync import make_folders
 from vsodpipe.manifest import schema
+from vsodpipe.manifest.versions import ManifestKeeper
 from vsodpipe.runtime import locks
 
 
 def write_manifest(
-    manifest: schema.Manifest, out: Path, root: Path | str, data: bytes | None = None
+    manifest: schema.Manifest,
+    out: Path,
+    root: Path | str,
+    data: bytes | None = None,
+    keeper: ManifestKeeper | None = None,
 ) -> list[Path]:
     """Save a manifest as `NAME.json`, plus a txt list for each dataset that is not a store.
 
@@ -29,6 +35,7 @@ def write_manifest(
         out: The output folder, which is created, and locked while writing.
         root: The folder or URL that is put before the paths in the txt lists.
         data: The manifest as JSON, if the caller has serialised it already.
+        keeper: Takes the previous versions of the files; by default one that says nothing.
 
     Returns:
         The written files, the JSON file first.
@@ -38,11 +45,15 @@ def write_manifest(
     except OSError as error:
         raise unwritable(out, error) from error
     with locks.hold_lock(out):
-        return write_into_locked_folder(manifest, out, root, data)
+        return write_into_locked_folder(manifest, out, root, data, keeper)
 
 
 def write_into_locked_folder(
-    manifest: schema.Manifest, out: Path, root: Path | str, data: bytes | None = None
+    manifest: schema.Manifest,
+    out: Path,
+    root: Path | str,
+    data: bytes | None = None,
+    keeper: ManifestKeeper | None = None,
 ) -> list[Path]:
     """Do the same as `write_manifest` for a folder that this process has locked."""
     file = out / f"{manifest.name}.json"
@@ -54,16 +65,73 @@ def write_into_locked_folder(
             f"{schema.MAX_BYTES // 2**20} MB. Select fewer, or pack those that are files, and "
             "name their stores."
         )
+    keeper = keeper or ManifestKeeper(out)
     txt_files = locate_txt_lists(manifest, out)
+    if manifest.made_by is not None:
+        _remove_stale_lists(file, txt_files.values(), keeper)
     for split in manifest.datasets:
         if split.dataset not in txt_files:
             continue
         split_root = schema.resolve_root(split.root, file) if split.root else root
         rows = _format_rows(split, split_root)
-        with replace_atomically(txt_files[split.dataset]) as partial, open(partial, "wb") as opened:
-            opened.writelines(row.encode(errors="surrogateescape") for row in rows)
-    write_bytes(file, data)
+        encoded_rows = (row.encode(errors="surrogateescape") for row in rows)
+        replace_version(txt_files[split.dataset], encoded_rows, keeper)
+    replace_version(file, [data], keeper)
     return [file, *txt_files.values()]
+
+
+def replace_version(file: Path, parts: Iterable[bytes], keeper: ManifestKeeper) -> None:
+    """Write a manifest or a txt list atomically, and keep its previous version if that differs."""
+    with replace_atomically(file) as draft:
+        with open(draft, "wb") as opened:
+            opened.writelines(parts)
+        keeper.release_file(file, draft)
+
+
+def _remove_stale_lists(file: Path, new_lists: Iterable[Path], keeper: ManifestKeeper) -> None:
+    """Remove the txt lists of the selection or mixture in `file` that its successor lacks."""
+    old_lists: set[Path] = set()
+    with suppress(DataError):  # no readable manifest yet
+        old_lists = set(locate_txt_lists(schema.read_outline(file), file.parent).values())
+    for stale in sorted(old_lists.difference(new_lists)):
+        keeper.release_file(stale)
+        remove(stale)
+
+
+def describe_edited_lists(source: schema.Source) -> str | None:
+    """Return a warning if txt lists beside the manifest file of `source` have other frames."""
+    file = source.file
+    if not isinstance(file, Path) or file.stem != source.manifest.name:
+        return None
+    lists = locate_txt_lists(source.manifest, file.parent)
+    edited = [
+        str(lists[split.dataset])
+        for split in source.manifest.datasets
+        if split.dataset in lists and _is_edited(lists[split.dataset], split, file)
+    ]
+    if not edited:
+        return None
+    return (
+        f"{few(edited)} differs from {file}, and only the JSON file is read here. To use the "
+        f"rows of a txt list, name that list instead."
+    )
+
+
+def _is_edited(txt_file: Path, split: schema.Split, manifest_file: Path) -> bool:
+    """Return whether a list lacks frames of `split`, or was changed after its manifest."""
+    with suppress(OSError):
+        content = txt_file.read_bytes().rstrip()
+        if content.count(b"\n") + 1 < split.frames:
+            return True
+        if txt_file.stat().st_mtime_ns > manifest_file.stat().st_mtime_ns:
+            rows = content.decode(errors="surrogateescape").split("\n")
+            frames = (frame for video in split.videos for frame in video.frames)
+            return len(rows) != split.frames or not all(
+                path in row
+                for row, frame in zip(rows, frames, strict=True)
+                for path in filter(None, (frame.img, frame.gt, frame.flow))
+            )
+    return False
 
 
 def locate_txt_lists(manifest: schema.Outline, out: Path) -> dict[str, Path]:

@@ -5,7 +5,7 @@ from collections.abc import Callable, Sequence
 from pathlib import Path, PurePath
 
 from vsodpipe.datasets.discovery import locations, patterns
-from vsodpipe.pack.sources.decoded.naming import clean_name
+from vsodpipe.datasets.discovery.recognition import clean_name
 from vsodpipe.redaction import redact
 
 

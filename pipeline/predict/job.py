@@ -14,7 +14,7 @@ from vsodpipe.flows import review
 from vsodpipe.io.video import video_writer
 from vsodpipe.manifest.schema import Source
 from vsodpipe.models import checkpoint as checkpoints
-from vsodpipe.models import own_file
+from vsodpipe.models import own_file, trained
 from vsodpipe.predict import default, manifest_maps, networks, video_maps
 from vsodpipe.predict.options import PredictOptions
 from vsodpipe.predict.outputs.exports import FORMS_WITH_AUDIO, SUFFIXES
@@ -159,6 +159,8 @@ def test(options: TestOptions, reporter: Reporter) -> Outcome:
         raise UsageError("--checkpoint is a file: name a folder for the maps with --out.")
     datasets = manifest_maps.choose_datasets(source, list(options.dataset))
     reporter.say(f"weights: {saved.file}")
+    if warning := trained.describe_edited_recipe(saved):
+        reporter.warn(warning)
     folders = manifest_maps.predict(
         saved,
         source,

@@ -12,6 +12,8 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 
+from rich import filesize
+
 from vsodpipe import record_files
 from vsodpipe.datasets import catalogue
 from vsodpipe.datasets.hints import flow_hints, manifest_commands
@@ -59,7 +61,7 @@ class Status:
         """Add the line of one part of the project.
 
         Args:
-            kind: "dataset", "manifest", "store" or "run".
+            kind: "dataset", "manifest", "store", "run" or "set aside".
             path: The file or folder of the part.
             summary: A short description, such as "30 videos".
             fault: Why the part is outdated; None if it is up to date.
@@ -103,7 +105,20 @@ def trace_project() -> Status:
             add_part("store", path, _add_store)
     for run in sorted(file.parent for file in RUNS.glob(f"*/{record_files.RUN}")):
         add_part("run", run, _add_run)
+    parents = [root, manifest_commands.MANIFESTS, Path(), *(path.parent for path in data_paths)]
+    for folder in dict.fromkeys(
+        shorten_path(parent / record_files.SET_ASIDE) for parent in parents
+    ):
+        _add_earlier_versions(status, folder)
     return status
+
+
+def _add_earlier_versions(status: Status, folder: Path) -> None:
+    """Add what updates have set aside in a folder, if anything, with its size."""
+    if entries := folders.list_entries(folder):
+        size = sum(file.lstat().st_size for file in folder.rglob("*") if not file.is_dir())
+        summary = f"{counted(len(entries), 'earlier version')}, {filesize.decimal(size)}"
+        status.add("set aside", folder, summary, None)
 
 
 def _list_all_stores(root: Path, stores_by_manifest: Mapping[Path, list[Path]]) -> list[Path]:

@@ -224,7 +224,13 @@ def _trace_weights(file: Path, expected_sha256: str | None = None) -> Iterator[S
     yield Step("weights", str(file), ", ".join(filter(None, about)), fault)
     recipe = file.parent.parent / record_files.RECIPE
     if recipe.is_file():
-        yield Step("recipe", str(recipe), "")
+        yield Step(
+            "recipe",
+            str(recipe),
+            "edited since the training, and ignored"
+            if trained.describe_edited_recipe(saved_weights)
+            else "",
+        )
     if saved_weights.provenance.get("manifest"):
         stages = [saved_weights.stage.name]
         yield Step("training", *inspect_stage_data(saved_weights.provenance, stages, file))

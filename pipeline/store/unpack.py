@@ -10,6 +10,7 @@ from vsodpipe import record_files
 from vsodpipe.arrays import SOFT_MASKS, TABLE, VECTOR_ARRAYS, get_array, sort_names
 from vsodpipe.datasets import array_files, catalogue
 from vsodpipe.datasets.card import find_card
+from vsodpipe.datasets.importing import frame_times
 from vsodpipe.flows.files import STEPS, write_flo
 from vsodpipe.flows.flow_options import FLOW_FORMATS
 from vsodpipe.flows.records import record as flow_record
@@ -109,11 +110,14 @@ def _update_times(store: Store, folder: Path) -> None:
     """Give the folder of each video the times that the store has for it, or none."""
     for video, name in enumerate(store.videos):
         times = np.frombuffer(FrameFacts.from_store(store, video).times, np.float64).tolist()
-        record = inheritance.FolderRecord(times=dict(zip(store.frames(video), times, strict=False)))
+        time_by_stem = dict(zip(store.frames(video), times, strict=False))
         file = folder / name / record_files.INHERITED
-        if not file.parent.is_dir() or inheritance.read_folder_record(file.parent) == record:
+        old = inheritance.read_folder_record(file.parent)
+        if not file.parent.is_dir() or old.times == time_by_stem:
             continue
         if times:
+            digests = old.digests or frame_times.digest_frames(file.parent / TABLE["img"].folder)
+            record = inheritance.FolderRecord(times=time_by_stem, digests=digests)
             write_bytes(file, record.dump().encode())
         else:
             file.unlink()

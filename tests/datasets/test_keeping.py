@@ -29,7 +29,8 @@ def record(name, seed):
 
 
 def list_aside():
-    return sorted(Path().glob("**/.set-aside/[!.]*"))
+    """Return what is set aside, apart from the previous versions of masks and manifests."""
+    return sorted(p for p in Path().glob("**/.set-aside/[!.]*") if not p.name.startswith("files-"))
 
 
 def read_folder(folder):
@@ -214,22 +215,12 @@ def test_a_damaged_store_is_not_rebuilt_from_other_frames():
     succeed("pack lab_train --force")
 
 
-def test_an_import_warns_of_old_masks_although_the_old_video_was_only_renamed():
-    record("a", 0)
-    write_masks("drawn/a", [0])
-    succeed(f"{IMPORT} --masks drawn")
-    Path("card/a.mp4").rename("card/z.mp4")
-    record("a", 3)
-    assert "but not the masks" in succeed(IMPORT).text
-
-
-@pytest.mark.parametrize("folder", ["card", "shelf"])
-def test_an_import_warns_of_one_recording_under_two_names(folder):
+def test_an_import_warns_of_a_copy_under_another_name():
     record("a", 0), record("b", 1)
     succeed(IMPORT)
     Path("shelf").mkdir()
-    Path("card/a.mp4").rename(f"{folder}/z.mp4")
-    command = f"import --own lab_train {folder} --quiet"
+    shutil.copy("card/a.mp4", "shelf/z.mp4")
+    command = "import --own lab_train shelf --quiet"
     assert "under two names: a and z." in succeed(command).text
     assert "two names" not in succeed(f"{command} --remove a").text
 

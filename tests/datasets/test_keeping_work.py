@@ -63,6 +63,7 @@ def save(file, image):
 def read_aside():
     """Return the files that are set aside, by their paths in their result."""
     files = (file for file in Path().glob("**/.set-aside/*/**/*") if file.is_file())
+    files = (file for file in files if file.parts[0] != "manifests")
     return {
         re.sub(r".*\.set-aside/[^/]*/", "", file.as_posix()): file.read_bytes() for file in files
     }
@@ -97,8 +98,8 @@ def test_painted_masks_survive_imports(is_converted, is_old):
     save("masks/a/00000.png", draw(5, 1 if is_converted else 255))
     assert "keeps 2 files that you have edited or added: a/GT/00001.png" in succeed(IMPORT).text
     assert np.array_equal(cv2.imread(str(GT / "00000.png"), 0), draw(5))
-    doubtful = {"a/GT/00000.png", "a/OBJECT_IDS/00000.png"} if is_old and is_converted else set()
-    assert read_aside().keys() == doubtful
+    previous = {"a/GT/00000.png", "a/OBJECT_IDS/00000.png"} if is_converted else set()
+    assert read_aside().keys() == previous
     succeed("import --own lab clips --force --masks masks")
     assert {name: (GT / name).read_bytes() for name in painted} == painted
     succeed("pack lab --size native --out lab.zarr")
@@ -110,7 +111,7 @@ def test_a_corrected_source_sets_the_painted_mask_aside():
     succeed(IMPORT)
     painted = save(GT / "00001.png", draw(7))
     corrected = save("masks/a/00001.png", draw(6))
-    assert "sets aside 1 file that you may have edited" in succeed(IMPORT).text
+    assert "changes 1 mask (a/GT/00001.png)" in succeed(IMPORT).text
     assert read_aside() == {"a/GT/00001.png": painted}
     assert (GT / "00001.png").read_bytes() == corrected
 
@@ -149,7 +150,8 @@ def test_painting_over_void_and_under_another_class():
     save("datasets/lab/a/IGNORED_PIXELS/00000.png", draw(0, 0))
     succeed(f"{IMPORT} --class 2")
     succeed("manifest lab")
-    assert (GT / "00000.png").read_bytes() == painted and not read_aside()
+    assert (GT / "00000.png").read_bytes() == painted
+    assert read_aside().keys() == {"a/OBJECT_IDS/00000.png"}
 
 
 def test_a_painted_mask_gives_way_to_a_new_source_mask_of_another_format():
@@ -162,7 +164,7 @@ def test_a_painted_mask_gives_way_to_a_new_source_mask_of_another_format():
 
 
 @pytest.mark.parametrize("source", ["twins", "objects", "archive"])
-def test_a_mask_that_only_seems_to_have_a_source_is_set_aside(source):
+def test_a_dropped_mask_is_set_aside_whatever_its_source(source):
     record("a", 0, masks=())
     files = {"00000.png": draw(1, 1), "00001.png": draw(1, 1)}
     masks = "masks"
@@ -222,11 +224,12 @@ def test_converted_maps_are_kept_like_masks():
 
 @pytest.mark.parametrize("as_images", [False, True])
 @pytest.mark.parametrize("is_converted", [False, True])
-def test_another_stride_sets_nothing_aside_that_has_a_source(as_images, is_converted):
+def test_another_stride_sets_aside_only_the_converted_masks_of_the_dataset(as_images, is_converted):
     record("a", 0, as_images=as_images, is_converted=is_converted)
     succeed(IMPORT), succeed(PACK)
     succeed(f"{IMPORT} --stride 2 --force")
-    assert "can be made again" in succeed(PACK).text and not read_aside()
+    assert "can be made again" in succeed(PACK).text
+    assert len(read_aside()) == 4 * is_converted and not Path(".set-aside").exists()
 
 
 def test_a_stride_sets_flow_and_painted_masks_aside():

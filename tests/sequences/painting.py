@@ -1,12 +1,15 @@
 """A user who paints, corrects and deletes masks, and leaves files in every kind of result.
 
-No command may lose what the user has made and not replaced, nor flow whose frames are unchanged.
+No command may lose what the user has made and not replaced, nor flow whose frames are unchanged,
+nor any version of a manifest or of a mask that the dataset has as a file.
 As in `tidying`, each mask shows its own number as bars.
 """
 
 import hashlib
+import json
 import random
 import shlex
+import shutil
 import tempfile
 from collections import defaultdict
 from collections.abc import Callable
@@ -24,12 +27,13 @@ from sequences.tidying import BITS, LENGTH, draw_frame, run_here
 from vsodpipe.io.files import is_leftover, remove
 from vsodpipe.store.reader import Store
 
-FORMS = ("files linked", "files converted", "folders linked", "folders converted")
+FORMS = ("files linked", "files converted", "folders linked", "folders converted", "files zipped")
 """How the videos are given, and what the import does with their masks."""
 DATASET = Path("datasets/lab")
 COMMANDS = {
     "import": "import --own lab clips --masks masks",
     "flow": "flow lab --engine dis",
+    "manifest": "manifest lab",
     "pack": "pack lab --size native --out lab.zarr",
     "unpack": "unpack lab.zarr --out copy --force",
     "predict": "predict lab --checkpoint motion --engine dis --no-overlay --out maps",
@@ -63,7 +67,9 @@ def read_work() -> set[object]:
         for video in range(len(store.videos)):
             frames = np.flatnonzero(store.annotated(video)).tolist()
             work |= {read_mask(store.read(video, frame, "gt")) for frame in frames}
-    work |= {file.read_text() for file in list_files("*.txt")}
+    work |= {file.read_text() for file in (*list_files("*.txt"), *list_files("lab.json"))}
+    copies = (f for f in masks if f.parts[0] == "datasets" and ".sources" not in f.parts)
+    work |= {file.read_bytes().hex() for file in copies if not file.is_symlink()}
     flow = (f for f in list_files("*.jpg") if f.parts[0] == "datasets" and f.parent.name == "FLOW")
     return work | {hashlib.sha256(file.read_bytes()).digest() for file in flow}
 
@@ -73,7 +79,8 @@ class Painter:
 
     def __init__(self, form: str, seed: int, run: Callable[[list[str]], str] = run_here) -> None:
         self.has_files = form.startswith("files")
-        self.level = 255 if form.endswith("linked") else 1
+        self.level = 1 if form.endswith("converted") else 255
+        self.is_zipped = form.endswith("zipped")
         self.chance = random.Random(f"{form} {seed}")
         self.run = run
         self.log = [form]
@@ -99,7 +106,8 @@ class Painter:
     def _save(self, file: Path, image: np.ndarray) -> None:
         self.log.append(f"# save {file}")
         file.parent.mkdir(parents=True, exist_ok=True)
-        remove(file)  # as editors do, so that no link is followed
+        if not self.is_zipped:  # whose masks may be saved in place
+            remove(file)  # as editors do, so that no link is followed
         cv2.imwrite(str(file), image)
 
     def correct(self, frame: tuple[str, str] | None = None) -> None:
@@ -130,6 +138,17 @@ class Painter:
         if not any(Path("masks").iterdir()):
             self.record()
 
+    def prune_manifest(self) -> None:
+        """Delete a row of the txt list, or a frame of the JSON file."""
+        file = Path("manifests", self.chance.choice(["lab.txt", "lab.json"]))
+        self.log.append(f"# prune {file}")
+        if file.suffix == ".txt":
+            file.write_text("".join(file.read_text().splitlines(keepends=True)[:-1]))
+        else:
+            content = json.loads(file.read_text())
+            del content["datasets"][0]["videos"][0]["frames"][-1:]
+            file.write_text(json.dumps(content))
+
     def leave_file(self, folder: Path | None = None) -> None:
         folders = [path for result in RESULTS for path in sorted(result.glob("**/"))]
         visible = [path for path in folders if not any(part[0] == "." for part in path.parts)]
@@ -137,8 +156,14 @@ class Painter:
         self.log.append(f"# write {file}")
         file.write_text(file.name)
 
-    def choose_words(self, command: str) -> list[str]:
+    def list_words(self, command: str) -> list[str]:
         words = shlex.split(COMMANDS[command])
+        if command == "import" and self.is_zipped:
+            words[-1] = shutil.make_archive("drawn", "zip", "masks")
+        return words
+
+    def choose_words(self, command: str) -> list[str]:
+        words = self.list_words(command)
         if command == "import" and self.chance.random() < 0.3:
             self.stride = 3 - self.stride
             words += ["--stride", str(self.stride)] + ["--force"] * self.has_files
@@ -161,11 +186,13 @@ class Painter:
     def play(self, rounds: int, commands: tuple[str, ...] = tuple(COMMANDS)[:-1]) -> None:
         self.record()
         for command in commands:
-            self.log.append(shell.succeed(COMMANDS[command]).text)
+            self.log.append(shell.succeed(shlex.join(self.list_words(command))).text)
         for _ in range(rounds):
             edits = (self.record, self.correct, self.paint, self.delete, self.leave_file)
             for edit in self.chance.choices(edits, (1, 2, 3, 3, 4), k=self.chance.randint(2, 5)):
                 edit()
+            if "manifest" in commands and self.chance.random() < 0.5:
+                self.prune_manifest()
             for command in commands:
                 self.update(command)
 

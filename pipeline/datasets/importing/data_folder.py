@@ -18,7 +18,12 @@ from vsodpipe.datasets import array_files, given_flow
 from vsodpipe.datasets.importing import leftovers, mask_rules
 from vsodpipe.datasets.importing.import_record import list_videos_with_flow
 from vsodpipe.datasets.importing.import_types import ImportFrame
-from vsodpipe.datasets.importing.label_folders import MAP_INPUT, LabelFolders, is_file_or_link_to
+from vsodpipe.datasets.importing.label_folders import (
+    MAP_INPUT,
+    LabelFolders,
+    is_file_or_link_to,
+    link_label,
+)
 from vsodpipe.datasets.importing.mask_writer import import_masks
 from vsodpipe.datasets.naming import folders
 from vsodpipe.errors import UsageError
@@ -93,7 +98,6 @@ def index_images_by_name(frames: Sequence[ImportFrame]) -> dict[str, Path]:
 
 def import_maps(target: Path, frames: Sequence[ImportFrame], labels: LabelFolders) -> None:
     """Link the maps of `frames` into a folder of `target` for each kind. Other maps are kept."""
-    labels = labels.select_video(frames)
     files_of: dict[str, dict[str, Path]] = {}
     for frame in frames:
         for kind, file in frame.maps.items():
@@ -146,18 +150,18 @@ def _write_map(
         )
 
     record = derived.Record("vsodpipe import", {}, fingerprint_inputs())
-    with labels.build_folder(
-        folder, record, fingerprint_inputs, {}, is_whole, is_quiet=True
-    ) as draft:
+    with labels.build_folder(folder, record, fingerprint_inputs, is_whole, is_quiet=True) as draft:
         if draft is None:
             return
         for name, file in files.items():
             is_numpy = file.suffix.lower() == array_files.NUMPY_SUFFIX
-            if array is None or not (is_numpy or array_files.needs_scaling(array, file)):
+            if array is None:
                 link_or_copy(file, draft / name, relative=True)
-                continue
-            suffix, data = array_files.encode_array(array, array_files.read_array(array, file))
-            (draft / name).with_suffix(suffix).write_bytes(data)
+            elif is_numpy or array_files.needs_scaling(array, file):
+                suffix, data = array_files.encode_array(array, array_files.read_array(array, file))
+                (draft / name).with_suffix(suffix).write_bytes(data)
+            else:
+                link_label(file, draft / name)
 
 
 def _link_frames(folder: Path, files: Mapping[str, Path], labels: LabelFolders) -> None:

@@ -70,14 +70,6 @@ class FrameLabeller:
         """
         return self._attach_masks_and_maps(video, list(map(ImportFrame, files.values())), length)
 
-    def list_files(self, videos: Sequence[FoundVideo]) -> list[str]:
-        """Return all files of the masks and maps of `videos`, whether or not they are imported."""
-        file_sets = [files for folder in self._map_folders for files in folder.files.values()]
-        file_sets += [video.masks for video in videos if video.masks]
-        frame_files = (frame.files().items() for video in videos for frame in video.frames)
-        beside = [str(file) for files in frame_files for kind, file in files if kind != "img"]
-        return [*beside, *(file for files in file_sets for file in files.list_files())]
-
     def _attach_masks_and_maps(
         self, video: FoundVideo, frames: list[ImportFrame], all_frames: Sequence[str] | int
     ) -> list[ImportFrame]:

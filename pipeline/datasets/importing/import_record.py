@@ -160,6 +160,14 @@ def read_calls(folder: Path) -> list[ImportCall]:
     return [ImportCall()]
 
 
+def read_card_key(dataset: Path) -> str | None:
+    """Return the card with which a dataset was imported; None for `--own` or a damaged record."""
+    card: str | None = None
+    with suppress(DataError, AttributeError):
+        card = read_json(dataset / record_files.IMPORT, "").get("card")
+    return card
+
+
 def read_applied_reading(folder: Path) -> MaskReading:
     """Return the options with which the last import has converted the masks in `folder`."""
     calls = read_calls(folder) if is_imported(folder) else []

@@ -1,103 +1,52 @@
 """Replace the folders of an imported video that hold *labels*: masks, object IDs and maps.
 
 Users paint in these folders, and a converted label outlasts its source. So `LabelFolders` tells
-`io.replacement` which files the import wrote, and which of them it could not write again. The
-record of a folder has a fingerprint of the source files of each label.
+`io.replacement` which files the import wrote. The previous version of a mask or of object IDs is
+always kept, and that of a map if its source is gone. The record of a folder has a fingerprint of
+the source files of each label.
 """
 
 import os
-from collections import Counter
-from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
+import shutil
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, replace
 from functools import cached_property, partial
 from pathlib import Path
 
-from vsodpipe import record_files
+from vsodpipe import arrays, record_files
 from vsodpipe.datasets.importing import source_record
 from vsodpipe.datasets.importing.import_record import MASK_RULE
-from vsodpipe.datasets.importing.import_types import ImportFrame
+from vsodpipe.datasets.masks.objects import Objects
 from vsodpipe.datasets.naming import folders
 from vsodpipe.errors import DataError
 from vsodpipe.io import derived, replacement
-from vsodpipe.io.files import remove_atomically
-from vsodpipe.io.fingerprints import combine_digests, compute_digests
+from vsodpipe.io.files import link_or_copy, remove_atomically
+from vsodpipe.io.fingerprints import compute_fingerprints
 from vsodpipe.io.images import VIDEO_SUFFIXES
 from vsodpipe.io.inventory import KEY, FileInventory, index_files
+from vsodpipe.io.links import is_own_copy
 from vsodpipe.io.replacement import OldResult
 from vsodpipe.io.set_aside import FileKeeper, Reason
 from vsodpipe.runtime.progress import Reporter
 
 MAP_INPUT = "the map"
 """The key among the inputs of a record that marks the folder of a given map."""
-_PARTS = "parts"
-"""The key in `made` with the digests of the source files of each label that has several."""
+_MASK_FOLDERS = frozenset(arrays.TABLE[name].folder for name in ("gt", *Objects._fields))
 
 Sources = Mapping[str, Sequence[Path]]
 """The file name of each label -> the files that it is made from."""
 
 
 @dataclass(frozen=True)
-class LabelSources:
-    """The source files of a dataset's labels, which are read only if a label is dropped."""
-
-    dataset: Path
-    list_files: Callable[[], Iterable[Path | str]]
-    """Returns the source files of all labels of this command, including those that it skips."""
-
-    def has_source(self, record: derived.Record, name: str, has_frame: bool) -> bool:
-        """Return whether the files still exist from which the label `name` was made.
-
-        Files are recognised by content. Empty masks are all alike, so a content of several files
-        proves nothing for a label that has left its source while its frame stays.
-        """
-        with suppress(KeyError, TypeError):
-            return all(self._has_file(digest, has_frame) for digest in record.made[_PARTS][name])
-        fingerprint = record.inputs.get(name, "")
-        is_from_nothing = fingerprint == combine_digests({})  # as with --unlabelled empty
-        return is_from_nothing or self._has_file(self._by_fingerprint.get(fingerprint), has_frame)
-
-    def _has_file(self, digest: str | None, must_be_unique: bool) -> bool:
-        return digest in self._existing and not (must_be_unique and self._counts[digest] > 1)
-
-    @cached_property
-    def _recorded(self) -> dict[str, str]:
-        recorded = source_record.read_converted_files(self.dataset).items()
-        return {f: digest for f, digest in recorded if Path(f).suffix.lower() not in VIDEO_SUFFIXES}
-
-    @cached_property
-    def _digests(self) -> dict[str, str]:
-        named = {*map(os.path.realpath, self.list_files()), *self._recorded}
-        files = [file for file in named if os.access(file, os.R_OK)]
-        return dict(zip(files, compute_digests(files), strict=True))
-
-    @cached_property
-    def _existing(self) -> set[str]:
-        return set(self._digests.values())
-
-    @cached_property
-    def _counts(self) -> Counter[str | None]:
-        return Counter(digest for _, digest in self._digests.items() | self._recorded.items())
-
-    @cached_property
-    def _by_fingerprint(self) -> dict[str, str]:
-        return {combine_digests({"0": digest}): digest for digest in self._existing}
-
-
-@dataclass(frozen=True)
 class LabelFolders:
     """Writes and deletes the labels of one dataset during an import."""
 
+    dataset: Path
     keeper: FileKeeper
     force: bool
-    sources: LabelSources
     is_resumed: bool = False
     """Whether an import of the dataset was interrupted, perhaps in the middle of a video."""
-    frames: Collection[str] = ()
-    """The names of the frames that the video at hand is going to have."""
-
-    def select_video(self, frames: Sequence[ImportFrame]) -> "LabelFolders":
-        return replace(self, frames={frame.stem for frame in frames})
 
     @contextmanager
     def build_folder(
@@ -105,7 +54,6 @@ class LabelFolders:
         folder: Path,
         record: derived.Record,
         inputs: Callable[[], Mapping[str, str]],
-        sources: Sources,
         is_whole: Callable[[derived.Record], bool],
         *,
         is_quiet: bool = False,
@@ -124,24 +72,13 @@ class LabelFolders:
             describe_old=partial(self._describe_old, folder, record),
         ) as draft:
             yield draft
-            if draft is not None and any(len(files) > 1 for files in sources.values()):
-                digests = iter(compute_digests(f for files in sources.values() for f in files))
-                record.made[_PARTS] = {
-                    name: [next(digests) for _ in files] for name, files in sources.items()
-                }
 
-    def clear_folder(self, folder: Path, superseded: Collection[str] = ()) -> None:
-        """Delete what imports have written to a folder.
-
-        The files named in `superseded` come from masks that have been corrected.
-        """
+    def clear_folder(self, folder: Path) -> None:
+        """Delete what imports have written to a folder."""
         replacement.recover_folder(folder)
-        if not folder.is_dir():
-            return
-        old = self._describe_old(folder)
-        is_only_copy = old.is_only_copy
-        old = replace(old, is_only_copy=lambda name: name not in superseded and is_only_copy(name))
-        replacement.clear_folder(folder, record_files.CONVERTED_MASKS, old, self.keeper)
+        if folder.is_dir():
+            old = self._describe_old(folder)
+            replacement.clear_folder(folder, record_files.CONVERTED_MASKS, old, self.keeper)
 
     def drop_folder(self, folder: Path) -> None:
         """Delete a folder of labels, in which the user's files cannot stay either."""
@@ -165,7 +102,7 @@ class LabelFolders:
         self, folder: Path, new_record: derived.Record | None = None, draft: Path | None = None
     ) -> OldResult:
         """Return what is known of the files in `folder`, which `draft` is going to replace."""
-        old = describe_labels(folder)
+        old = replace(describe_labels(folder), has_masks=has_masks(folder))
         record = _read_record(folder)
         if record is None:
             return old
@@ -175,29 +112,44 @@ class LabelFolders:
             same_names = (name for name, _ in record.inputs.items() & new_record.inputs.items())
             written = FileInventory.take({name: draft / name for name in same_names})
             old = replace(old, inventory=FileInventory(old.inventory.marks | written.marks))
-        superseded = new_record.inputs if new_record else {}
 
         def is_only_copy(name: str) -> bool:
-            file = folder / name
-            # Nobody would look for the original of a link among unpacked or received files.
-            has_original = (
-                file.is_symlink() and record_files.SOURCES_FOLDER not in file.resolve().parts
-            )
-            if name in superseded or has_original:
-                return False
-            return not self.sources.has_source(record, name, file.stem in self.frames)
+            # A map's record has the name of its source, whose suffix may differ.
+            return fingerprint_by_stem.get(Path(name).stem) not in self._source_fingerprints
 
+        fingerprint_by_stem = {Path(name).stem: value for name, value in record.inputs.items()}
         return replace(old, is_only_copy=is_only_copy, keeps_edit=replacement.is_undamaged)
+
+    @cached_property
+    def _source_fingerprints(self) -> set[str]:
+        """Those of the existing files from which earlier imports have converted maps."""
+        recorded = source_record.read_converted_files(self.dataset)
+        files = (file for file in recorded if Path(file).suffix.lower() not in VIDEO_SUFFIXES)
+        return set(compute_fingerprints({"0": f} for f in files if os.access(f, os.R_OK)))
 
 
 @contextmanager
-def open_labels(
-    dataset: Path, force: bool, list_sources: Callable[[], Iterable[Path | str]], reporter: Reporter
-) -> Iterator[LabelFolders]:
+def open_labels(dataset: Path, force: bool, reporter: Reporter) -> Iterator[LabelFolders]:
     """Yield the `LabelFolders` of an import, and afterwards tell the user what was set aside."""
     is_resumed = (dataset / record_files.UNFINISHED_IMPORT).exists()
     with FileKeeper(dataset, reporter) as keeper:
-        yield LabelFolders(keeper, force, LabelSources(dataset, list_sources), is_resumed)
+        yield LabelFolders(dataset, keeper, force, is_resumed)
+
+
+def has_masks(folder: Path) -> bool:
+    """Return whether a folder of labels holds masks, object IDs or void pixels."""
+    return folder.name in _MASK_FOLDERS
+
+
+def link_label(source: Path, target: Path) -> None:
+    """Link `target` to a file of the user, but copy one that was unpacked or received.
+
+    An editor that saved through a link would change a file that no later import looks at.
+    """
+    if is_own_copy(source):
+        shutil.copyfile(source, target)
+    else:
+        link_or_copy(source, target, relative=True)
 
 
 def describe_labels(folder: Path) -> OldResult:

@@ -12,7 +12,7 @@ from pathlib import Path
 from vsodpipe import record_files
 from vsodpipe.datasets import keeping
 from vsodpipe.datasets.importing import source_record
-from vsodpipe.datasets.importing.label_folders import LabelFolders, describe_labels
+from vsodpipe.datasets.importing.label_folders import LabelFolders, describe_labels, has_masks
 from vsodpipe.datasets.naming import folders
 from vsodpipe.errors import DataError, counted
 from vsodpipe.io import derived, replacement
@@ -119,6 +119,17 @@ def list_overwritten_videos(dataset: Path, sources: Mapping[str, Sequence[Path]]
     return {name for (name, file), digest in pairs if samples[file] != digest}
 
 
+def are_frames_renumbered(folder: Path, new_files: Mapping[str, Path]) -> bool:
+    """Return whether an image in `folder` is one of the `new_files` under another stem."""
+    old_files = {file.stem: file for file in folders.list_images(folder) if file.exists()}
+    if not old_files:
+        return False
+    new_digests = dict(zip(new_files, compute_digests(new_files.values()), strict=True))
+    contents = set(new_digests.values())
+    pairs = zip(old_files, compute_digests(old_files.values()), strict=True)
+    return any(digest in contents and digest != new_digests.get(stem) for stem, digest in pairs)
+
+
 def drop_painted_labels(target: Path, keeper: FileKeeper) -> None:
     """Set aside the masks and maps that the user has painted for frames that are being replaced."""
     frames = _list_frame_names(target)
@@ -127,7 +138,7 @@ def drop_painted_labels(target: Path, keeper: FileKeeper) -> None:
         old = describe_labels(folder)
         files = {name: file for name, file in files.items() if not old.is_doubtful(name)}
         painted = [*replacement.sort_out_files(files, {}, old, keeper).values()]
-        keeper.set_aside(painted, Reason.OLD_FRAME)
+        replace(old, has_masks=has_masks(folder)).set_aside(painted, Reason.OLD_FRAME, keeper)
         for file in painted:
             remove_atomically(file)
 
@@ -138,7 +149,7 @@ def delete_video(target: Path, keeper: FileKeeper) -> None:
         if path.is_dir() and not path.is_symlink():
             release_folder(path, keeper, is_given_up=True)
         elif path.is_file() and not path.is_symlink():
-            keeper.set_aside([path], Reason.EDITED)
+            keeper.set_aside([path], Reason.WITHOUT_FRAME)
     remove_atomically(target)
 
 
@@ -156,7 +167,8 @@ def release_folder(folder: Path, keeper: FileKeeper, *, is_given_up: bool = Fals
         old = describe_labels(folder)
     if is_given_up:
         files = {name: file for name, file in files.items() if not old.is_doubtful(name)}
-    replacement.release_files(files, old, keeper)
+    reason = Reason.WITHOUT_FRAME if is_given_up else Reason.EDITED
+    replacement.release_files(files, old, keeper, reason)
 
 
 def describe_frames(folder: Path) -> OldResult:

@@ -7,21 +7,19 @@ changed files and broken links, follows renamed folders, and repeats the recorde
 
 import os
 from collections.abc import Collection, Mapping, Sequence
-from contextlib import suppress
 from dataclasses import replace
 from functools import partial
 from itertools import chain
 from pathlib import Path
 from typing import NamedTuple
 
-from vsodpipe import record_files
 from vsodpipe.datasets import catalogue
 from vsodpipe.datasets.discovery import patterns
 from vsodpipe.datasets.importing import import_record, source_record
 from vsodpipe.datasets.importing.import_record import ImportCall
 from vsodpipe.datasets.naming import folders
-from vsodpipe.errors import DataError, few, shell
-from vsodpipe.io.files import read_json, shorten_location
+from vsodpipe.errors import few, shell
+from vsodpipe.io.files import shorten_location
 from vsodpipe.io.fingerprints import compute_digests
 from vsodpipe.runtime.time_limit import NO_LIMIT, TimeLimit
 
@@ -51,16 +49,15 @@ def plan_repair(folder: Path, limit: TimeLimit = NO_LIMIT) -> Repair | None:
     calls = [call for call in import_record.read_calls(folder) if call.sources]
     paths = [*changed_paths, *broken_links.values()]
     calls = [call for call in calls if _reads_any(call, paths)] or calls
-    new_paths = _find_renamed(
-        folder, [path for path in missing_folders if _contains_source(path, calls)]
-    )
+    renamed_folders = _find_renamed(folder, missing_folders)
+    new_paths = {old: new for old, new in renamed_folders.items() if _contains_source(old, calls)}
     lost_videos = sorted(
         link.parent.name
         for link, file in broken_links.items()
-        if link.name == "RGB" and not _can_reimport(link.parent.name, file, new_paths)
+        if link.name == "RGB" and not _can_reimport(link.parent.name, file, renamed_folders)
     )
 
-    card = _read_card_key(folder)
+    card = import_record.read_card_key(folder)
     dataset_args = [card] if card else ["--own", folder.name]
     import_words = ("vsodpipe", "import", *dataset_args)
     data_option = catalogue.data_option(folder.parent)
@@ -69,7 +66,7 @@ def plan_repair(folder: Path, limit: TimeLimit = NO_LIMIT) -> Repair | None:
         for arguments in _update_arguments(calls, new_paths, is_benchmark=bool(card))
     ]
 
-    has_new_videos = bool(commands and (changed_paths or new_paths))
+    has_new_videos = bool(commands and (changed_paths or renamed_folders))
     is_all_lost = len(lost_videos) == len(list(folder.glob("*/RGB"))) and not has_new_videos
     # --remove works neither on a benchmark nor on all videos of a dataset.
     cannot_remove = lost_videos and (card or is_all_lost)
@@ -82,14 +79,6 @@ def plan_repair(folder: Path, limit: TimeLimit = NO_LIMIT) -> Repair | None:
             commands.append(shell(*import_words, *data_option))
         commands[0] += f" {removal}"
     return Repair(reason, commands, lost_videos)
-
-
-def _read_card_key(dataset: Path) -> str | None:
-    """Return the card with which a dataset was imported; None for `--own` or a damaged record."""
-    card: str | None = None
-    with suppress(DataError, AttributeError):
-        card = read_json(dataset / record_files.IMPORT, "").get("card")
-    return card
 
 
 def _update_arguments(
@@ -181,7 +170,7 @@ def _follow_renaming(new_paths: Mapping[Path, Path], path: str) -> str:
 
 
 def _can_reimport(video: str, frame: Path, new_paths: Mapping[Path, Path]) -> bool:
-    """Return whether a new import would find a video again, under the same name.
+    """Return whether a new import would find a video again.
 
     Args:
         video: The name of the video in the dataset.
@@ -191,7 +180,7 @@ def _can_reimport(video: str, frame: Path, new_paths: Mapping[Path, Path]) -> bo
     new_frame = Path(_follow_renaming(new_paths, str(frame)))
     if new_frame == frame:  # its frames may only have other numbers
         return video in frame.parent.parts[-2:] and bool(folders.list_images(frame.parent))
-    return new_frame.exists() and new_frame.parts.count(video) == frame.parts.count(video)
+    return new_frame.exists()
 
 
 def _drop_missing_paths(call: ImportCall) -> ImportCall:

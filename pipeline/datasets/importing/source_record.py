@@ -137,14 +137,16 @@ def record_source_files(
     """
     link_targets = _list_link_targets(dataset)
     converted_files = []
-    samples: dict[Path, Path] = {}
+    linked_files: dict[Path, list[Path]] = {}
     for file in files:
         if os.path.realpath(file) in link_targets:
-            samples.setdefault(file.parent, file)
+            linked_files.setdefault(file.parent, []).append(file)
         elif file.is_file():
             converted_files.append(file)
     new_entries = {folder: _FolderState(names=digest) for folder, digest in name_hashes.items()}
-    for file, digest in zip(samples.values(), compute_digests([*samples.values()]), strict=True):
+    # The first frames of many videos are black, so the middle one tells more.
+    samples = [linked[len(linked) // 2] for linked in linked_files.values()]
+    for file, digest in zip(samples, compute_digests(samples), strict=True):
         new_entries.setdefault(file.parent, _FolderState()).sample = file.name, digest
     for file in converted_files:
         if file.suffix.lower() in images.VIDEO_SUFFIXES:

@@ -12,7 +12,7 @@ import io
 import re
 import warnings
 from collections.abc import Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Any, TypeVar
 
@@ -62,6 +62,42 @@ _TRANSPOSES = {
 """EXIF orientation -> transposition that makes the image upright."""
 _AXIS_SWAPS = tuple(_TRANSPOSES[orientation] for orientation in (5, 6, 7, 8))
 """Those that exchange height and width."""
+
+
+def is_image_file(path: Path) -> bool:
+    """Return whether a file is named like an image, or is a GIF with a single frame."""
+    suffix = path.suffix.lower()
+    return suffix in IMAGE_SUFFIXES or (suffix == ".gif" and is_still_gif(path))
+
+
+def is_video_file(path: Path) -> bool:
+    """Return whether a file is named like a video, and is no GIF with a single frame."""
+    return path.suffix.lower() in VIDEO_SUFFIXES and not is_image_file(path)
+
+
+def is_still_gif(path: Path) -> bool:
+    """Return whether a GIF file has a single frame. One that is damaged follows its neighbours."""
+    if (is_animated := _read_animation(path)) is not None:
+        return not is_animated
+    if not path.exists():
+        return path.is_symlink()  # a frame of a dataset, whose reader reports the broken link
+    answers = map(_read_animation, path.parent.glob(f"*{path.suffix}"))
+    return next((answer for answer in answers if answer is not None), True) is False
+
+
+def _read_animation(path: Path) -> bool | None:
+    """Return whether an image file has several frames; None if it cannot be read."""
+    with suppress(OSError):
+        status = path.stat()
+        return _read_animation_once(status.st_ino, status.st_mtime_ns, status.st_size, str(path))
+    return None
+
+
+@functools.lru_cache(maxsize=2**16)
+def _read_animation_once(_inode: int, _mtime_ns: int, _size: int, path: str) -> bool | None:
+    with suppress(DataError), stored(path, Path(path)) as image:
+        return bool(getattr(image, "is_animated", False))
+    return None
 
 
 def natural_key(text: str) -> list[tuple[int, str]]:

@@ -34,7 +34,7 @@ from vsodpipe.io.files import summarise_error
 from vsodpipe.io.image_arrays import Image
 from vsodpipe.io.images.bit_depth import LevelRange
 from vsodpipe.io.remote.seekable_file import RemoteFile
-from vsodpipe.io.video import stacks
+from vsodpipe.io.video import signatures, stacks
 from vsodpipe.io.video.video_colour import RgbConverter, read_deep_grey
 
 Warn = Callable[[str], None]
@@ -259,11 +259,44 @@ def open_stream(path: Location) -> Iterator[tuple[InputContainer, VideoStream]]:
         try:
             container = stack.enter_context(open_container(source))
         except (av.FFmpegError, ValueError) as error:
+            signatures.check_signature(str(path), _read_head(path))
             raise DataError(
                 f"{path}: not a video that FFmpeg can read, or an incomplete one "
                 f"({summarise_error(error)}). Download it again, or convert it to H.264 mp4."
             ) from error
+        if not signatures.has_own_signature(container.format.name):
+            signatures.check_signature(str(path), _read_head(path), container.format.name)
         yield container, shown(str(path), container)
+
+
+def _read_head(path: Location) -> bytes:
+    """Return the bytes with the signature of a file; none if it cannot be read."""
+    with (
+        suppress(OSError),
+        path.open() if isinstance(path, RemoteFile) else open(path, "rb") as file,
+    ):
+        return file.read(signatures.HEAD_BYTES)
+    return b""
+
+
+def read_times_from_packets(path: Location) -> list[float]:
+    """Return the times of H.264 or HEVC frames in a file that stores only times of decoding.
+
+    A frame is shown when the decoder returns it, so the frames that it still holds at the end are
+    missing. The list is empty for other files.
+    """
+    if is_stack(path):
+        return []
+    times = []
+    with open_stream(path) as (container, stream), suppress(av.FFmpegError):
+        context = stream.codec_context
+        if container.format.name not in ("avi", "asf") or context.name not in ("h264", "hevc"):
+            return []
+        context.thread_count = 1  # threads would hold further frames
+        for packet in (p for p in container.demux(stream) if p.size and p.dts is not None):
+            if times or packet.decode():
+                times.append(float(packet.dts * packet.time_base))
+    return times
 
 
 def open_container(source: str | BinaryIO) -> InputContainer:

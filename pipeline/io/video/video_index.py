@@ -115,11 +115,26 @@ def index_frames(
         times.append(np.nan if frame.time is None else frame.time)
     # the checksum cannot tell equal frames apart, so the timestamp has to
     points = [point for point in points if pts_counts[point.pts] == 1]
-    return VideoIndex(size, order_times(times), changes, points)
+    return VideoIndex(size, read_frame_times(times, location), changes, points)
+
+
+def read_frame_times(stamps: Sequence[float], location: Location) -> list[float]:
+    """Return the times at which frames are shown, given the timestamps that a decoder has set."""
+    times = order_times(stamps)
+    steps = np.diff(times)
+    if not len(steps) or not steps.max() > 1.5 * np.median(steps):
+        return times
+    # FFmpeg assumes that an AVI shows each frame one packet late, which misplaces a gap.
+    shown = video.read_times_from_packets(location)
+    missing = len(times) - len(shown)
+    if not shown or not 0 <= missing <= MAX_REORDER:
+        return times
+    shown += (shown[-1] + np.median(steps) * np.arange(1, missing + 1)).tolist()
+    return [time - shown[0] + times[0] for time in shown]
 
 
 def order_times(stamps: Sequence[float]) -> list[float]:
-    """Return the times at which frames are shown, given the timestamps that a decoder has set.
+    """Return the timestamps of a decoder in ascending order.
 
     The frames come in the order in which they are shown. But AVI and ASF only store when they are
     decoded, so B-frames have the timestamps of their neighbours. In recordings that were joined,

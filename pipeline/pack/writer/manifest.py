@@ -5,16 +5,19 @@ Such a store has no image files to list. So the root of its manifest is the stor
 """
 
 import json
+from collections.abc import Iterator
 from itertools import chain, count
 from pathlib import Path
 from typing import Any
 
 from vsodpipe.datasets.hints import manifest_commands
 from vsodpipe.datasets.masks.mask_decoding import WHITE_ON_BLACK
-from vsodpipe.io.files import lock_path, replace_atomically
+from vsodpipe.io.files import lock_path
 from vsodpipe.manifest import inheritance
-from vsodpipe.manifest.saving import make_root_relative
+from vsodpipe.manifest.saving import make_root_relative, replace_version
+from vsodpipe.manifest.versions import ManifestKeeper
 from vsodpipe.resolve import stores
+from vsodpipe.runtime.progress import Reporter
 from vsodpipe.store.reader import Store
 
 FOLDER = manifest_commands.MANIFESTS
@@ -22,7 +25,7 @@ MAX_FRAMES = 2_000_000
 """Frames up to which a manifest is written; a larger one would take gigabytes to read."""
 
 
-def write_manifest(url: str) -> Path:
+def write_manifest(url: str, reporter: Reporter | None = None) -> Path:
     """Write the manifest of the store at `url`, one video at a time, and return its path.
 
     The path is `manifests/NAME.json`. If that file describes other data, it is `NAME.zarr.json`,
@@ -33,14 +36,14 @@ def write_manifest(url: str) -> Path:
     root = url if "://" in url else make_root_relative(Path(url), FOLDER)
     head = {"version": 1, "name": name, "root": root, "store": store.fingerprint}
     # Simultaneous jobs may pack stores of the same name.
-    with lock_path(FOLDER / f"{name}.json"):
+    with lock_path(FOLDER / f"{name}.json"), ManifestKeeper(FOLDER, reporter) as keeper:
         file = _choose_file(name, root)
         if _read_head(file) != head:
-            _write_file(file, head, store)
+            replace_version(file, (text.encode() for text in _format_manifest(head, store)), keeper)
     return file
 
 
-def _write_file(file: Path, head: dict[str, Any], store: Store) -> None:
+def _format_manifest(head: dict[str, Any], store: Store) -> Iterator[str]:
     split = {
         "dataset": store.dataset,
         "split": store.attributes["split"],
@@ -52,14 +55,10 @@ def _write_file(file: Path, head: dict[str, Any], store: Store) -> None:
     # Both JSON objects stay open, so that the videos can be appended one by one.
     open_head = json.dumps(head).removesuffix("}")
     open_split = _dump_without_none(split).removesuffix("}")
-    with (
-        replace_atomically(file) as partial_file,
-        open(partial_file, "w", encoding="utf-8", newline="") as stream,
-    ):
-        stream.write(f'{open_head},\n"datasets": [{open_split}, "videos": [\n')
-        for number, video in enumerate(stores.describe_videos(store)):
-            stream.write((",\n" if number else "") + video.model_dump_json(exclude_none=True))
-        stream.write("\n]}]}\n")
+    yield f'{open_head},\n"datasets": [{open_split}, "videos": [\n'
+    for number, video in enumerate(stores.describe_videos(store)):
+        yield (",\n" if number else "") + video.model_dump_json(exclude_none=True)
+    yield "\n]}]}\n"
 
 
 def _choose_file(name: str, root: str) -> Path:

@@ -547,11 +547,14 @@ def test_moved_frames(tmp_path: Path) -> None:
     link = tmp_path / "data/mine/dog/RGB/00000.jpg"
     with pytest.raises(DataError, match=f"{link}: links to .*, which is gone. Import the data"):
         images.read_image(link)
+    assert own(tmp_path / "data", tmp_path / "moved").frames == 2
+    write_video(tmp_path / "other/dog", 2, 2)
+    (tmp_path / "moved").rename(tmp_path / "away")
     with pytest.raises(
-        UsageError, match="its frames were in .*/in/dog/RGB, which is gone.*--force"
+        UsageError, match="its frames were in .*/moved/dog/RGB, which is gone.*--force"
     ):
-        own(tmp_path / "data", tmp_path / "moved")
-    assert own(tmp_path / "data", tmp_path / "moved", force=True).frames == 2
+        own(tmp_path / "data", tmp_path / "other")
+    assert own(tmp_path / "data", tmp_path / "other", force=True).frames == 2
     assert images.read_image(link).any()
 
 

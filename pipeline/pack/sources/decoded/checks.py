@@ -15,7 +15,7 @@ from collections.abc import Iterator, Mapping, Sequence
 import numpy as np
 
 from vsodpipe.arrays import get_file_array
-from vsodpipe.datasets.discovery import locations, matching
+from vsodpipe.datasets.discovery import locations, matching, recognition
 from vsodpipe.datasets.discovery.found import FoundVideo
 from vsodpipe.datasets.left_out import ArrayCount
 from vsodpipe.datasets.masks import mask_survey, objects
@@ -137,10 +137,7 @@ def check_reused_names(
             continue
         owner = by_content.get(old.frames.content)
         if owner is not None and owner.labels.content != old.labels.content:
-            raise DataError(
-                f"{video.url}: would get the masks of the video that had this name, and is now "
-                f"{owner.url}. Rename the masks as you have renamed the videos."
-            )
+            raise recognition.refuse_masks_of_namesake(video.url, owner.url)
         changed.append(video.name)
     if changed:
         reporter.warn(
@@ -181,9 +178,7 @@ def report_changes(
         old = stored_by_name.get(video.name)
         if old and old.url != video.url and old.frames.content == video.frames.content:
             moved.append(video.name)
-    if moved:
-        count = counted(len(moved), "video")
-        reporter.say(f"note: {count} moved or renamed, and not stored again: {few(moved)}")
+    recognition.note_moved_videos(moved, reporter)
     names_by_distortion: dict[str, list[str]] = {}
     for video in videos:
         if video.frames.distortion and video.name not in stored_by_name:

@@ -12,12 +12,13 @@ from typing import NamedTuple
 
 from vsodpipe.datasets.discovery import locations
 from vsodpipe.datasets.discovery.found import FoundVideo
+from vsodpipe.datasets.discovery.recognition import clean_name
 from vsodpipe.datasets.segment_recordings import Match, RecordingFinder
 from vsodpipe.datasets.segments import Segment, SegmentRow, is_for_one_recording
 from vsodpipe.errors import DataError, counted, few, shell, similar
 from vsodpipe.io.files import shorten_location
 from vsodpipe.pack.source import BadVideo
-from vsodpipe.pack.sources.decoded.naming import clean_name, name_recordings
+from vsodpipe.pack.sources.decoded.naming import name_recordings
 from vsodpipe.provenance.records.removed_videos import RemovedVideo
 from vsodpipe.provenance.records.scanned import ScannedVideo
 from vsodpipe.provenance.records.segment_tables import SegmentTable

@@ -18,9 +18,9 @@ import numpy as np
 from numpy.typing import NDArray
 
 from vsodpipe.arrays import get_array
+from vsodpipe.datasets.discovery.recognition import clean_name
 from vsodpipe.errors import DataError, UsageError
 from vsodpipe.io.text import make_name_key
-from vsodpipe.pack.sources.decoded.naming import clean_name
 from vsodpipe.pack.sources.memory.chunks import ChunkFile
 from vsodpipe.pack.sources.memory.columns import (
     Column,

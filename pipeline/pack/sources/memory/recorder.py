@@ -18,6 +18,7 @@ from rich import filesize
 
 from vsodpipe.arrays import sort_names
 from vsodpipe.datasets import given_flow, keeping
+from vsodpipe.datasets.discovery.recognition import clean_name
 from vsodpipe.datasets.removal import Removal
 from vsodpipe.errors import DataError, VsodpipeError, counted, few
 from vsodpipe.flows.timing import advice
@@ -25,7 +26,6 @@ from vsodpipe.io.files import get_partial_path, remove, shorten_location
 from vsodpipe.pack.maintenance import damage
 from vsodpipe.pack.options import PackOptions
 from vsodpipe.pack.source import BadVideo
-from vsodpipe.pack.sources.decoded.naming import clean_name
 from vsodpipe.pack.sources.memory import iterators, scan
 from vsodpipe.pack.sources.memory.chunks import ChunkFile, VideoChunks
 from vsodpipe.pack.sources.memory.columns import Column, is_read_once

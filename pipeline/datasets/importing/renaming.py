@@ -1,0 +1,211 @@
+"""Follow the videos of an imported dataset whose sources were moved or renamed.
+
+`recognise_videos` gives such a video the name that it has in the dataset, where its masks and flow
+stay. The rule is that of `pack`, in `discovery.recognition`.
+"""
+
+import os
+from collections import Counter
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
+from dataclasses import replace
+from pathlib import Path
+from typing import NamedTuple
+
+from vsodpipe import record_files
+from vsodpipe.datasets.discovery import recognition
+from vsodpipe.datasets.discovery.found import FoundVideo
+from vsodpipe.datasets.discovery.recognition import Identity
+from vsodpipe.datasets.importing import import_record, source_record, update
+from vsodpipe.datasets.importing.video_content import list_source_files
+from vsodpipe.datasets.naming import folders
+from vsodpipe.datasets.removal import Removal
+from vsodpipe.errors import DataError, counted
+from vsodpipe.io import derived
+from vsodpipe.io.files import write_bytes
+from vsodpipe.io.fingerprints import compute_digests, compute_fingerprints
+from vsodpipe.io.text import make_name_key
+from vsodpipe.runtime.progress import Reporter
+
+
+class Recognition(NamedTuple):
+    """The videos of an import, compared with those that its dataset has."""
+
+    names: Mapping[str, str]
+    """The URL of each video -> its name in the dataset."""
+    old_paths: Mapping[str, str]
+    """The name of each video whose source has moved -> where that source was."""
+
+    def rename(self, videos: Sequence[FoundVideo]) -> list[FoundVideo]:
+        return [replace(video, name=self.names[video.url]) for video in videos]
+
+
+def recognise_videos(
+    dataset: Path, videos: Sequence[FoundVideo], removed_patterns: Sequence[str]
+) -> Recognition:
+    """Return the names of `videos` in a dataset, which is about to lose `removed_patterns`."""
+    removal = Removal(removed_patterns)
+    known = [
+        v for v in _identify_imported(dataset) if not removal.is_removed(make_name_key(v.name))
+    ]
+    video_by_path = _index_by_path(videos) if known else {}
+    content_by_path = _read_contents(dataset, known, video_by_path)
+    listed = [Identity(v.name, path, content_by_path[path]) for path, v in video_by_path.items()]
+    path_by_name = recognition.match_videos(known, listed)
+    old_paths = {}
+    for old in known:
+        path = path_by_name.get(old.name, old.url)
+        if old.url and path != old.url:
+            is_copy = old.url not in video_by_path and _is_in_place(dataset, old)
+            if is_copy or not _has_frames_of(dataset / old.name, video_by_path[path]):
+                del path_by_name[old.name]
+            else:
+                old_paths[old.name] = old.url
+    names = {video_by_path[path].url: name for name, path in path_by_name.items()}
+    new_videos = [video for video in videos if video.url not in names]
+    used_names = {*(video.name for video in (*known, *new_videos)), *update.list_videos(dataset)}
+    for video in new_videos:
+        names[video.url] = video.name
+        if video.name in path_by_name:
+            names[video.url] = recognition.choose_name(video.name, str(video.path), used_names)
+            used_names.add(names[video.url])
+    return Recognition(names, old_paths)
+
+
+def _index_by_path(videos: Sequence[FoundVideo]) -> dict[str, FoundVideo]:
+    """Return the videos that have a file or a folder to themselves, by its real path."""
+    paths = list(map(_locate_source, videos))
+    counts = Counter(paths)
+    pairs = zip(paths, videos, strict=True)
+    return {path: video for path, video in pairs if counts[path] == 1 and not video.shares_folder}
+
+
+def _locate_source(video: FoundVideo) -> str:
+    if video.frames:
+        return os.path.dirname(os.path.realpath(video.frames[0].img))
+    return _resolve_folder(video.path)
+
+
+def _resolve_folder(file: Path) -> str:
+    return os.path.join(os.path.realpath(file.parent), file.name)
+
+
+def _identify_imported(dataset: Path) -> list[Identity]:
+    """Return the videos of a dataset. Those that it has removed have no path.
+
+    The content of linked frames is gone with their folder, so one recorded image stands for them.
+    """
+    if not import_record.is_imported(dataset):
+        return []
+    samples = {str(f.parent): digest for f, digest in source_record.read_samples(dataset).items()}
+    names = update.list_videos(dataset)
+    videos = []
+    for name in names:
+        folder = dataset / name / "RGB"
+        if record := derived.read_record(folder / record_files.DECODED_FRAMES):
+            for file, digest in record.inputs.items():
+                videos.append(Identity(name, _resolve_folder(Path(file)), digest))
+        elif link := next(filter(Path.is_symlink, folder.iterdir()), None):
+            path = os.path.dirname(os.path.realpath(link))
+            videos.append(Identity(name, path, samples.get(path, path)))
+    counts = Counter(video.url for video in videos)
+    removed = import_record.read_removed_contents(dataset)
+    return [
+        *(video for video in videos if counts[video.url] == 1),
+        *(Identity(name, "", removed[name].source) for name in sorted(removed.keys() - {*names})),
+    ]
+
+
+def _read_contents(
+    dataset: Path, known: Sequence[Identity], video_by_path: Mapping[str, FoundVideo]
+) -> dict[str, str]:
+    """Return for each path the `known` content that is there now; if there is none, that path."""
+    files = _locate_probes(dataset, [video.url for video in known if video.url in video_by_path])
+    digest_by_path = dict(zip(files, compute_digests(files.values()), strict=True))
+    contents = {v.url: v.content for v in known if digest_by_path.get(v.url) == v.content}
+    sought = {video.content for video in known if video.url not in contents}
+    for path in video_by_path.keys() - contents.keys():
+        contents[path] = path
+        with suppress(DataError):  # the import reports it
+            digests = compute_digests(list_source_files(video_by_path[path])) if sought else []
+            contents[path] = next((digest for digest in digests if digest in sought), path)
+    return contents
+
+
+def _locate_probes(dataset: Path, paths: Sequence[str]) -> dict[str, str]:
+    """Return for each source the existing file whose digest is recorded: itself, or one image."""
+    samples = {str(file.parent): str(file) for file in source_record.read_samples(dataset)}
+    files = {path: samples.get(path, path) for path in paths}
+    return {path: f for path, f in files.items() if os.path.isfile(f) and os.access(f, os.R_OK)}
+
+
+def _is_in_place(dataset: Path, video: Identity) -> bool:
+    """Return whether the source of an imported video still has its content."""
+    return compute_digests(_locate_probes(dataset, [video.url]).values()) == [video.content]
+
+
+def _has_frames_of(video_dir: Path, source: FoundVideo) -> bool:
+    """Return whether a `source` has all that is known of the frames of an imported video.
+
+    One image does not tell this, since many videos begin with a black frame.
+    """
+    if not source.frames:
+        return True
+    names = {file.stem for file in folders.list_images(video_dir / "RGB")}
+    flow = derived.read_record(video_dir / "FLOW" / record_files.FLOW)
+    digests = set(flow.inputs.values()) if flow and flow.inputs.keys() == names else set()
+    has_names = names <= {frame.name for frame in source.frames}
+    return has_names and digests <= set(compute_digests(list_source_files(source)))
+
+
+def follow_moves(
+    dataset: Path, videos: Sequence[FoundVideo], old_paths: Mapping[str, str], reporter: Reporter
+) -> None:
+    """Record the new paths of moved videos, and take labels from them that are another's now.
+
+    Raises DataError if a video has taken the name of another one, whose masks were not renamed.
+    """
+    moved = [video for video in videos if video.name in old_paths]
+    video_by_path = _index_by_path(videos) if moved else {}
+    namesakes = [(v, video_by_path.get(old_paths[v.name])) for v in moved]
+    for video, namesake in namesakes:
+        gt_dir = dataset / video.name / "GT"
+        if namesake and _has_masks_of(gt_dir, namesake) and not _has_masks_of(gt_dir, video):
+            raise recognition.refuse_masks_of_namesake(str(namesake.path), str(video.path))
+    for video, namesake in namesakes:
+        if namesake:
+            _unlink_overwritten_labels(dataset / video.name, video, reporter)
+        file = dataset / video.name / "RGB" / record_files.DECODED_FRAMES
+        if record := derived.read_record(file):
+            inputs = {str(video.path): digest for digest in record.inputs.values()}
+            write_bytes(file, replace(record, inputs=inputs).dump())
+    renamed = [v.name for v in moved if Path(old_paths[v.name]).name != v.path.name]
+    recognition.note_moved_videos(renamed, reporter)
+
+
+def _has_masks_of(gt_dir: Path, video: FoundVideo) -> bool:
+    """Return whether the source of `video` has the masks that were imported into `gt_dir`."""
+    record = derived.read_record(gt_dir / record_files.CONVERTED_MASKS)
+    if record is None:
+        return False
+    files = video.masks.list_files() if video.masks else [f.gt for f in video.frames if f.gt]
+    imported = {value for name, value in record.inputs.items() if name != import_record.MASK_RULE}
+    return imported <= set(compute_fingerprints({"0": file} for file in files))
+
+
+def _unlink_overwritten_labels(video_dir: Path, video: FoundVideo, reporter: Reporter) -> None:
+    """Delete the links to masks and maps that were overwritten with those of another video."""
+    links = []
+    for record_file in video_dir.glob(f"*/{record_files.CONVERTED_MASKS}"):
+        record = derived.read_record(record_file)
+        for file in filter(Path.is_symlink, folders.list_images(record_file.parent)):
+            expected = record and record.inputs.get(file.name)
+            if file.exists() and compute_fingerprints([{"0": file}]) != [expected]:
+                links.append(file)
+    for link in links:
+        link.unlink()
+    if links and not (video.masks or video.has_masks):
+        reporter.warn(
+            f"{video_dir}: loses {counted(len(links), 'mask')} or maps that it only linked to, as "
+            f"another video has taken their name. Give {video.path.name} its own, and import again."
+        )

@@ -1,0 +1,266 @@
+"""An update keeps the previous version of each mask and manifest, and says what it undoes."""
+
+import json
+import re
+import shutil
+import subprocess
+from pathlib import Path
+
+import cv2
+import numpy as np
+import pytest
+from sequences.shell import TRAIN, refuse, succeed
+
+import vsodpipe as vp
+from helpers.videos import SIZE, render_shot, write_file
+from vsodpipe.store.reader import Store
+
+IMPORT = "import --own lab_train clips --masks masks"
+FLOW = "flow lab_train --engine dis"
+DATASET = Path("datasets/lab_train")
+
+
+@pytest.fixture(autouse=True)
+def enter_empty_folder(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.delenv("VSODPIPE_DATA", raising=False)
+
+
+def save(file, image):
+    Path(file).parent.mkdir(parents=True, exist_ok=True)
+    cv2.imwrite(str(file), image)
+
+
+def draw(number, value=255):
+    mask = np.zeros(SIZE, np.uint8)
+    mask[12:30, 8 : 16 + 2 * number] = value
+    return mask
+
+
+def record(name, seed, length=4, *, as_images=False, value=255, with_masks=True):
+    frames = render_shot(seed, length)
+    for number, frame in enumerate(frames):
+        if as_images:
+            save(f"clips/{name}/{number:05d}.jpg", frame)
+        if with_masks:
+            save(f"masks/{name}/{number:05d}.png", draw(5 * seed + number, value))
+    if not as_images:
+        write_file(f"clips/{name}.mp4", frames, rate=10)
+
+
+def read_folder(folder):
+    files = (file for file in Path(folder).rglob("[!.]*") if file.is_file())
+    return {f.relative_to(folder).as_posix(): f.read_bytes() for f in files if "~" not in f.name}
+
+
+def restore(text):
+    (command,) = re.findall("restores? them: (.*)", text)
+    subprocess.run(command, shell=True, check=True)
+
+
+def test_one_folder_and_one_line_hold_the_masks_of_an_update():
+    record("a", 0, value=1), record("b", 1, value=1)
+    succeed(IMPORT)
+    save(DATASET / "b/GT/00002.png", draw(20))
+    before = read_folder(DATASET)
+    save("masks/a/00001.png", draw(21, 1))
+    save("masks/b/00002.png", draw(22, 1))
+    Path("masks/b/00003.png").unlink()
+    text = succeed(IMPORT).text
+    assert "changes 2 masks (a/GT/00001.png, b/GT/00002.png) and drops 1 mask (b/GT/00003" in text
+    (aside,) = Path("datasets/.set-aside").iterdir()
+    kept = read_folder(aside)
+    assert len(kept) == 6 and kept.items() <= before.items()
+    assert re.search(r"set-aside: 1 earlier version, [0-9.]+ (bytes|kB)", _trace())
+    restore(text)
+    assert read_folder(DATASET) == before
+    succeed(IMPORT), succeed(f"{IMPORT} --force")
+    record("c", 2, value=1)
+    succeed(IMPORT), succeed("import --own lab_train --remove c")
+    assert [*Path("datasets/.set-aside").iterdir()] == [aside]
+
+
+def _trace():
+    return "\n".join(f"{s['place']}: {s['about']}" for s in succeed("trace").value["steps"])
+
+
+def test_a_mask_from_an_archive_is_no_link_and_keeps_its_edit():
+    def import_archive(name, seed):
+        record(name, seed)
+        shutil.make_archive("drawn", "zip", "masks")
+        return succeed("import --own lab_train clips --masks drawn.zip").text
+
+    import_archive("a", 0)
+    mask = DATASET / "a/GT/00001.png"
+    assert not mask.is_symlink() and mask.stat().st_nlink == 1
+    save(mask, draw(20))
+    import_archive("b", 1)
+    assert np.array_equal(cv2.imread(str(mask), 0), draw(20))
+    assert not Path("datasets/.set-aside").exists()
+
+
+def test_pruned_manifests_and_lists_are_kept_and_named():
+    record("a", 0), record("b", 1, 5)
+    succeed(IMPORT), succeed(FLOW)
+    for _ in range(2):
+        assert "previous" not in succeed("manifest").text
+    file, rows = Path("manifests/lab.json"), Path("manifests/lab_train.txt")
+    rows.write_text("".join(rows.read_text().splitlines(keepends=True)[2:]))
+    assert "lab_train.txt differs from manifests/lab.json" in succeed(f"stats {file}").text
+    content = json.loads(file.read_text())
+    del content["datasets"][0]["videos"][1]
+    file.write_text(json.dumps(content))
+    edited = read_folder("manifests")
+    text = succeed("manifest").text
+    assert "lab_train.txt: 2 frames added (a); manifests/lab.json: 5 frames added (b)" in text
+    assert "differs" not in succeed(f"stats {file}").text
+    restore(text)
+    assert edited.items() <= read_folder("manifests").items()
+
+
+def test_an_edited_path_in_a_list_is_reported():
+    record("a", 0)
+    succeed(IMPORT), succeed("manifest")
+    rows = Path("manifests/lab_train.txt")
+    rows.write_text(rows.read_text().replace("GT/00001", "GT/00002"))
+    assert "differs from" in succeed("stats manifests/lab.json").text
+
+
+def test_the_manifest_of_a_store_and_a_dropped_list_are_kept():
+    record("a", 0), record("b", 1, 5)
+    succeed("pack clips --size 16 --out lab.zarr")
+    first = Path("manifests/lab.json").read_bytes()
+    assert "5 frames removed (b)" in succeed("pack lab.zarr --remove b").text
+    assert read_folder("manifests/.set-aside") == {"files-1_manifests/lab.json": first}
+    succeed(IMPORT), succeed("import --own other_train clips")
+    succeed("manifest lab_train other_train --video a --name some")
+    assert (
+        "some.other_train.txt: deleted" in succeed("manifest lab_train --video a --name some").text
+    )
+    assert Path("manifests/.set-aside/files-2_manifests/some.other_train.txt").is_file()
+
+
+@pytest.mark.parametrize("as_images", [False, True])
+def test_an_import_names_what_it_brings_back(as_images):
+    record("a", 0, as_images=as_images), record("b", 1, as_images=as_images)
+    succeed(IMPORT)
+    shutil.rmtree(DATASET / "b")
+    (DATASET / "a/RGB/00001.jpg").unlink(), (DATASET / "a/GT/00002.png").unlink()
+    text = succeed(IMPORT).text
+    assert "1 frame that it lacked: a/00001" in text and "lacked: a/GT/00002." in text
+    selection, removal = (
+        re.search(f": vsodpipe ({c} .*)", text)[1] for c in ("manifest", "import")
+    )
+    succeed(selection)
+    videos = json.loads(Path("manifests/lab_train-selected.json").read_text())["datasets"][0]
+    assert [len(video["frames"]) for video in videos["videos"]] == [3, 4]
+    succeed(removal)
+    assert "lacked" not in succeed(IMPORT).text and not (DATASET / "b").exists()
+
+
+def test_flow_names_what_it_brings_back_and_manifest_sees_a_deleted_frame():
+    record("a", 0)
+    succeed(IMPORT), succeed(FLOW)
+    (DATASET / "a/FLOW/00002.jpg").unlink()
+    text = succeed(FLOW).text
+    assert "brings back 1 deleted file: 00002" in text and text.count("recreating") == 1
+    for file in DATASET.glob("a/*/00001.*"):
+        file.unlink()
+    assert "were deleted after its flow was computed" in succeed("manifest").text
+
+
+def test_an_edited_flow_image_has_a_restoring_command():
+    record("a", 0)
+    succeed(IMPORT), succeed(FLOW)
+    save(image := DATASET / "a/FLOW/00001.jpg", draw(3))
+    edited = image.read_bytes()
+    restore(succeed(f"{FLOW} --colour video --force").text)
+    assert image.read_bytes() == edited
+
+
+@pytest.mark.parametrize("is_old", [False, True])
+def test_times_and_masks_follow_renumbered_frames(is_old):
+    record("a", 0, 7, value=1)
+    succeed(IMPORT)
+    if is_old:
+        file = DATASET / "a/RGB/.inherited.json"
+        file.write_text(json.dumps({"times": json.loads(file.read_text())["times"]}))
+    before = read_folder(DATASET)
+    for folder in ("RGB", "GT", "OBJECT_IDS"):
+        files = sorted((DATASET / "a" / folder).glob("0*"))
+        files.pop(2).unlink(), files.pop(2).unlink()
+        for number, file in enumerate(files):
+            file.rename(file.with_stem(f"{number:05d}"))
+    succeed("pack lab_train --size 16 --out lab.zarr")
+    times = Store("lab.zarr").get_table("time", 0)
+    assert times is None if is_old else times.tolist() == pytest.approx([0, 0.1, 0.4, 0.5, 0.6])
+    succeed(IMPORT)
+    assert read_folder(DATASET) == before
+
+
+def test_an_edited_frame_keeps_its_time():
+    record("a", 0)
+    succeed(IMPORT)
+    save(DATASET / "a/RGB/00002.jpg", render_shot(3, 1)[0])
+    samples = vp.VideoDataset(DATASET, keys=("img", "time"))
+    assert [sample["time"].item() for sample in samples] == pytest.approx([0, 0.1, 0.2, 0.3])
+
+
+def rename(old, new, as_images):
+    suffix = "" if as_images else ".mp4"
+    Path(f"clips/{old}{suffix}").rename(f"clips/{new}{suffix}")
+
+
+@pytest.mark.parametrize("as_images", [False, True])
+def test_a_renamed_video_keeps_its_name_masks_and_flow(as_images):
+    record("a", 0, as_images=as_images, value=1), record("b", 1, as_images=as_images, value=1)
+    succeed(IMPORT), succeed(FLOW)
+    before = read_folder(DATASET / "a")
+    rename("a", "monday", as_images)
+    assert not any("--remove" in command for command in succeed("trace").value["commands"])
+    assert "1 video moved or renamed, and not stored again: a" in succeed(IMPORT).text
+    assert "renamed" not in succeed(IMPORT).text and read_folder(DATASET / "a") == before
+    record("a", 2, as_images=as_images, value=1)
+    for _ in range(2):
+        succeed(IMPORT)
+        assert sorted(path.name for path in DATASET.glob("*/")) == ["a", "b", "clips-a"]
+    assert read_folder(DATASET / "a") == before
+    assert np.array_equal(cv2.imread(str(DATASET / "clips-a/GT/00001.png"), 0), draw(11))
+    succeed("import --own lab_train --remove a"), succeed(IMPORT)
+    assert sorted(path.name for path in DATASET.glob("*/")) == ["b", "clips-a"]
+
+
+@pytest.mark.parametrize("as_images", [False, True])
+def test_a_namesake_gets_no_masks_of_the_renamed_video_and_gives_it_none(as_images):
+    record("a", 0, as_images=as_images)
+    succeed(IMPORT)
+    rename("a", "monday", as_images)
+    record("a", 2, as_images=as_images, with_masks=False)
+    assert "would get the masks of the video that had this name" in refuse(IMPORT).text
+    record("a", 2, as_images=as_images)
+    assert "loses 4 masks" in succeed(IMPORT).text
+    assert not list(DATASET.glob("a/GT/*.png")) and len(list(DATASET.glob("clips-a/GT/*.png"))) == 4
+
+
+def test_maps_follow_a_renamed_video():
+    record("a", 0)
+    succeed(IMPORT)
+    rename("a", "monday", as_images=False)
+    Path("masks/a").rename("masks/monday")
+    succeed(f"{IMPORT} --map edge:mask=masks")
+    assert len(list(DATASET.glob("a/edge.mask/*.png"))) == 4
+
+
+@pytest.mark.slow
+def test_inference_says_that_it_ignores_an_edited_recipe():
+    record("a", 0)
+    succeed(IMPORT), succeed(FLOW)
+    succeed(" ".join([*TRAIN, "--manifest lab_train --run run"]))
+    test = f"test {TRAIN[1]} --checkpoint run --manifest lab_train --dataset lab_train"
+    assert "recipe.toml" not in succeed(test).text
+    recipe = Path("run/recipe.toml")
+    recipe.write_text(recipe.read_text().replace("[32, 32]", "[48, 48]"))
+    assert "recipe.toml was edited, and is ignored" in succeed(test).text
+    predict = f"predict clips/a.mp4 --checkpoint run --network {TRAIN[1]} --write maps"
+    assert "recipe.toml was edited" in succeed(predict).text
+    assert "edited since the training" in str(succeed("trace run").value)
