@@ -11,6 +11,7 @@ VECTORS = "vectors"
 """What users call the format that has the key `raw`."""
 
 Tail = Literal["backward", "repeat", "zero", "none"]
+Cuts = Literal["auto", "none"]
 Way = Literal["forward", "backward"]
 
 
@@ -72,6 +73,8 @@ class FlowOptions:
     """Distance between the two frames of a pair."""
     occlusion: bool = False
     """Whether to write occlusion masks, too."""
+    cuts: Cuts | None = None
+    """Whether cuts are detected, and recorded beside the flow; by default as for existing flow."""
 
     def __post_init__(self) -> None:
         keys = tuple("raw" if form == VECTORS else form for form in self.formats)

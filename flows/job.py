@@ -20,6 +20,7 @@ from vsodpipe.datasets.discovery import local_videos
 from vsodpipe.datasets.discovery.found import warn_of_conversion
 from vsodpipe.datasets.discovery.search import discover_videos
 from vsodpipe.datasets.engine_options import DEFAULT_ENGINE
+from vsodpipe.errors import counted
 from vsodpipe.flows import Engine, review
 from vsodpipe.flows.compute.compute_video import WrittenFlow, compute_video_flow
 from vsodpipe.flows.compute.engine_creation import create_engine
@@ -27,7 +28,7 @@ from vsodpipe.flows.compute.sharing import compute_shared_videos
 from vsodpipe.flows.compute.video_plan import FlowTask, plan_tasks, redirect_flow
 from vsodpipe.flows.compute.workers import EngineSpec, require_engine
 from vsodpipe.flows.flow_options import FlowOptions
-from vsodpipe.flows.records import continuation
+from vsodpipe.flows.records import continuation, cut_setting
 from vsodpipe.flows.timing import estimate
 from vsodpipe.io import archive
 from vsodpipe.io.files import lock_path
@@ -68,6 +69,8 @@ def run(options: JobOptions, reporter: Reporter) -> Outcome:
         # 2. Create the engine. Settings that are left out are those of any existing flow.
         videos = [*dataset.videos, *all_videos]
         options = replace(options, **continuation.inherit_settings(videos, options, reporter))
+        if all_videos and not (options.cuts or options.force):  # with --video
+            options = replace(options, cuts=cut_setting.read_cut_rule(all_videos))
         engine, spec = create_job_engine(options, reporter)
         if options.dry_run:
             plan = estimate.estimate_job(dataset, engine, options, reporter, force=options.force)
@@ -162,6 +165,8 @@ def compute_dataset_flow(
             programs and, without `force`, flow with other settings.
     """
     started = time.monotonic()
+    new_rule = options.cuts or ("auto" if force else None)
+    options = replace(options, cuts=new_rule or cut_setting.read_cut_rule(dataset.videos))
     tasks = plan_tasks(dataset, engine, options, force=force, say=reporter.say)
     unfinished_tasks = [task for task in tasks if task.pending_outputs]
     review.check_writable(unfinished_tasks)
@@ -192,6 +197,11 @@ def compute_dataset_flow(
             )
         written_flows = list(results)
     summary = review.summarise_job(tasks, written_flows, seconds=time.monotonic() - started)
+    if new_rule and (updated_cuts := cut_setting.update_cut_rule(dataset.videos, new_rule)):
+        count = counted(len(updated_cuts), "video")
+        reporter.say(f"note: the flow of {count} stays, and now has --cuts {new_rule}")
+        found = {video: frames for video, frames in updated_cuts.items() if frames}
+        summary = replace(summary, cuts=dict(sorted((summary.cuts | found).items())))
     review.warn_of_results(written_flows, summary, options, reporter)
     return summary
 

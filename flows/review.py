@@ -12,7 +12,7 @@ from vsodpipe.datasets.lists.videos import is_list
 from vsodpipe.datasets.naming import folders, frame_names
 from vsodpipe.datasets.uneven_steps import note_uneven_steps
 from vsodpipe.errors import DataError, counted, few, shell
-from vsodpipe.flows import Engine
+from vsodpipe.flows import Engine, shots
 from vsodpipe.flows.compute.compute_video import WrittenFlow
 from vsodpipe.flows.compute.video_plan import FlowTask
 from vsodpipe.flows.flow_options import FLOW_FORMATS, FlowOptions
@@ -214,7 +214,8 @@ def warn_of_results(
         descriptions = [f"{video} (at frame {few(frames)})" for video, frames in cuts.items()]
         reporter.warn(
             f"there seem to be cuts in {few(descriptions)}, and flow across a cut is meaningless. "
-            "Split the videos there, or let vsodpipe pack --engine compute the flow of each shot."
+            "Split the videos there, or let vsodpipe pack --engine compute the flow of each shot. "
+            f"{shots.advise_no_cuts()}"
         )
 
 

@@ -12,6 +12,7 @@ from collections.abc import Iterable, Iterator, Sequence
 
 from vsodpipe.io.image_arrays import Image
 from vsodpipe.io.video.thumbnails import Change, compare_thumbnails, make_thumbnail
+from vsodpipe.runtime.python_call import spell_options
 
 THUMBNAIL = (18, 32)
 """(height, width) at which frames are compared."""
@@ -27,21 +28,26 @@ CUT_CONTEXT = 3
 """Frames on either side of a change that decide whether it is a cut."""
 
 
+def advise_no_cuts() -> str:
+    """Return the sentence that ends each report of cuts."""
+    return f"If your videos have no cuts, as in a time lapse, add {spell_options(cuts='none')}."
+
+
 def find_cuts(changes: Sequence[Change | float]) -> list[int]:
     """Return the indices of the frames that begin a new shot.
 
     `changes[t]` compares the frames t and t+1. A plain number stands for `Change.level`, the mean
-    difference in grey levels; without the correlation, faint cuts are not found.
+    difference in grey levels; without the correlation, faint cuts are not found. A video of two
+    frames has no cut: such pairs are the usual form of flow data, and nothing stands out in them.
     """
+    if len(changes) < 2:
+        return []
     levels = [change.level if isinstance(change, Change) else change for change in changes]
     cuts = []
     for t, change in enumerate(changes):
         neighbour_levels = (*levels[max(0, t - 2) : t], *levels[t + 1 : t + 3])
-        # without other changes to compare with, a faint one may be motion
-        is_faint_cut = (
-            bool(neighbour_levels) and isinstance(change, Change) and _is_dissimilar(change)
-        )
-        stands_out = levels[t] > MIN_CUT_RATIO * max(neighbour_levels, default=0)
+        is_faint_cut = isinstance(change, Change) and _is_dissimilar(change)
+        stands_out = levels[t] > MIN_CUT_RATIO * max(neighbour_levels)
         if stands_out and (levels[t] > MIN_CUT_CHANGE or is_faint_cut):
             cuts.append(t + 1)
     return cuts

@@ -21,6 +21,8 @@ RANGE_MARGIN = 0.25
 """Share of their range by which values may leave it, as after bicubic resizing or added noise."""
 MIN_USED_RANGE = 0.01
 """Frames that vary within less than this share of their range probably have another range."""
+MIN_FILLED_RANGE = 0.25
+"""Share of a usual range that values must span for it to be proposed instead of their own."""
 USUAL_RANGES = ((0, 1), (-1, 1), (0, 255))
 
 Range = tuple[float, float]
@@ -144,11 +146,12 @@ def check_range(floats: Sequence[Tensor], value_range: Range) -> None:
         if _is_within(low, high, usual) and not _is_narrow(low, high, usual)
     ]
     if not _is_within(low, high, value_range):
-        if fitting and (fitting[0] != (0, 255) or low >= 0 or high > 10):
+        if fitting and high - low >= MIN_FILLED_RANGE * (fitting[0][1] - fitting[0][0]):
             raise UsageError(f"{found} Create the FlowEstimator with value_range={fitting[0]}.")
+        remedy = "Undo a normalisation by mean and std with frames * std + mean, or create"
         raise UsageError(
-            f"{found} Undo a normalisation by mean and std with frames * std + mean, or create the "
-            "FlowEstimator with value_range=(black, white)."
+            f"{found} {remedy if low < 0 else 'Create'} the FlowEstimator with "
+            f"value_range={_round_range(low, high)}."
         )
     if fitting and _is_narrow(low, high, value_range):
         warnings.warn(
@@ -156,6 +159,14 @@ def check_range(floats: Sequence[Tensor], value_range: Range) -> None:
             f"value_range={fitting[0]}.",
             stacklevel=5,
         )
+
+
+def _round_range(low: float, high: float) -> str:
+    """Return a range of round numbers that holds these values, as `(0, 7.1)`."""
+    if low == high:
+        low, high = min(low, 0), max(high, 0)
+    step = 10 ** (math.floor(math.log10(high - low or 1)) - 1)
+    return f"({math.floor(low / step) * step:g}, {math.ceil(high / step) * step:g})"
 
 
 def _is_within(low: float, high: float, value_range: Range) -> bool:

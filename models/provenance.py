@@ -64,6 +64,8 @@ class FlowProvenance(TypedDict, total=False):
     """Dataset -> these settings, as in the manifest or the store."""
     frame_rates: dict[str, str]
     """Dataset -> the options that lowered its frame rate, such as `--stride 3`; else empty."""
+    cuts: NotRequired[str]
+    """`none` if all training data was made with `--cuts none`; else the key is missing."""
     flow_stops_at_cuts: bool
     """Whether the flow of all datasets is known to stop at cuts between shots."""
     flow_crosses_cuts: bool

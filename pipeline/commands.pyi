@@ -95,6 +95,7 @@ def flow(
     device: str | Iterable[str] = "auto",
     data: str | Path | None = None,
     force: bool = False,
+    cuts: Literal["auto", "none"] | None = None,
     quiet: bool = False,
 ) -> dict[str, Any]:
     """Compute the optical flow of datasets or videos.
@@ -133,6 +134,8 @@ def flow(
         data: Data root (default: $VSODPIPE_DATA or ./datasets).
         force: Replace flow that has other settings or was edited. Intact flow with the same
             settings is kept; delete its folder to compute it again.
+        cuts: none: the videos have no cuts, however much two frames differ, as in a time lapse
+            (default: as in the existing result, else auto, which detects cuts).
         quiet: Print warnings and errors only.
 
     Returns what `vsodpipe flow --json` prints. Raises VsodpipeError.
@@ -158,6 +161,7 @@ def manifest(
     data: str | Path | None = None,
     class_: str | Path | Iterable[str | Path] | None = None,
     void: str | Path | Iterable[str | Path] | None = None,
+    cuts: Literal["auto", "none"] | None = None,
     quiet: bool = False,
 ) -> dict[str, Any]:
     """Write manifests: checked lists of frames, masks and flow, for training and evaluation.
@@ -184,6 +188,7 @@ def manifest(
         class_: The foreground: a number or R,G,B in mask images, or a class of exported labels; or
             a list.
         void: Unlabelled pixels: a number or R,G,B in mask images, or none; or a list.
+        cuts: With where: none says that the videos have no cuts (default: auto).
         quiet: Print warnings and errors only.
 
     Returns what `vsodpipe manifest --json` prints. Raises VsodpipeError.
@@ -429,6 +434,7 @@ def pack(
     unlabelled: Literal["skip", "empty"] | None = None,
     class_: str | Path | Iterable[str | Path] | None = None,
     void: str | Path | Iterable[str | Path] | None = None,
+    cuts: Literal["auto", "none"] | None = None,
     quiet: bool = False,
 ) -> dict[str, Any]:
     """Pack videos or a dataset, with masks and flow, into a zarr store.
@@ -487,6 +493,8 @@ def pack(
         class_: The foreground: a number or R,G,B in mask images, or a class of exported labels; or
             a list.
         void: Unlabelled pixels: a number or R,G,B in mask images, or none; or a list.
+        cuts: none: the videos have no cuts, however much two frames differ, as in a time lapse
+            (default: as in the existing result, else auto, which detects cuts).
         quiet: Print warnings and errors only.
 
     Returns what `vsodpipe pack --json` prints. Raises VsodpipeError.
@@ -553,6 +561,7 @@ def predict(
     device: str | Iterable[str] = "auto",
     data: str | Path | None = None,
     force: bool = False,
+    cuts: Literal["auto", "none"] | None = None,
     quiet: bool = False,
 ) -> dict[str, Any]:
     """Run inference on any video: saliency maps, and a video that shows them beside the flow.
@@ -591,6 +600,7 @@ def predict(
         device: auto, cpu, cuda, cuda:1, xpu or mps.
         data: Data root (default: $VSODPIPE_DATA or ./datasets).
         force: Replace existing results.
+        cuts: none: the videos have no cuts (default: as in training, else auto).
         quiet: Print warnings and errors only.
 
     Returns what `vsodpipe predict --json` prints. Raises VsodpipeError.
@@ -624,6 +634,7 @@ def run(
     cluster: str | Path | None = None,
     device: str | Iterable[str] = "auto",
     data: str | Path | None = None,
+    cuts: Literal["auto", "none"] | None = None,
     quiet: bool = False,
 ) -> dict[str, Any]:
     """Go from a download to a table: import, flow, train, test and compare networks. Of a dataset
@@ -660,6 +671,8 @@ def run(
         cluster: Dask cluster: local:N for N processes, or the tcp:// address of a scheduler.
         device: auto, cpu, cuda, cuda:1, xpu or mps.
         data: Data root (default: $VSODPIPE_DATA or ./datasets).
+        cuts: none: the videos have no cuts, however much two frames differ, as in a time lapse
+            (default: as in the existing result, else auto, which detects cuts).
         quiet: Print warnings and errors only.
 
     Returns what `vsodpipe run --json` prints. Raises VsodpipeError.
@@ -690,6 +703,7 @@ def stats(
     force: bool = False,
     class_: str | Path | Iterable[str | Path] | None = None,
     void: str | Path | Iterable[str | Path] | None = None,
+    cuts: Literal["auto", "none"] | None = None,
     quiet: bool = False,
 ) -> dict[str, Any]:
     """Measure motion, image quality and masks, and find duplicates. Motion is in percent of the
@@ -711,6 +725,8 @@ def stats(
         class_: The foreground: a number or R,G,B in mask images, or a class of exported labels; or
             a list.
         void: Unlabelled pixels: a number or R,G,B in mask images, or none; or a list.
+        cuts: none: the videos have no cuts, however much two frames differ, as in a time lapse
+            (default: as in the existing result, else auto, which detects cuts).
         quiet: Print warnings and errors only.
 
     Returns what `vsodpipe stats --json` prints. Raises VsodpipeError.

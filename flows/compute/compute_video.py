@@ -56,7 +56,7 @@ from vsodpipe.flows.output.writers import (
 )
 from vsodpipe.flows.pipeline import decode_ahead
 from vsodpipe.flows.records.journal import Checkpoint, Journal
-from vsodpipe.flows.records.record import get_details, make_derived_record
+from vsodpipe.flows.records.record import get_details, make_derived_record, set_cuts
 from vsodpipe.flows.still_frames import MIN_MOTION
 from vsodpipe.io import derived
 from vsodpipe.io.files import get_partial_path, lock_path, shorten_path
@@ -252,7 +252,7 @@ def _open_drafts(
         # Another job may have written the folder since `plan_tasks` has checked it.
         stamp = output.read_stamp()
         trust: Trust = "record" if task.has_new_record(output) else "content"
-        if is_done(video, output, force=task.force, made_from=source_digests, trust=trust, say=say):
+        if is_done(video, output, force=task.force, made_from=source_digests, trust=trust):
             discard_drafts(output.target, output.plan_record(source_digests))
             continue
         # A worker's engine may have another precision than the one that was planned with.
@@ -324,12 +324,14 @@ def _summarise_finished_draft(video: VideoFiles, checkpoint: Checkpoint) -> Writ
     )
 
 
-def _complete_record(folder: OpenOutput, video: VideoFiles, written_flow: WrittenFlow) -> None:
+def _complete_record(
+    folder: OpenOutput, video: VideoFiles, written_flow: WrittenFlow, cut_rule: str
+) -> None:
     """Add the number of entries, the cuts and hashes of the files to the folder's flow.json."""
     facts = get_details(folder.record)
     if written_flow.entry_count:
         facts["entries"] = written_flow.entry_count
-    facts["cuts"] = written_flow.cuts.get(video.name, [])
+    set_cuts(folder.record, written_flow.cuts.get(video.name, []), cut_rule)
     files = index_video_flow_files(video, folder.output.format_name, folder.draft.folder)
     all_files = index_files(folder.draft.folder, record_files.FLOW)
     digests = dict(zip(all_files, read_digests([*all_files.values()]), strict=True))
@@ -423,8 +425,11 @@ class _VideoWork:
             written_flow = self._fill_drafts(results)
         else:  # an interrupted run has written all entries, but has not published the folders
             written_flow = _summarise_finished_draft(video, self._open_outputs[0].start)
+        cut_rule = self._options.cuts or "auto"
+        if cut_rule == "none":
+            written_flow = replace(written_flow, cuts={})
         for folder in self._open_outputs:
-            _complete_record(folder, video, written_flow)
+            _complete_record(folder, video, written_flow, cut_rule)
         for folder in reversed(self._open_outputs):  # flow images last, as they stand for the video
             _publish_draft(folder, self._task)
         return written_flow

@@ -22,7 +22,7 @@ from vsodpipe.datasets.given_flow import detect_format, fill_end
 from vsodpipe.datasets.importing import import_record
 from vsodpipe.datasets.naming import flat, folders, frame_pairing
 from vsodpipe.errors import DataError, counted, few
-from vsodpipe.flows.foreign import alignment, conversion, vector_check
+from vsodpipe.flows.foreign import alignment, conversion, sparse_flow, vector_check
 from vsodpipe.flows.foreign.vector_files import read_vectors
 from vsodpipe.flows.output import shared_folder
 from vsodpipe.flows.records import record as flow_record
@@ -194,6 +194,8 @@ def _attach_flow(
     size_changes = {conversion.choose_change(flow) for flow in video_flows.values()} - {None}
     needs_fitting = bool(size_changes)  # some flow must be cropped or resized
     conversion.report_changes(dataset.name, size_changes, reporter)
+    all_files = [file for files in forward_files.values() for file in files]
+    sparse_flow.note_unknown_vectors(dataset.name, all_files, reporter)
     repeated_count = 0
     videos = []
     total = sum(map(len, forward_files.values()))

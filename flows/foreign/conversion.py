@@ -14,10 +14,9 @@ from vsodpipe.datasets.given_flow import detect_format
 from vsodpipe.errors import DataError
 from vsodpipe.flows.colour import flow_to_picture
 from vsodpipe.flows.flow_options import FLOW_FORMATS, JPEG_QUALITY
-from vsodpipe.flows.foreign import foreign_size
+from vsodpipe.flows.foreign import foreign_size, sparse_flow
 from vsodpipe.flows.foreign.alignment import VideoFlow
 from vsodpipe.flows.foreign.foreign_size import Change, Size
-from vsodpipe.flows.foreign.vector_files import read_vectors
 from vsodpipe.flows.records import record as flow_record
 from vsodpipe.flows.records.record import FlowMetadata, FlowSettings
 from vsodpipe.io import derived, images
@@ -148,5 +147,5 @@ def _encode_image(file: Path, vector_format: str, size: Size) -> bytes:
     """Return the flow image of `file` at `size`: a JPEG for vectors, and a PNG for an image."""
     if not vector_format:
         return images.encode_png(foreign_size.fit_flow(file, images.read_image(file), size))
-    image = flow_to_picture(foreign_size.fit_flow(file, read_vectors(file), size))
+    image = flow_to_picture(sparse_flow.read_fitted_flow(file, size)[0])
     return images.encode_jpeg(image, JPEG_QUALITY)

@@ -13,6 +13,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from vsodpipe.flows import Flow, Image, warping
+from vsodpipe.flows.foreign.sparse_flow import resize_known
 from vsodpipe.runtime.progress import Reporter
 
 SAMPLED_PAIRS = 5
@@ -50,7 +51,8 @@ class FramePair:
             cv2.resize(image[..., 1], size, interpolation=cv2.INTER_AREA)
             for image in (first, second)
         ]
-        self.flow = cv2.resize(flow, size, interpolation=cv2.INTER_AREA).astype(np.float32) * scale
+        # Zeros may be unknown vectors, and are not judged anyway.
+        self.flow = resize_known(flow.astype(np.float32), flow.any(axis=2), size[::-1]) * scale
         lengths = np.linalg.norm(self.flow, axis=2)
         self._is_moving = lengths > MOVING_SHARE * np.quantile(lengths, 0.99)
         self._change = cv2.absdiff(self._frames[0], self._frames[1])

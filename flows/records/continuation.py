@@ -26,7 +26,7 @@ from vsodpipe.io import derived
 from vsodpipe.runtime.option_fields import format_flags, inherit_options
 from vsodpipe.runtime.progress import Reporter
 
-_EVERY_FOLDER = FlowOptions(formats=("jpg", "flo", "kitti", "vectors"), direction="both")
+EVERY_FOLDER = FlowOptions(formats=("jpg", "flo", "kitti", "vectors"), direction="both")
 """Options whose outputs cover every folder in which flow can be."""
 
 
@@ -52,12 +52,12 @@ def inherit_settings(
     lacks_engine = options.engine is None and options.preset is not None  # RAFT has no presets
     record = updated
     if lacks_engine or not (options.force or options.engine_arguments):
-        record = updated or next(_read_records(videos, _EVERY_FOLDER), None)
+        record = updated or next(_read_records(videos, EVERY_FOLDER), None)
     if record and record.settings["engine"].get("precision") == "fp32":
         # One video from a CPU must not turn a dataset in TF32 to strict fp32.
         strict = record
         in_tf32 = {**strict.settings["engine"], "precision": "tf32"}
-        others = _read_records(videos, options if updated else _EVERY_FOLDER)
+        others = _read_records(videos, options if updated else EVERY_FOLDER)
         record = next((other for other in others if other.settings["engine"] == in_tf32), strict)
     return kept | (_inherit_engine(record, options, reporter) if record else {})
 

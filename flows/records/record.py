@@ -14,7 +14,7 @@ import os
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass, replace
 from pathlib import Path
-from typing import Any, Literal, Self, TypedDict, cast
+from typing import Any, Literal, NamedTuple, Self, TypedDict, cast
 
 from vsodpipe import record_files
 from vsodpipe.datasets.catalogue import VideoFiles
@@ -74,6 +74,8 @@ class FlowDetails(TypedDict, total=False):
     """The number of flow fields."""
     cuts: list[str]
     """The names of the frames that begin a new shot."""
+    cut_rule: str
+    """`none` if the user has said that the video has no cuts; else the key is missing."""
     content: str
     """The hash of the flow files."""
     written: str
@@ -85,6 +87,17 @@ class FlowDetails(TypedDict, total=False):
 def get_details(record: derived.Record) -> FlowDetails:
     """Return the section `made` of a flow.json. It is no copy, so a writer can fill it in."""
     return cast(FlowDetails, record.made)
+
+
+def set_cuts(record: derived.Record, cuts: list[str], rule: str) -> None:
+    """Put into a flow.json the value `rule` of `--cuts`, and the frames that begin a new shot."""
+    details = get_details(record)
+    details["cuts"] = cuts
+    details.pop("cut_rule", None)
+    if rule == "none":
+        details["cut_rule"] = rule
+    elif at_cuts := FlowAtCuts.parse(record.made):  # of `unpack`
+        record.made.update(replace(at_cuts, has_no_cuts=False).to_record_entry())
 
 
 def is_given(metadata: Mapping[str, Any] | None) -> bool:
@@ -258,6 +271,8 @@ class FlowAtCuts:
     """True if the last frame of each shot is known to be treated like the end of a video."""
     videos: tuple[str, ...] = ()
     """The videos that are known to have cuts. Gaps from selecting frames do not count."""
+    has_no_cuts: bool = False
+    """Whether the user has turned the detection off, with `--cuts none`."""
 
     @property
     def crossed_videos(self) -> tuple[str, ...]:
@@ -271,22 +286,41 @@ class FlowAtCuts:
 
     def to_record_entry(self) -> dict[str, Any]:
         """Return the entry to add to the section `made` of a record."""
-        return {_FLOW_AT_CUTS: {"stops": self.stops_at_cuts, "videos": list(self.videos)}}
+        entry = {"stops": self.stops_at_cuts, "videos": list(self.videos)}
+        return {_FLOW_AT_CUTS: entry | ({"cut_rule": "none"} if self.has_no_cuts else {})}
 
     @classmethod
     def parse(cls, made: Mapping[str, Any]) -> Self | None:
         """Read the entry that `to_record_entry` has written; None if `made` has no such entry."""
         match made.get(_FLOW_AT_CUTS):
-            case {"stops": bool(stops), "videos": list(videos)}:
-                return cls(stops, tuple(map(str, videos)))
+            case {"stops": bool(stops), "videos": list(videos), **others}:
+                return cls(stops, tuple(map(str, videos)), others.get("cut_rule") == "none")
         return None
 
 
-def read_cuts(video: VideoFiles) -> list[str] | None:
-    """Return the frames at which `vsodpipe flow` has found cuts; None if no record tells."""
+class RecordedCuts(NamedTuple):
+    """What the flow of a video says of its cuts."""
+
+    frames: list[str] | None = None
+    """The frames at which `vsodpipe flow` has found cuts; None if no record tells."""
+    has_no_cuts: bool = False
+    """Whether the user has turned the detection off."""
+
+
+def read_cuts(video: VideoFiles) -> RecordedCuts:
+    """Return what the records of a video's flow say of its cuts."""
     formats = ("", *flow_hints.VECTOR_FOLDERS)  # "" is the folder of flow images
     for suffix in (*formats, *(f"_BACKWARD{ending}" for ending in formats)):
         record = derived.read_record(locate_flow_record(video.flow_beside(suffix), video.name))
+        if record is not None and says_no_cuts(record):
+            return RecordedCuts([], has_no_cuts=True)
         if record is not None and isinstance(cuts := record.made.get(CUTS), list):
-            return list(map(str, cuts))
-    return None
+            # Earlier releases have taken some pairs of frames for a cut.
+            return RecordedCuts([] if len(video.frames) == 2 else list(map(str, cuts)))
+    return RecordedCuts()
+
+
+def says_no_cuts(record: derived.Record) -> bool:
+    """Return whether flow was computed with `--cuts none`, or unpacked from a store that was."""
+    at_cuts = FlowAtCuts.parse(record.made) or FlowAtCuts()
+    return record.made.get("cut_rule") == "none" or at_cuts.has_no_cuts

@@ -71,6 +71,8 @@ class Objects(nn.Module):
     It is a `vsodpipe.models.Tracker`, and keeps no state of a video itself.
     """
 
+    detects_cuts = True
+    """Whether clips are split into shots. `Predictor` turns this off for `cuts="none"`."""
     backbone_name = "DINOv2-small, SAM 2.1 tiny"
 
     def __init__(self, options: Options) -> None:
@@ -112,7 +114,7 @@ class Objects(nn.Module):
         """
         sam = sam2.load_pretrained(img.device)
         shots = []
-        for frames in split_into_shots(img):
+        for frames in split_into_shots(img) if self.detects_cuts else [slice(0, len(img))]:
             shot = make_shot(img[frames], flow[frames])
             skip_first = is_continued and frames.start == 0
             coarse = predict_coarse_masks(self.head, shot, skip_first)

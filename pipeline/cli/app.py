@@ -175,6 +175,13 @@ ProtocolOption = Annotated[
 FramesOption = Annotated[
     choices.Frames | None, Option(help="Frames to evaluate (default: as the protocol says).")
 ]
+CutsOption = Annotated[
+    choices.Cuts | None,
+    Option(
+        help="none: the videos have no cuts, however much two frames differ, as in a time lapse "
+        "(default: as in the existing result, else auto, which detects cuts)."
+    ),
+]
 MasksAsOption = Annotated[
     choices.MasksAs | None,
     Option("--masks-as", help="What counts as foreground in the masks (default: detected)."),

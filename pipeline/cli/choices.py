@@ -10,6 +10,7 @@ from typing import Literal
 
 Direction = Literal["forward", "backward", "both"]
 Tail = Literal["backward", "repeat", "zero", "none"]
+Cuts = Literal["auto", "none"]
 Preset = Literal["ultrafast", "fast", "medium"]
 Precision = Literal["fp32", "tf32", "bf16", "fp16"]
 Container = Literal["zarr", "hdf5"]

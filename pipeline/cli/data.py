@@ -243,6 +243,10 @@ def manifest(
     data: app.DataOption = None,
     classes: app.ClassOption = None,
     void: app.VoidOption = None,
+    cuts: Annotated[
+        choices.Cuts | None,
+        Option(help="With --where: none says that the videos have no cuts (default: auto)."),
+    ] = None,
 ) -> None:
     """Write manifests: checked lists of frames, masks and flow, for training and evaluation."""
 

@@ -88,6 +88,7 @@ def flow(
             "settings is kept; delete its folder to compute it again.",
         ),
     ] = False,
+    cuts: app.CutsOption = None,
 ) -> None:
     """Compute the optical flow of datasets or videos."""
 
@@ -166,6 +167,10 @@ def predict(
     device: app.DeviceOption = "auto",
     data: app.DataOption = None,
     force: app.ForceOption = False,
+    cuts: Annotated[
+        choices.Cuts | None,
+        Option(help="none: the videos have no cuts (default: as in training, else auto)."),
+    ] = None,
 ) -> None:
     """Run inference on any video: saliency maps, and a video that shows them beside the flow."""
 

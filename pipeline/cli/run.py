@@ -89,6 +89,7 @@ def run(
     cluster: app.ClusterOption = None,
     device: app.DeviceOption = "auto",
     data: app.DataOption = None,
+    cuts: app.CutsOption = None,
 ) -> None:
     """Go from a download to a table: import, flow, train, test and compare networks.
 

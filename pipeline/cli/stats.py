@@ -44,6 +44,7 @@ def stats(
     force: Annotated[bool, Option("--force", help="Measure all videos again.")] = False,
     classes: app.ClassOption = None,
     void: app.VoidOption = None,
+    cuts: app.CutsOption = None,
 ) -> None:
     """Measure motion, image quality and masks, and find duplicates.
 

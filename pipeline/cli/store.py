@@ -210,6 +210,7 @@ def pack(
     unlabelled: UnlabelledOption = None,
     classes: app.ClassOption = None,
     void: app.VoidOption = None,
+    cuts: app.CutsOption = None,
 ) -> None:
     """Pack videos or a dataset, with masks and flow, into a zarr store."""
 

@@ -19,7 +19,7 @@ from vsodpipe.store.reader import Store
 _KEYWORDS = (
     *("format", "size", "compression", "flow", "flow_error", "for_", "stage", "remove"),
     *(option.name for option in fields(EngineOptions)),
-    *("direction", "occlusion", "stride", "skip_bad", "dry_run"),
+    *("direction", "occlusion", "stride", "cuts", "skip_bad", "dry_run"),
     *("cluster", "device", "data", "force", "quiet"),
 )
 """The options of `pack` that are not about files."""
@@ -44,7 +44,7 @@ def write_store(
     array is read once to detect changes, and again if it has to be written. An interrupted call
     resumes. Arrays of zarr, HDF5 and dask are read by chunk, with at most 256 MB for each key. A
     key replaces all its stored frames of that video. Hard cuts are detected, and clips do not cross
-    them.
+    them. If your videos have no cuts, pass `cuts="none"`.
 
     The frames of iterators are resized and compressed as they arrive, and wait in a temporary file
     beside a local store, or else in TMPDIR. After an error or Ctrl-C, their finished videos are

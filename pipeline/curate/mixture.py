@@ -60,6 +60,8 @@ def build_mixture(
     if options.video:
         manifest = subset.select_videos(manifest, options.video)
     subset.check_name_is_not_reserved(manifest, root)
+    if options.cuts == "none":
+        manifest = subset.drop_cuts(manifest)
     if expression is not None:
         selected = replace(source, manifest=manifest)
         for part in parts:

@@ -15,6 +15,7 @@ from typing import Any, Self
 from vsodpipe import record_files
 from vsodpipe.errors import DataError, VsodpipeError, has_drive
 from vsodpipe.io import derived
+from vsodpipe.io.disk_space import measure_free_bytes
 from vsodpipe.io.files import make_read_error, summarise_error
 from vsodpipe.io.fingerprints import compute_digests
 from vsodpipe.io.links import hand_over_folder
@@ -140,8 +141,8 @@ def extract_archive(path: Path, target: Path, reporter: Reporter, *, force: bool
         with _open_archive(path) as archive:
             files = _check_members(path, archive)
             total = sum(file.size for file in files)
-            free = shutil.disk_usage(folder).free
-            if total > free:
+            free = measure_free_bytes(folder)
+            if free is not None and total > free:
                 raise VsodpipeError(
                     f"{path}: needs {total / 2**30:.1f} GiB unpacked, but only "
                     f"{free / 2**30:.1f} GiB are free in {target.parent}. Free some space, or use "

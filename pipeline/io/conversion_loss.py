@@ -51,7 +51,7 @@ def warn_of_conversion(
     local_videos = [(name, file) for name, file in videos if "://" not in str(file)]
     for name, file in images.sample_evenly(local_videos, MAX_VIDEOS):
         path = Path(file)
-        is_image = path.suffix.lower() in images.IMAGE_SUFFIXES
+        is_image = images.is_image_file(path)
         with suppress(DataError):  # the command reports a damaged file when it reads the frames
             for loss in _list_image_losses(path) if is_image else _list_video_losses(path):
                 names_by_loss.setdefault(loss, []).append(name)

@@ -17,7 +17,9 @@ def measure_free_bytes(location: str | Path) -> int | None:
         return None
     path = Path(os.path.abspath(location))
     with suppress(OSError):
-        return shutil.disk_usage(next(filter(os.path.isdir, (path, *path.parents)), path)).free
+        usage = shutil.disk_usage(next(filter(os.path.isdir, (path, *path.parents)), path))
+        # Some FUSE mounts report a size of zero.
+        return usage.free if usage.free or usage.total else None
     return None
 
 

@@ -17,12 +17,10 @@ from pathlib import Path
 from vsodpipe.datasets import catalogue
 from vsodpipe.datasets.catalogue import get_group_and_split
 from vsodpipe.datasets.naming import folders
-from vsodpipe.errors import DataError, UsageError, few, shell, unknown, use_slashes
+from vsodpipe.errors import UsageError, few, shell, unknown, use_slashes
 from vsodpipe.flows.records import record as flow_record
-from vsodpipe.io.files import remove
 from vsodpipe.io.text import make_name_key
 from vsodpipe.io.validation import valid
-from vsodpipe.manifest.saving import locate_txt_lists
 from vsodpipe.manifest.schema import Frame, Manifest, Selection, Source, Split, Video, read_outline
 
 
@@ -268,16 +266,6 @@ def check_name_is_free(name: str, out: Path) -> None:
         )
 
 
-def remove_stale_lists(manifest: Manifest, out: Path) -> None:
-    """Remove txt files of an earlier selection or mixture that are no longer needed."""
-    with suppress(DataError):  # no readable manifest yet
-        old = read_outline(out / f"{manifest.name}.json")
-        old_lists = set(locate_txt_lists(old, out).values())
-        new_lists = set(locate_txt_lists(manifest, out).values())
-        for file in old_lists - new_lists:
-            remove(file)
-
-
 def check_name_is_not_reserved(manifest: Manifest, root: Path) -> None:
     """Raise UsageError if a selection takes the name of its complete manifest, such as davis."""
     cards = catalogue.load_cards(root)
@@ -295,3 +283,16 @@ def _replace_videos(split: Split, videos: Sequence[Video]) -> Split:
 
 def _replace_splits(manifest: Manifest, splits: Sequence[Split]) -> Manifest:
     return manifest.model_copy(update={"datasets": tuple(splits)})
+
+
+def drop_cuts(manifest: Manifest) -> Manifest:
+    """Return `manifest` as `--cuts none` makes it. The gaps of an earlier selection stay cuts."""
+
+    def drop_from_split(split: Split) -> Split:
+        videos = [
+            video.model_copy(update={"cuts": (split.is_filtered and video.cuts) or ()})
+            for video in split.videos
+        ]
+        return _replace_videos(split, videos)
+
+    return _replace_splits(manifest, list(map(drop_from_split, manifest.datasets)))

@@ -40,6 +40,7 @@ class PackOptions(FrameSelection, MaskOptions, EngineOptions):
     remove: Sequence[str] = ()
     occlusion: bool = False
     direction: str | None = None
+    cuts: str | None = None
     maps: Sequence[str] = ()
     segments: str | None = None
     """A table whose rows name the parts of the videos to pack."""

@@ -6,9 +6,11 @@ from pathlib import Path
 from typing import Any
 
 from vsodpipe.errors import counted, few, shell
+from vsodpipe.flows import shots
 from vsodpipe.pack.estimate import PackEstimate
 from vsodpipe.pack.writer.layout import ShardLayout
 from vsodpipe.pack.writer.request import PackResult
+from vsodpipe.provenance.records.store_record import DecodeSettings
 from vsodpipe.runtime.progress import Reporter, format_duration
 from vsodpipe.store.settings import format_size
 
@@ -54,6 +56,9 @@ def summarize_result(result: PackResult, manifest: Path | None, reporter: Report
         headline += f"{counted(cut_count, 'cut')}; "
     headline += f"{result.bytes / 1e6:.0f} MB of {', '.join(result.attributes['arrays'])}"
     lines = [headline]
+    if cut_count and isinstance(layout.settings, DecodeSettings) and not layout.settings.cuts:
+        names = [video.name for video in layout.videos if video.cuts]
+        lines.append(f"no flow or clip crosses the cuts of {few(names)}. {shots.advise_no_cuts()}")
     lines += _describe_stretch(layout)
     if layout.settings.compression == "raw" and result.bytes >= LARGE_STORE_BYTES:
         lines.append("--compression video makes a lossy zarr store of about a thirtieth the size")

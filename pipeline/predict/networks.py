@@ -7,7 +7,7 @@ from pathlib import Path
 
 from vsodpipe.errors import UsageError
 from vsodpipe.flows import Engine
-from vsodpipe.models import checkpoint, own_file
+from vsodpipe.models import checkpoint, own_file, trained
 from vsodpipe.predict.flow import settings as flow_settings
 from vsodpipe.predict.options import PredictOptions
 from vsodpipe.predict.predictor import Predictor, check_inputs
@@ -26,12 +26,20 @@ def load_predictors(
     checkpoints = _read_checkpoints(names, own_file.register_files(options.network))
     for saved in checkpoints.values():
         check_inputs(saved)
+        if warning := trained.describe_edited_recipe(saved):
+            reporter.warn(warning)
     with_flow = sum(saved.stage.data.takes_flow for saved in checkpoints.values())
     if not with_flow and options.engine_arguments:
         raise UsageError("none of these networks uses flow. Remove the flow options.")
     engines: dict[str, Engine] = {}
     predictors = {
-        label: Predictor(saved, device=device, crf=options.crf, batch_size=options.network_batch)
+        label: Predictor(
+            saved,
+            device=device,
+            crf=options.crf,
+            batch_size=options.network_batch,
+            cuts=options.cuts,
+        )
         for label, saved in checkpoints.items()
     }
 

@@ -29,3 +29,4 @@ class PredictOptions(EngineOptions):
     # as for the engine, the default is that of each network's training
     colour: str | None = None
     tail: str | None = None
+    cuts: str | None = None

@@ -7,7 +7,7 @@ from contextlib import closing
 from dataclasses import replace
 from functools import cached_property
 from pathlib import Path
-from typing import Any, Final
+from typing import Any, Final, get_args
 
 import numpy as np
 import torch
@@ -15,8 +15,8 @@ from torch import nn
 
 from vsodpipe import flows, models
 from vsodpipe.datasets import video_frames
-from vsodpipe.errors import UsageError, check_path, check_whole
-from vsodpipe.flows.flow_options import FlowOptions
+from vsodpipe.errors import UsageError, check_path, check_whole, unknown
+from vsodpipe.flows.flow_options import Cuts, FlowOptions
 from vsodpipe.flows.function import Function
 from vsodpipe.flows.records.record import is_given
 from vsodpipe.models import checkpoint, contract, own_file, recipe, trained
@@ -65,6 +65,8 @@ class Predictor(FramePredictor):
         crf: Refine the maps with a dense CRF: dss or a2s.
         batch_size: Clips or frames at once; 0 chooses by device. The frames of an iterator, such
             as a camera, then wait for no batch.
+        cuts: "none" says that the videos have no cuts, and "auto" detects them; by default as in
+            the training data.
         **engine_options: Options of the engine, such as `weights` or `max_side`.
 
     Raises:
@@ -88,10 +90,13 @@ class Predictor(FramePredictor):
         engine: str | Function | flows.Engine | None = None,
         crf: str | None = None,
         batch_size: int = 0,
+        cuts: str | None = None,
         **engine_options: Any,
     ) -> None:
         if size is not None and not recipe.is_size(size):
             raise UsageError(f"size: expected (height, width) in pixels, got {size!r}.")
+        if cuts not in (None, *get_args(Cuts)):
+            raise unknown("value of cuts", cuts, get_args(Cuts))
         check_whole("batch_size", batch_size, 0)
         if crf is not None:
             dense_crf.find(crf)
@@ -117,7 +122,10 @@ class Predictor(FramePredictor):
             stretches=False,
             is_strict=engine_options.get("precision") == "fp32",
             keeps_bars=bool(saved.provenance.get("keeps_bars")),
+            detects_cuts=(cuts or saved.provenance.get("cuts")) != "none",
         )
+        if hasattr(self.network, "detects_cuts"):  # it splits its clips into shots by itself
+            self.network.detects_cuts = self.detects_cuts  # type: ignore[assignment]
         self.saved = saved
         self._has_compared_flow = False
         self._engine = engine
@@ -169,6 +177,7 @@ class Predictor(FramePredictor):
             stops_at_cuts=not self.look.is_flow_image
             and bool(self.saved.provenance.get("flow_stops_at_cuts")),
             has_flags=any(key in recipe.FLOW_FLAGS for key in self.stage.data.inputs),
+            detects_cuts=self.detects_cuts,
         )
 
     @cached_property
@@ -193,6 +202,8 @@ class Predictor(FramePredictor):
             settings["keep_shape"] = True
         if self.fixed_camera:
             settings["fixed_camera"] = True
+        if not self.detects_cuts:
+            settings["cuts"] = "none"
         settings["frames"] = group_length(self.stage.data)
         settings["maps"] = recipe.to_dict(self.maps)
         settings["crf"] = self.crf

@@ -15,11 +15,11 @@ from typing import Any
 
 from vsodpipe import record_files
 from vsodpipe.datasets.naming.folders import locate_flow_record
-from vsodpipe.flows.records.record import CUTS, FlowAtCuts
+from vsodpipe.flows.records.record import CUTS, FlowAtCuts, says_no_cuts
 from vsodpipe.io import derived
 from vsodpipe.manifest import inheritance
 from vsodpipe.manifest.schema import Video
-from vsodpipe.provenance.records.store_record import COPY_OF, has_computed_flow
+from vsodpipe.provenance.records.store_record import COPY_OF, has_computed_flow, read_cut_rule
 from vsodpipe.resolve.dataset import Dataset
 from vsodpipe.store.reader import Store
 
@@ -31,11 +31,12 @@ def read_from_store(store: Store) -> FlowAtCuts:
     if recorded := FlowAtCuts.parse(details):
         return recorded
     cut_videos = tuple(name for number, name in enumerate(store.videos) if store.cuts(number))
+    has_no_cuts = read_cut_rule(store.attributes) == "none"
     if has_computed_flow(store.attributes):
-        return FlowAtCuts(stops_at_cuts=True, videos=cut_videos)
+        return FlowAtCuts(stops_at_cuts=True, videos=cut_videos, has_no_cuts=has_no_cuts)
     # Stores of version 0.3 have no such record, so nothing is known of their copies and selections.
     is_derived = COPY_OF in details or inheritance.read_part(store.attributes, store.url).selections
-    return FlowAtCuts(videos=() if is_derived else cut_videos)
+    return FlowAtCuts(videos=() if is_derived else cut_videos, has_no_cuts=has_no_cuts)
 
 
 def read_from_files(
@@ -48,9 +49,13 @@ def read_from_files(
     """
     videos_with_cuts = [video for video in dataset.videos if video.cuts]
     is_unpacked = record is not None and "store" in record  # written by `vsodpipe unpack`
+    has_no_cuts = False
+    if record is not None and (first := dataset.videos[0]).cuts is not None:
+        flow_json = read_flow_record(first, dataset.root, folders.get(first.name))
+        has_no_cuts = flow_json is not None and says_no_cuts(flow_json)
     if not (is_unpacked or dataset.split.selections):
         # The usual case: every cut of the manifest is a scene change, and the flow crosses it.
-        return FlowAtCuts(videos=tuple(video.name for video in videos_with_cuts))
+        return FlowAtCuts(False, tuple(video.name for video in videos_with_cuts), has_no_cuts)
     if record is None or "engine" not in record:  # flow from elsewhere has no record of cuts
         return FlowAtCuts()
     stops = False
@@ -63,7 +68,7 @@ def read_from_files(
         stops = recorded.stops_at_cuts
         if recorded.videos or details.get(CUTS):
             names_with_cuts.append(video.name)
-    return FlowAtCuts(stops, tuple(names_with_cuts))
+    return FlowAtCuts(stops, tuple(names_with_cuts), has_no_cuts)
 
 
 def read_flow_record(video: Video, root: str, folder: str | None) -> derived.Record | None:

@@ -38,7 +38,7 @@ def choose_flow(options: RunOptions, splits: Splits, root: Path) -> PlannedFlow:
     started = [dataset for dataset in datasets if _count_videos_with_flow(dataset)]
     settings: dict[str, Any] = {}
     reason = ""
-    if not options.engine_arguments:
+    if not (options.engine_arguments or options.cuts):
         datasets = [dataset for dataset in datasets if lacks_flow(dataset)]
     if options.engine is None and started:
         settings = _read_settings(started[0], root)
@@ -58,6 +58,7 @@ def choose_flow(options: RunOptions, splits: Splits, root: Path) -> PlannedFlow:
             data=root,
             cluster=options.cluster,
             force=options.force,
+            cuts=options.cuts,
             **settings,
         )
         for dataset in datasets

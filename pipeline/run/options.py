@@ -6,6 +6,7 @@ from pathlib import Path
 
 from vsodpipe.datasets import catalogue
 from vsodpipe.datasets.engine_options import EngineOptions
+from vsodpipe.flows.flow_options import Cuts
 from vsodpipe.models.recipe import Stage
 from vsodpipe.resolve.names import abbreviate
 
@@ -59,6 +60,7 @@ class RunOptions(EngineOptions):
     """Processes that evaluate; None for one per core."""
     dry_run: bool = False
     force: bool = False
+    cuts: Cuts | None = None
 
     @property
     def root(self) -> Path:

@@ -41,6 +41,7 @@ class MapSettings(TypedDict, total=False):
 
     keep_shape: bool
     fixed_camera: bool
+    cuts: str
     frames: int
     """The number of frames that the network takes at once."""
     maps: dict[str, Any]

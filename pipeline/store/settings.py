@@ -89,6 +89,10 @@ class PackSettings:
         version = schema.choose_version(self.compression)
         return {"version": version, **{key: getattr(self, key) for key in keys}}
 
+    def as_shard_record(self) -> dict[str, Any]:
+        """Return the settings that all shards depend on."""
+        return self.as_record()
+
     def limit_shard(self, frames: int) -> int:
         """Return the frames per shard, if this many would fit."""
         return frames

@@ -130,7 +130,7 @@ def _describe_flow(
                 # A manifest describes only flow images; the store describes the vectors.
                 if stage.data.needs_vectors and reader.packing:
                     records[reader.dataset] = reader.packing.flow_records[stage.data.flow]
-    return {
+    provenance: FlowProvenance = {
         "flow": {name: record["fingerprint"] for name, record in records.items() if record},
         "flow_records": {name: record for name, record in records.items() if record},
         "frame_rates": {name: flow_settings.name_frame_rate(splits[name]) for name in records},
@@ -138,6 +138,9 @@ def _describe_flow(
         and all(flow.stops_at_cuts for flow in flows_at_cuts),
         "flow_crosses_cuts": any(flow.crossed_videos for flow in flows_at_cuts),
     }
+    if flows_at_cuts and all(flow.has_no_cuts for flow in flows_at_cuts):
+        provenance["cuts"] = "none"
+    return provenance
 
 
 def _describe_initial_weights(job: Job) -> InitialWeights:

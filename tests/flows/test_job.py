@@ -302,8 +302,7 @@ def test_the_summary_and_the_warning_of_still_frames(root: Path, quiet: Reporter
     done = flow_job.compute_dataset_flow(dataset, Difference(), FlowOptions(), quiet)
     assert done.largest == pytest.approx(np.hypot(30, 100), abs=0.1) and done.still == 0
     assert "the largest motion is 104.4 px" in review.format_summary(done)[1]
-    assert "cuts in b" in warned.pop()  # its two frames differ widely
-    assert not warned
+    assert not warned  # the two frames of b differ widely, but a pair has no cut
     rng = np.random.default_rng(0)
     noise = rng.integers(0, 255, (48, 64, 3), dtype=np.uint8)
     for t in range(3):

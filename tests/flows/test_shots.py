@@ -108,7 +108,8 @@ def test_flow_names_the_cuts_and_crosses_them(tmp_path, capsys):
     ("changes", "cuts"),
     [
         ([20], []),
-        ([20.5], [1]),
+        ([20.5, 1], [1]),
+        ([99], []),
         ([10, 30, 1], []),
         ([10, 30.5, 1], [2]),
         # only two changes on either side are compared with

@@ -160,7 +160,7 @@ def report_reserved_names(skipped: Collection[Path], reporter: Reporter) -> None
     def is_video(path: Path) -> bool:
         if ".vsod." in path.name or folders.has_record(path):
             return False
-        return path.suffix.lower() in images.VIDEO_SUFFIXES or bool(folders.find_frame_folder(path))
+        return images.is_video_file(path) or bool(folders.find_frame_folder(path))
 
     def holds_videos(path: Path) -> bool:
         if ".vsod." in path.name or not folders.is_folder(path) or folders.has_record(path):
@@ -210,9 +210,7 @@ def _are_from_camera(files: Sequence[Path], video_stems: Collection[str]) -> boo
 def _list_video_files(folder: Path) -> list[Path]:
     """Return the video files directly in `folder`, except masks, results and small copies."""
     entries = folders.list_entries(folder)
-    videos = [
-        p for p in entries if p.suffix.lower() in images.VIDEO_SUFFIXES and not _is_sidecar(p)
-    ]
+    videos = [path for path in entries if images.is_video_file(path) and not _is_sidecar(path)]
     return sorted({*videos} - folders.find_proxies(videos))
 
 
@@ -239,7 +237,7 @@ def select_and_report_masks(paths: Sequence[Path], reporter: Reporter) -> set[Pa
 
 def is_still_image(path: Path) -> bool:
     """Return whether a file is an image with a single frame."""
-    is_image = path.suffix.lower() in images.IMAGE_SUFFIXES and path.is_file()
+    is_image = images.is_image_file(path) and path.is_file()
     return is_image and (is_empty_file(path) or not stacks.is_stack(path))
 
 

@@ -221,7 +221,7 @@ def find_at_paths(
     clips = _group_images_into_clips(matches, reporter)
     # From here on, the folder stands for all images of such a clip.
     for number, path in enumerate(matches):
-        if path.parent in clips and path.suffix.lower() in images.IMAGE_SUFFIXES:
+        if path.parent in clips and images.is_image_file(path):
             matches[number] = path.parent
     for path in dict.fromkeys(matches):
         lookup_errors.check_not_store(shorten_path(path))

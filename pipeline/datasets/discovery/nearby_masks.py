@@ -67,6 +67,6 @@ def _inspect_folder(folder: Path) -> tuple[list[Path], bool]:
 
 def _has_label_files(entries: Sequence[Path]) -> bool:
     """Return whether some `entries` of a folder may be the files of a labelling tool."""
-    frames = {path.stem for path in entries if path.suffix.lower() in images.IMAGE_SUFFIXES}
+    frames = {path.stem for path in entries if images.is_image_file(path)}
     has_yolo = any(path.suffix == yolo.SUFFIX and path.stem in frames for path in entries)
     return has_yolo or any(p.suffix.lower() in annotation_masks.LABEL_SUFFIXES for p in entries)

@@ -82,7 +82,7 @@ def _build_video_from_frames(
     """Return the video with these image files, sorted by frame number."""
     frames = []
     for entry in sorted(files, key=lambda entry: int(entry.frame)):
-        if not locations.is_image_file(entry.file):
+        if not (locations.is_image_file(entry.file) or images.is_image_file(Path(entry.file))):
             raise DataError(f"{entry.file}: a frame must be an image. Correct {pattern}.")
         if int(entry.frame) < 0:
             raise DataError(f"{entry.file}: would be frame {entry.frame}. Correct {pattern}.")

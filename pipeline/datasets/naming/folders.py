@@ -192,7 +192,7 @@ def has_record(folder: Path) -> bool:
 
 def list_images(folder: Path) -> list[Path]:
     """Return the images in `folder`, unordered; none if there is no such folder."""
-    return [path for path in list_entries(folder) if path.suffix.lower() in images.IMAGE_SUFFIXES]
+    return list(filter(images.is_image_file, list_entries(folder)))
 
 
 def suggest_conversion(folder: Path) -> str:

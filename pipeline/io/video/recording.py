@@ -175,12 +175,12 @@ def measure_times(
 
 
 def _has_assumed_rate(location: Location) -> bool:
-    """Return whether a file is only a series of images, which FFmpeg gives 25 frames a second."""
+    """Return whether a file is only a series of frames, which FFmpeg gives 25 a second."""
     if video.is_stack(location):
         return False
     with video.open_stream(location) as (container, _):
         name: str = container.format.name
-    return name in ("mjpeg", "mjpeg_2000", "mpjpeg") or name.endswith("_pipe")
+    return name in ("mjpeg", "mjpeg_2000", "mpjpeg", "obu", "av1") or name.endswith("_pipe")
 
 
 def count_dropped_frames(times: Sequence[float] | NDArray[Any]) -> int:

@@ -23,6 +23,7 @@ from vsodpipe.datasets.masks.mask_decoding import WHITE_ON_BLACK
 from vsodpipe.datasets.naming import frame_names, frame_pairing
 from vsodpipe.datasets.user_maps import MapName
 from vsodpipe.errors import DataError
+from vsodpipe.flows.foreign import sparse_flow
 from vsodpipe.io.fingerprints import compute_fingerprints
 from vsodpipe.pack.source import (
     ListContext,
@@ -159,6 +160,9 @@ class MappedSource:
                 )
             if array is None or not any(video_maps):
                 continue
+            if name.key == "flow" and name in self._given_maps:
+                files = [file for folder in folders for file in folder.list_files()]
+                sparse_flow.note_unknown_vectors(f"--map {name.key}", files, self._reporter)
             names = self.context.settings.flow_arrays if name.key == "flow" else (array.name,)
             hashes = {}
             for video, video_map in pairs:

@@ -19,6 +19,7 @@ from vsodpipe.arrays import SOFT_MASKS
 from vsodpipe.errors import DataError
 from vsodpipe.flows import Engine, Flow, Image
 from vsodpipe.flows.colour import flow_to_picture
+from vsodpipe.flows.foreign.sparse_flow import Known, resize_known
 from vsodpipe.store.reader import Store
 from vsodpipe.store.settings import PackSettings, Size
 
@@ -153,9 +154,11 @@ def resize_frame(image: NDArray[Any], size: Size, is_discrete: bool = False) -> 
     return cv2.resize(image, size[::-1], interpolation=interpolation)
 
 
-def make_flow_cells(flow: Flow, arrays: Collection[str], size: Size, source_crc: int = 0) -> Row:
+def make_flow_cells(
+    flow: Flow, arrays: Collection[str], size: Size, source_crc: int = 0, known: Known = None
+) -> Row:
     """Return the `arrays`, vectors or a flow image, that a store of this `size` has of `flow`."""
-    resized = resize_frame(flow, size)
+    resized = resize_known(flow, known, size)
     row = {}
     for array in arrays:
         if array == "flow_picture":  # before scaling, which would change directions

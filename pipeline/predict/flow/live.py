@@ -58,6 +58,7 @@ class LiveFlow:
     """Whether the vectors of the training had the tail rule at the end of each shot."""
     has_flags: bool = False
     """Whether the network takes `flow_valid` or `flow_backward_valid`."""
+    detects_cuts: bool = True
 
     def describe_output(self, video: VideoFiles) -> flow_video.Output:
         """Return the folder and record of the flow that `vsodpipe flow` would write."""
@@ -113,6 +114,7 @@ class VideoFlowStream:
         self._has_backward = flow.options.direction == "both"
         self._stops_at_cuts = flow.stops_at_cuts
         self._has_flags = flow.has_flags
+        self._detects_cuts = flow.detects_cuts
         self._is_by_shot = not (flow.options.is_flow_image or flow.is_adaptive)
         """Whether it has the vectors of a sample, which end with each shot."""
         self._context = 0
@@ -145,7 +147,8 @@ class VideoFlowStream:
         options = self._options
         flags: Iterable[FlowInputs] = repeat({})
         if self._is_by_shot or self._has_flags:
-            numbered, for_flags = tee(shots.number_shots(images))
+            by_shot = shots.number_shots(images) if self._detects_cuts else zip(repeat(0), images)
+            numbered, for_flags = tee(by_shot)
             flags = shot_vectors.flag_measured((shot for shot, _ in for_flags), options.gap)
             images = (image for _, image in numbered)
         if self._is_by_shot:

@@ -147,6 +147,8 @@ class FramePredictor:
     """Whether the network was trained with letterbox bars, so that they are not cropped for it."""
     is_strict: bool = False
     """Whether the user has asked for fp32 here, whatever the precision of the recipe."""
+    detects_cuts: bool = True
+    """False if the user has said that the videos have no cuts."""
     _returns_probabilities: bool | None = field(default=None, init=False)
     """Whether the network returns probabilities instead of logits; None before the first batch."""
     _batches_live_frames: bool = field(default=False, init=False)

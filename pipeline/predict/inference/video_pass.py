@@ -127,7 +127,8 @@ def _run_pass(
         else:
             cropped, frames = scene.crop_bars(source, reporter)
         distinct, frames, finished = _drop_repeats(cropped, frames, flows, finished, run_lengths)
-        check = SceneCheck(cropped, [task.log for task in tasks], keeps_bars)
+        detects_cuts = any(task.predictor.detects_cuts for task in tasks)
+        check = SceneCheck(cropped, [task.log for task in tasks], keeps_bars, detects_cuts)
     else:
         cropped = source
         distinct = source

@@ -43,8 +43,13 @@ class SceneCheck:
     """Examines the distinct frames of a video in order, with the masks of some networks."""
 
     def __init__(
-        self, source: VideoSource, logs: Sequence[SceneLog], keeps_bars: bool = False
+        self,
+        source: VideoSource,
+        logs: Sequence[SceneLog],
+        keeps_bars: bool = False,
+        detects_cuts: bool = True,
     ) -> None:
+        self._detects_cuts = detects_cuts
         self._keeps_bars = keeps_bars
         self._source = source
         self._logs = logs
@@ -135,10 +140,11 @@ class SceneCheck:
         if is_still and is_uniform:
             warnings = ["nothing moves in it, so the maps are guesses."]
         cuts = [name(self._runs[t].start) for t in shots.find_cuts(self._changes)]
-        if cuts:
+        if cuts and self._detects_cuts:
             warnings.append(
                 f"seems to have cuts (at frame {few(cuts)}). Maps next to a cut may be wrong. "
-                "Flow images cross them, unlike the flow that pack computes for training."
+                "Flow images cross them, unlike the flow that pack computes for training. "
+                f"{shots.advise_no_cuts()}"
             )
         if self._frames_with_bars and not self._keeps_bars:
             remedy = (

@@ -94,6 +94,8 @@ class Frames:
     A video file without timestamps has an empty list. The text itself is empty for a folder
     without times, and in stores of earlier versions.
     """
+    ignored_cuts: tuple[int, ...] = ()
+    """The detected cuts that do not count, as with `--cuts none`."""
 
     @property
     def candidates(self) -> range:

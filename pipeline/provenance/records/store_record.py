@@ -53,6 +53,8 @@ class DecodeSettings(FrameSelection, PackSettings):
     """Whether occlusion masks are computed with the flow."""
     direction: Literal["both"] | None = None
     """`both` adds backward flow. The default, forward flow only, is None and is not recorded."""
+    cuts: Literal["none"] | None = None
+    """`none` turns the detection of cuts off. An update may change it, without `--force`."""
 
     @property
     def computed_arrays(self) -> tuple[str, ...]:
@@ -74,6 +76,10 @@ class DecodeSettings(FrameSelection, PackSettings):
         # The other fields appear only if they are set, so that older stores still fit.
         given = collect_given(self, DecodeSettings)
         return record | self.frame_record | {key: given[key] for key in DECODE_KEYS if key in given}
+
+    def as_shard_record(self) -> dict[str, Any]:
+        """Return the settings that all shards depend on. The cuts are in the hash of each video."""
+        return {key: value for key, value in self.as_record().items() if key != "cuts"}
 
     def limit_shard(self, frames: int) -> int:
         """Cap a proposed number of `frames` per shard at `MAX_SHARD_FRAMES`."""
@@ -165,6 +171,13 @@ def parse_settings(attributes: Mapping[str, Any], url: str) -> PackSettings:
         ) from error
 
 
+def read_cut_rule(attributes: Mapping[str, Any]) -> str | None:
+    """Return `none` if a store was packed with `--cuts none`; else None."""
+    with suppress(KeyError, TypeError):
+        return str(attributes["packed_from"]["settings"]["cuts"])
+    return None
+
+
 def has_computed_flow(attributes: Mapping[str, Any]) -> bool:
     """Return whether `pack` computed the flow of a store itself, instead of reading flow files."""
     with suppress(DataError):
@@ -190,6 +203,7 @@ def check_settings(
     if isinstance(stored_settings, DecodeSettings):
         # A store of videos is named after its folder, which may have been renamed: accept any name.
         requested_settings["dataset"] = record.settings.get("dataset")
+        requested_settings["cuts"] = stored_settings.cuts  # only videos with cuts are affected
     # No inputs, since an update may change the source files.
     stored_words = {**record.settings, **_spell_values(stored_settings)}
     stored_record = replace(record, settings=stored_words, inputs={})

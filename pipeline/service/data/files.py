@@ -169,7 +169,7 @@ class ServedFolder(StaticFiles):
 
     def _may_serve(self, real: str) -> bool:
         if not Path(real).is_relative_to(self._root):
-            return os.path.splitext(real)[1].lower() in images.IMAGE_SUFFIXES
+            return images.is_image_file(Path(real))
         inside = Path(real).relative_to(self._root).as_posix()
         # imported links point to the unpacked archives
         return not self._is_private(inside.removeprefix(f"{record_files.SOURCES_FOLDER}/"))

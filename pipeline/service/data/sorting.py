@@ -72,7 +72,7 @@ def get_stem(video: Path) -> str:
 
 def _find_videos(root: Path, files: Sequence[Path], title: str) -> dict[str, list[Path]]:
     """Return the file or the frames of each video, by its name."""
-    video_files = [path for path in files if path.suffix.lower() in images.VIDEO_SUFFIXES]
+    video_files = [path for path in files if images.is_video_file(path)]
     others = mask_siblings.select_masks(video_files) | folders.find_proxies(video_files)
     videos = [
         (path.stem, path.with_suffix(""), [path])
@@ -144,7 +144,7 @@ def _check_one_kind(masks: Sequence[Path], folder: Path) -> None:
 
 
 def _is_image(file: Path) -> bool:
-    return file.suffix.lower() in images.IMAGE_SUFFIXES
+    return images.is_image_file(file)
 
 
 def _list_kinds(file: Path, root: Path) -> set[str]:

@@ -14,7 +14,6 @@ import json
 import os
 import re
 import secrets
-import shutil
 import subprocess
 import sys
 import time
@@ -35,6 +34,7 @@ from vsodpipe import record_files
 from vsodpipe.datasets import card
 from vsodpipe.errors import DataError, UsageError
 from vsodpipe.io import images
+from vsodpipe.io.disk_space import measure_free_bytes
 from vsodpipe.io.files import read_json, remove, write_bytes
 from vsodpipe.runtime.progress import escape_unprintable
 from vsodpipe.service.data import inputs, sorting
@@ -235,7 +235,8 @@ class Uploads:
                     f"{about.sources}: someone has begun a dataset of this name. Choose another "
                     "name, or open that dataset to add to it.",
                 )
-            if about.bytes > shutil.disk_usage(self._folder).free:
+            free_bytes = measure_free_bytes(self._folder)
+            if free_bytes is not None and about.bytes > free_bytes:
                 raise HTTPException(507, f"{about.name}: not enough disk space on the server.")
             folder.mkdir(exist_ok=True)
             state: dict[str, Any] = {

@@ -99,9 +99,9 @@ def project(request, vsodpipe, tmp_path, monkeypatch):
     make_row = decode.DecodedRows._make_row
     read_image = file_rows.FileRows._read_image
 
-    def count_decoded(self, *rest):
+    def count_decoded(self, *rest, **options):
         project.frames_read.append(Path(self.url).stem)
-        return make_row(self, *rest)
+        return make_row(self, *rest, **options)
 
     def count_file(self, file, array, *rest):
         if array == "img":

@@ -18,6 +18,7 @@ from vsodpipe.flows import job as flow_job
 from vsodpipe.flows.compute.compute_video import find_video_cuts
 from vsodpipe.flows.flow_options import FLOW_FORMATS, FlowOptions
 from vsodpipe.flows.foreign import adoption, given_vectors
+from vsodpipe.flows.records import cut_setting
 from vsodpipe.flows.records import record as flow_record
 from vsodpipe.flows.records.record import read_cuts
 from vsodpipe.io.precision import are_equivalent
@@ -123,15 +124,20 @@ class DatasetFlow:
             return any(frame.flow for video in self._videos for frame in video.frames)
         return not all(are_equivalent(record.get("engine"), engine) for record in files.records)
 
+    @property
+    def has_no_cuts(self) -> bool:
+        """Whether the flow was computed with `--cuts none`."""
+        return cut_setting.read_cut_rule(self._videos) == "none"
+
     def list_recorded_cut_videos(self) -> list[str]:
         """Return the videos in which `vsodpipe flow` has found cuts."""
-        return [video.name for video in self._videos if read_cuts(video)]
+        return [video.name for video in self._videos if read_cuts(video).frames]
 
     def find_cut_videos(self) -> list[str]:
         """Return the videos with cuts. This reads the frames of videos without recorded cuts."""
         names = []
-        for video in self._videos:
-            cuts = read_cuts(video)
+        for video in () if self.has_no_cuts else self._videos:
+            cuts = read_cuts(video).frames
             has_cuts = bool(find_video_cuts(video) if cuts is None else cuts)
             if has_cuts:
                 names.append(video.name)

@@ -18,7 +18,7 @@ from vsodpipe.datasets import array_files, given_flow
 from vsodpipe.datasets.masks import mask_decoding, objects
 from vsodpipe.datasets.masks.mask_decoding import MaskEncoding
 from vsodpipe.flows import Image
-from vsodpipe.flows.foreign import foreign_size
+from vsodpipe.flows.foreign import foreign_size, sparse_flow
 from vsodpipe.io import images
 from vsodpipe.io.files import read_bytes
 from vsodpipe.manifest.schema import REWRITE
@@ -33,7 +33,6 @@ from vsodpipe.pack.writer.rows import (
 )
 from vsodpipe.provenance.records.scanned import compress, decompress
 from vsodpipe.provenance.source_checksums import FrameFile, VectorFiles, compute_source_crc
-from vsodpipe.resolve.store_inputs import read_given_flow
 from vsodpipe.store import shards
 from vsodpipe.store.settings import Size
 
@@ -102,7 +101,8 @@ class FileRows(RowReader):
         data = read_bytes(file)
         crc = shards.crc32c(data)
         if arrays != ["flow_picture"] or given_flow.detect_format(Path(file)):
-            return make_flow_cells(read_given_flow(file, self.native_size), arrays, size, crc)
+            flow, known = sparse_flow.read_fitted_flow(Path(file), self.native_size)
+            return make_flow_cells(flow, arrays, size, crc, known)
         image = foreign_size.fit_flow(Path(file), images.decode_image(file, data), self.native_size)
         return {"flow_picture": Cell(resize_frame(image, size), crc)}
 

@@ -81,17 +81,23 @@ class ComputedRows(RowReader):
                 with_reverse="occlusion" in self.arrays,
                 with_backward="flow_backward" in self.arrays,
             )
-            yield from (partial(self._make_row, image, flow, size) for image, flow in flows)
+            make_row = partial(self._make_row, is_measured=part.decoded_count > 1)
+            yield from (partial(make_row, image, flow, size) for image, flow in flows)
 
-    def _make_row(self, image: Image, motion: FrameFlow | None, size: Size) -> Row:
-        """Return the requested arrays of a frame at `size`. Without `motion`, only the image."""
+    def _make_row(
+        self, image: Image, motion: FrameFlow | None, size: Size, is_measured: bool = False
+    ) -> Row:
+        """Return the requested arrays of a frame at `size`. Without `motion`, only the image.
+
+        The flow of a shot with one frame is zero, and not `is_measured`.
+        """
         row = {"img": Cell(resize_frame(image, size))} if "img" in self.arrays else {}
         if motion is None:
             return row
         native_size = image.shape[:2]
         flow = _restore_size(motion.flow, native_size, size)
         row |= make_flow_cells(flow, [a for a in self.arrays if get_array(a).key == "flow"], size)
-        if "flow_picture" in row:
+        if "flow_picture" in row and is_measured:
             row["flow_picture"] = row["flow_picture"]._replace(is_still=is_still(flow, native_size))
         if motion.backward is not None:
             backward = _restore_size(motion.backward, native_size, size)

@@ -34,6 +34,7 @@ from vsodpipe.pack.sources.dataset.file_rows import plan_file_rows
 from vsodpipe.pack.sources.decoded import (
     blank_videos,
     checks,
+    cut_rule,
     decode,
     label_arrays,
     listing,
@@ -53,7 +54,7 @@ from vsodpipe.pack.writer.rows import ReadContext, RowReader
 from vsodpipe.provenance.records import source_list
 from vsodpipe.provenance.records.removed_videos import RemovedVideo
 from vsodpipe.provenance.records.scanned import Labels, ScannedVideo, compress
-from vsodpipe.provenance.records.store_record import DecodeSettings
+from vsodpipe.provenance.records.store_record import DecodeSettings, read_cut_rule
 from vsodpipe.redaction import redact
 from vsodpipe.runtime.cluster import split_tasks
 from vsodpipe.runtime.cores import choose_threads
@@ -126,6 +127,7 @@ class DecodedSource:
 
         videos, skipped, removed = self._collect_videos(context)
         check_video_count(len(videos))
+        videos = cut_rule.apply_cut_rule(videos, self.settings, self._by_url, context.reporter)
         videos = blank_videos.adopt_store_encodings(videos, context.stored, context.reporter)
         videos = label_arrays.complete_arrays(videos)
 
@@ -138,6 +140,7 @@ class DecodedSource:
             not context.is_rebuilt
             and not has_secrets
             and videos == context.stored
+            and read_cut_rule(context.attributes) == self.settings.cuts
             and [bad.as_record() for bad in skipped] == context.attributes.get("skipped")
         )
 

@@ -25,7 +25,7 @@ from vsodpipe.datasets.discovery.found import FoundVideo
 from vsodpipe.datasets.discovery.locations import is_video_file, to_path
 from vsodpipe.datasets.naming import folders
 from vsodpipe.errors import DataError, RefusedError
-from vsodpipe.io import archive, text
+from vsodpipe.io import text
 from vsodpipe.io.fingerprints import compute_fingerprints
 from vsodpipe.io.remote import url_listing
 from vsodpipe.provenance.records.scanned import ScannedVideo
@@ -33,6 +33,7 @@ from vsodpipe.provenance.video_search import (
     locate_argument,
     rediscover,
 )
+from vsodpipe.resolve.names import is_manifest_file
 
 
 def is_video_argument(name: str) -> bool:
@@ -52,7 +53,7 @@ def is_video_argument(name: str) -> bool:
         is_dataset = catalogue.has_videos(path) or bool(has_frames)
         return not is_dataset and folder_videos.has_video_files(path, depth=2)
     if path.is_file():
-        return is_video_file(name) or archive.is_archive(path)
+        return not is_manifest_file(path)
     return glob.has_magic(name) or is_video_file(name)
 
 

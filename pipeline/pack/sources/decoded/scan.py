@@ -101,7 +101,7 @@ class Scanner:
             elif not frames.times:  # an earlier version has scanned it
                 location = locations.locate_file(source.url, stamp)
                 times = [time for time, _ in video_files.decode_lazily(location, None)]
-                frames = add_times(frames, location, video_index.order_times(times))
+                frames = add_times(frames, location, video_index.read_frame_times(times, location))
         elif source.frames:
             frames = index_frame_folder(source, self.settings)
         else:

@@ -88,6 +88,7 @@ class VideoEncoder:
             return
         self.announce_size(size)
         has_engine = arrays != ("img",)
+        needs_cuts = has_engine and getattr(self.context.settings, "cuts", None) != "none"
 
         def collect_blocks() -> Iterator[RowReader]:
             held: list[Image] = []
@@ -99,7 +100,7 @@ class VideoEncoder:
                 if start >= (stop := min(stop, length)):
                     return
                 earliest = max(0, (start - 1) * stride - shots.CUT_CONTEXT)
-                near_cuts = shots.find_cuts(changes[earliest:]) if has_engine else ()
+                near_cuts = shots.find_cuts(changes[earliest:]) if needs_cuts else ()
                 numbers = range(0, length * stride, stride)
                 moved_cuts = shots.move_cuts((earliest + cut for cut in near_cuts), numbers)
                 cuts = [cut for cut in moved_cuts if start <= cut <= stop]

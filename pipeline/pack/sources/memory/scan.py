@@ -15,12 +15,12 @@ import numpy as np
 from numpy.typing import NDArray
 
 from vsodpipe.datasets import given_flow
+from vsodpipe.datasets.discovery.recognition import clean_name
 from vsodpipe.datasets.left_out import ArrayCount
 from vsodpipe.errors import DataError, UsageError
 from vsodpipe.flows import Image, shot_ends, shots
 from vsodpipe.io import images
 from vsodpipe.io.video.thumbnails import Change
-from vsodpipe.pack.sources.decoded.naming import clean_name
 from vsodpipe.pack.sources.memory.chunks import VideoChunks
 from vsodpipe.pack.sources.memory.columns import (
     USED_ITERATOR,
@@ -187,7 +187,7 @@ def scan_video(
     image_column = columns["img"]
     stride = settings.require_stride()
     scanned_images, size, length, numbers, cuts = _scan_images(
-        image_column, stride, max_frames, sink
+        image_column, settings, max_frames, sink
     )
     scanned_columns = {"img": scanned_images}
 
@@ -264,9 +264,10 @@ class _ImageScan(NamedTuple):
 
 
 def _scan_images(
-    image_column: Column, stride: int, max_frames: int, sink: FrameSink | None
+    image_column: Column, settings: MemorySettings, max_frames: int, sink: FrameSink | None
 ) -> _ImageScan:
     """Read the images of a video, which decide the length and the size of its other columns."""
+    stride = settings.require_stride()
     if image_column.is_read_once:
         all_frames: Iterator[Image] = islice(image_column.drain_frames(None), MAX_VIDEO_FRAMES + 1)
         first = list(islice(all_frames, 1))
@@ -289,7 +290,7 @@ def _scan_images(
     numbers = range(0, len(changes) + 1, stride)
     _check_length(image_column, length := length or numbers.stop)
     scanned = ScannedColumn(image_column, np.array(checksums, np.int64))
-    cuts = shots.move_cuts(shots.find_cuts(changes), numbers)
+    cuts = () if settings.cuts == "none" else shots.move_cuts(shots.find_cuts(changes), numbers)
     return _ImageScan(scanned, size, length, numbers, cuts)
 
 

@@ -15,6 +15,7 @@ import numpy as np
 
 from vsodpipe.arrays import get_array, sort_names
 from vsodpipe.datasets import given_flow
+from vsodpipe.datasets.discovery.recognition import clean_name
 from vsodpipe.datasets.left_out import report_losses
 from vsodpipe.datasets.uneven_steps import note_uneven_steps
 from vsodpipe.errors import DataError, UsageError, few
@@ -24,7 +25,6 @@ from vsodpipe.io.conversion_loss import describe_lost_contrast
 from vsodpipe.manifest import inheritance
 from vsodpipe.manifest.schema import Selection
 from vsodpipe.pack.source import BadVideo, ListContext, Listing, Provenance, SourceSample
-from vsodpipe.pack.sources.decoded.naming import clean_name
 from vsodpipe.pack.sources.kept_out import keep_out
 from vsodpipe.pack.sources.memory import scan
 from vsodpipe.pack.sources.memory.chunks import VideoChunks
@@ -33,9 +33,10 @@ from vsodpipe.pack.sources.memory.rows import StoredMaskIDs, plan_rows
 from vsodpipe.pack.sources.memory.scan import MemoryVideo
 from vsodpipe.pack.writer.rows import ReadContext, RowReader, StoredRows
 from vsodpipe.provenance.records.removed_videos import RemovedVideo
-from vsodpipe.provenance.records.store_record import MemorySettings
+from vsodpipe.provenance.records.store_record import MemorySettings, read_cut_rule
 from vsodpipe.runtime.cluster import Cluster
 from vsodpipe.runtime.progress import Reporter
+from vsodpipe.runtime.python_call import name_option
 from vsodpipe.store import schema
 from vsodpipe.store.frame_facts import FrameFacts
 from vsodpipe.store.reader import Store
@@ -105,7 +106,13 @@ class MemorySource:
         videos = scan.complete_object_ids(list(by_name.values()))
         check_same_keys(videos)
         has_same_skipped = [bad.as_record() for bad in skipped] == context.attributes.get("skipped")
-        is_stored = videos == stored and has_same_skipped
+        has_same_cut_rule = read_cut_rule(context.attributes) == self.settings.cuts
+        if unlisted and not has_same_cut_rule:
+            context.reporter.warn(
+                f"the cuts and the flow of {few(sorted(unlisted))} stay as they are. For the new "
+                f"value of {name_option('cuts')} to apply to these videos, pass them again."
+            )
+        is_stored = videos == stored and has_same_skipped and has_same_cut_rule
         return Listing(videos, skipped, is_stored, unlisted_count if names else 0, removed)
 
     def _scan_video(self, name: str, cluster: Cluster) -> MemoryVideo | BadVideo:
