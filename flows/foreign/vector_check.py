@@ -52,7 +52,9 @@ class FramePair:
             for image in (first, second)
         ]
         # Zeros may be unknown vectors, and are not judged anyway.
-        self.flow = resize_known(flow.astype(np.float32), flow.any(axis=2), size[::-1]) * scale
+        self.flow = (
+            resize_known(flow.astype(np.float32), np.asarray(flow.any(axis=2)), size[::-1]) * scale
+        )
         lengths = np.linalg.norm(self.flow, axis=2)
         self._is_moving = lengths > MOVING_SHARE * np.quantile(lengths, 0.99)
         self._change = cv2.absdiff(self._frames[0], self._frames[1])

@@ -63,7 +63,8 @@ def recognise_videos(
                 old_paths[old.name] = old.url
     names = {video_by_path[path].url: name for name, path in path_by_name.items()}
     new_videos = [video for video in videos if video.url not in names]
-    used_names = {*(video.name for video in (*known, *new_videos)), *update.list_videos(dataset)}
+    used_names = {video.name for video in known} | {video.name for video in new_videos}
+    used_names.update(update.list_videos(dataset))
     for video in new_videos:
         names[video.url] = video.name
         if video.name in path_by_name:

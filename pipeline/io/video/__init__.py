@@ -287,15 +287,15 @@ def read_times_from_packets(path: Location) -> list[float]:
     """
     if is_stack(path):
         return []
-    times = []
+    times: list[float] = []
     with open_stream(path) as (container, stream), suppress(av.FFmpegError):
         context = stream.codec_context
         if container.format.name not in ("avi", "asf") or context.name not in ("h264", "hevc"):
             return []
         context.thread_count = 1  # threads would hold further frames
-        for packet in (p for p in container.demux(stream) if p.size and p.dts is not None):
-            if times or packet.decode():
-                times.append(float(packet.dts * packet.time_base))
+        for packet in container.demux(stream):
+            if packet.size and packet.dts is not None and (times or packet.decode()):
+                times.append(float(packet.dts * (stream.time_base or 0)))
     return times
 
 
