@@ -24,6 +24,10 @@ Flow = NDArray[np.float32]
 DIRECTIONS = ("forward", "backward", "both")
 
 
+class NotFiniteError(VsodpipeError):
+    """An engine has returned NaN or infinity."""
+
+
 @dataclass(frozen=True)
 class MemoryPlan:
     """Batch size and memory use of an engine for one frame size.
@@ -226,7 +230,7 @@ def crop_flow(flow: Flow, window: tuple[slice, slice]) -> Flow:
     """Crop `flow` to the `window` from `pad_frame`. Raises VsodpipeError for NaN or infinity."""
     flow = np.ascontiguousarray(flow[window])
     if not np.isfinite(flow).all():
-        raise VsodpipeError(
+        raise NotFiniteError(
             "optical flow: expected finite numbers, got NaN or infinity "
             f"(frames of {flow.shape[1]}x{flow.shape[0]}). Check the engine's weights."
         )

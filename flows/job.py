@@ -12,6 +12,7 @@ from contextlib import nullcontext
 from dataclasses import asdict, dataclass, replace
 from functools import partial
 from pathlib import Path
+from typing import Any
 
 from vsodpipe import flows
 from vsodpipe.datasets import catalogue
@@ -33,7 +34,7 @@ from vsodpipe.flows.timing import estimate
 from vsodpipe.io import archive
 from vsodpipe.io.files import lock_path
 from vsodpipe.runtime import cluster as clusters
-from vsodpipe.runtime import own_code
+from vsodpipe.runtime import own_code, task_messages
 from vsodpipe.runtime.launcher import read_launch
 from vsodpipe.runtime.outcome import Outcome
 from vsodpipe.runtime.progress import Reporter
@@ -187,8 +188,11 @@ def compute_dataset_flow(
             )
         else:
             assert spec is not None
+            # Workers record these paths, and may have another working directory.
+            files: dict[str, Any] = options.engine_files
+            worker_options = replace(options, **files)
             results = clusters.map_unordered(
-                partial(_compute_on_worker, spec, dict(engine.fingerprint), options),
+                partial(_compute_on_worker, spec, dict(engine.fingerprint), worker_options),
                 # The longest videos go first, to balance the load.
                 sorted(unfinished_tasks, key=lambda task: -task.entry_count),
                 where,
@@ -215,7 +219,7 @@ def _compute_on_worker(
 ) -> WrittenFlow:
     """Process one video on a cluster worker."""
     engine = require_engine(spec, fingerprint)
-    return compute_video_flow(engine, options, lambda _: None, task, advance)
+    return compute_video_flow(engine, options, task_messages.send_note, task, advance)
 
 
 def complete_flow(dataset: DatasetFolder, options: JobOptions, reporter: Reporter) -> None:

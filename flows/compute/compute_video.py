@@ -26,6 +26,7 @@ from vsodpipe.errors import VsodpipeError
 from vsodpipe.flows import Engine, Image, IterationTally, shots
 from vsodpipe.flows.colour import measure_largest_motion
 from vsodpipe.flows.compute import pairs as flow_pairs
+from vsodpipe.flows.compute.engine_errors import FramePlace
 from vsodpipe.flows.compute.video_plan import (
     FlowTask,
     Output,
@@ -402,6 +403,7 @@ class _VideoWork:
             options.gap,
             options.tail,
             self._check_frame_count,
+            locate_frames(video),
             with_reverse=any(folder.output.format_name == OCCLUSION for folder in self._unfinished),
             first_pair=first_pair,
         )
@@ -518,8 +520,13 @@ class _EntryWriter:
         return [motion for frame, motion in self.motions.items() if first <= frame < last]
 
 
+def locate_frames(video: VideoFiles) -> FramePlace:
+    """Return how the errors of an engine name the frames of a whole video."""
+    return FramePlace(video.name, lambda frame: _get_frame_name(video, frame))
+
+
 def _get_frame_name(video: VideoFiles, frame: int) -> str:
-    return video.frames[frame].name if video.frames else f"{frame:05d}"
+    return video.frames[frame].name if frame < len(video.frames) else f"{frame:05d}"
 
 
 def _take_iterations(engine: Engine) -> tuple[int, int]:

@@ -12,11 +12,13 @@ from collections import deque
 from collections.abc import Callable, Generator, Iterable, Iterator, Sequence
 from contextlib import closing
 from dataclasses import dataclass, replace
+from functools import partial
 from itertools import islice
 
 import numpy as np
 
 from vsodpipe.flows import Engine, Flow, Image
+from vsodpipe.flows.compute.engine_errors import FramePlace, locate_errors
 from vsodpipe.flows.engines.resized import get_flow_size, skip_upscaling
 from vsodpipe.flows.flow_options import Tail, Way
 from vsodpipe.flows.pipeline import PendingFlow, PendingPair, launch_flows
@@ -71,6 +73,7 @@ def compute_frame_flows(
     gap: int,
     tail: Tail,
     check: Callable[[int], None],
+    place: FramePlace,
     *,
     with_reverse: bool = False,
     first_pair: int = 0,
@@ -85,6 +88,7 @@ def compute_frame_flows(
         gap: The distance between the frames of a pair.
         tail: The tail rule. With `repeat`, copies of the first backward flow come with pair 0.
         check: Called with the number of frames before the tail rule applies; raises for too few.
+        place: Where the `images` come from, which the errors of the engine name.
         with_reverse: Whether to compute `FrameFlow.reverse`, too.
         first_pair: The number of pairs to skip.
         is_live: Whether the frames may come from a camera, so that none is read ahead.
@@ -93,10 +97,10 @@ def compute_frame_flows(
     direction = "both" if len(ways) == 2 or with_reverse else ways[0]
     last_forward: PendingPair | None = None
     remaining_images = islice(ends.observe(images), first_pair, None)
-    launched = launch_flows(
-        engine, remaining_images, direction, gap, is_live=is_live, in_parallel=not is_live
+    launch = partial(
+        launch_flows, engine, direction=direction, gap=gap, is_live=is_live, in_parallel=not is_live
     )
-    with closing(launched):
+    with closing(locate_errors(launch, remaining_images, place, first_pair)) as launched:
         for pair, pending in enumerate(launched, first_pair):
             if "forward" in ways:
                 last_forward = pending
@@ -107,7 +111,7 @@ def compute_frame_flows(
                     yield FrameFlow("backward", frame, pending[::-1], pair)
 
     check(ends.count)
-    yield from _compute_tail_flows(engine, ends, ways, gap, tail, last_forward, with_reverse)
+    yield from _compute_tail_flows(engine, ends, ways, gap, tail, last_forward, with_reverse, place)
 
 
 def _compute_tail_flows(
@@ -118,6 +122,7 @@ def _compute_tail_flows(
     tail: Tail,
     last_forward: PendingPair | None,
     with_reverse: bool,
+    place: FramePlace,
 ) -> Iterator[FrameFlow]:
     """Yield the flow of the frames without a target frame, by the tail rule.
 
@@ -135,7 +140,9 @@ def _compute_tail_flows(
                 clip = last_images[gap:] + last_images[:gap]
             else:
                 clip = ends.first
-            tail_flows = launch_flows(engine, clip, "both" if with_reverse else "forward", gap)
+            direction = "both" if with_reverse else "forward"
+            launch = partial(launch_flows, engine, direction=direction, gap=gap)
+            tail_flows = locate_errors(launch, clip, place, first_frame)
         elif tail == "repeat" and way == "forward" and last_forward is not None:
             tail_flows = [last_forward] * tail_length
         elif tail in ("zero", "backward") and ends.last:  # a lone frame has no neighbour
@@ -163,6 +170,7 @@ def add_backward_flow(results: Iterable[FrameFlow], gap: int) -> Iterator[FrameF
 def compute_shot_flows(
     engine: Engine,
     images: Iterable[Image],
+    place: FramePlace,
     *,
     has_previous: bool = False,
     has_next: bool = False,
@@ -177,6 +185,7 @@ def compute_shot_flows(
     Args:
         engine: Computes the flow.
         images: Consecutive frames, read lazily. The first and the last may be mere context.
+        place: Where the `images` come from, which the errors of the engine name.
         has_previous: Whether the first image is context, which is not yielded.
         has_next: Whether the last image is context, which is not yielded. If not, it ends the shot.
         with_reverse: Whether to compute `FrameFlow.reverse`, too.
@@ -198,6 +207,7 @@ def compute_shot_flows(
         gap=1,
         tail="none" if has_next else "backward",
         check=lambda _: None,
+        place=place,
         with_reverse=with_reverse or with_backward,
         first_pair=0 if with_backward else context_pairs,  # only backward flow needs that pair
     )

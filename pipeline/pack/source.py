@@ -94,6 +94,8 @@ class ListContext(Generic[V]):
     """The videos that earlier commands have removed; see `sources.kept_out`."""
     is_forced: bool = False
     """Whether the command has `--force`."""
+    failed: Mapping[str, str] = field(default_factory=dict)
+    """Name -> error of each video whose flow the engine could not compute. It counts as bad."""
     journal: PackJournal
     """The hidden folder in the store that lets an interrupted job resume."""
     files: Collection[str]

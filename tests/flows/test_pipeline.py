@@ -12,6 +12,7 @@ from vsodpipe.datasets import catalogue
 from vsodpipe.errors import DataError, VsodpipeError
 from vsodpipe.flows import pipeline
 from vsodpipe.flows.compute import compute_video
+from vsodpipe.flows.compute.engine_errors import EngineError, FramePlace
 from vsodpipe.flows.engines import resized
 from vsodpipe.flows.flow_options import FlowOptions
 from vsodpipe.flows.job import compute_dataset_flow
@@ -228,7 +229,7 @@ def test_the_previous_video_is_finished_if_the_next_one_stops(error, tmp_path):
         if level == LEVELS[5]:
             raise error
 
-    with pytest.raises(error):
+    with pytest.raises(EngineError if error is RuntimeError else error):
         run_flow(tmp_path, stop)
     assert len(list(tmp_path.glob("S/a/FLOW/*.jpg"))) == 5
     assert [path.name for path in (tmp_path / "S/b").iterdir()] == ["RGB"]
@@ -254,7 +255,13 @@ def test_the_first_backward_flows_of_a_shot_repeat_its_first_pair():
     options = FlowOptions(direction="both", gap=2, tail="repeat")
     numbered = [(0, frame) for frame in make_frames()]
     inputs = shot_vectors.compute_vectors(
-        flows.create(read_levels), numbered, options, True, lambda _: None, is_live=True
+        flows.create(read_levels),
+        numbered,
+        options,
+        True,
+        lambda _: None,
+        is_live=True,
+        place=FramePlace("v", str),
     )
     backward = [tuple(pending["flow_backward"]()[0, 0]) for pending in inputs]
     assert backward[:4] == [(21, 10), (21, 10), (21, 10), (28, 13)]

@@ -8,6 +8,7 @@ from helpers.videos import write_file
 from vsodpipe import flows
 from vsodpipe.flows import job as flow_job
 from vsodpipe.flows import shots
+from vsodpipe.flows.compute.engine_errors import FramePlace
 from vsodpipe.flows.compute.pairs import compute_shot_flows
 from vsodpipe.io.video import video_index
 from vsodpipe.io.video.thumbnails import Change
@@ -35,6 +36,7 @@ def test_flow_of_a_part_of_a_shot(levels, has_previous, has_next, expected, with
         compute_shot_flows(
             flows.create(subtract),
             images,
+            FramePlace("v", str),
             has_previous=has_previous,
             has_next=has_next,
             with_reverse=with_reverse,

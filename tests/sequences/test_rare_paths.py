@@ -47,7 +47,7 @@ def test_the_tolerance_of_occlusion_is_in_pixels_of_the_frame():
     flow = np.zeros((20, 60, 2), np.float32)
     reverse = flow.copy()
     reverse[:10, :, 0], reverse[10:, :, 0] = 0.6, 0.8  # it is the root of 0.5
-    rows = DecodedRows(("occlusion",), (), "", "", "", None)
+    rows = DecodedRows(("occlusion",), (), "", "", "", None, video="v")
     motion = FrameFlow("forward", 0, (flow.copy, reverse.copy), 0)
     row = rows._make_row(np.zeros((20, 60, 3), np.uint8), motion, (20, 60))
     assert row["occlusion"].value.all(axis=1).tolist() == [False] * 10 + [True] * 10

@@ -32,6 +32,8 @@ class PackRequest(Generic[V]):
     """The folders of `--map`."""
     arguments: Sequence[str] = ()
     """The videos as the user has named them, for the commands that warnings propose."""
+    skip_bad: bool = False
+    """Whether to go on without a video on which the flow engine fails."""
 
 
 @dataclass(frozen=True)

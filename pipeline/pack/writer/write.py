@@ -1,10 +1,10 @@
-"""Creating or updating a store from any source. `pack_store` lists the steps.
+"""Creating or updating a store from any source. `_update_store` lists the steps.
 
 The journal, a hidden folder in the store, lets an interrupted job resume.
 """
 
 from collections import Counter, defaultdict
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import asdict, replace
 from functools import partial
@@ -14,6 +14,7 @@ from typing import Any, Generic
 from vsodpipe.datasets import keeping
 from vsodpipe.datasets.removal import Removal
 from vsodpipe.errors import DataError, VsodpipeError, counted, few
+from vsodpipe.flows.compute.engine_errors import EngineError
 from vsodpipe.flows.still_frames import StillFrames
 from vsodpipe.io import derived
 from vsodpipe.io.output import OutputFolder
@@ -47,6 +48,8 @@ MAX_SHARDS_PER_TASK = 4
 """Maximum shards that one task writes. A worker uploads one while it computes the next."""
 MAX_CLIENT_FRAMES = 2_500_000
 """Frames up to which the client builds the tables of a store; for more, a worker does."""
+MAX_ENGINE_FAILURES = 20
+"""Videos on which the engine may fail while no shard is finished, before the job stops."""
 
 
 def pack_store(request: PackRequest[V], cluster: Cluster, reporter: Reporter) -> PackResult:
@@ -57,80 +60,116 @@ def pack_store(request: PackRequest[V], cluster: Cluster, reporter: Reporter) ->
     Raises:
         DataError: For a bad video, for a store with other settings unless `force`, for arrays that
             would be lost, and for a path that holds something other than a store.
+        EngineError: If the flow engine fails on a video, unless `skip_bad`.
     """
     name = request.url.rstrip("/")
     settings = request.source.context.settings
     with destination.hold_destination(name, settings.container, reporter.say) as target:
-        # Read the existing store, list the videos that it is to have, and assign them to shards.
-        update = _StoreUpdate(request, target, cluster, reporter)
-        attributes = update.attributes
-        review.check_recorded_options(request, attributes, reporter)
-        stored_videos, stored = update.load_stored()
-        listing = update.list_videos(stored_videos, is_rebuilt=not stored.layout.videos)
-        layout = ShardLayout(listing.videos, settings, stored.layout.capacities)
+        failed: dict[str, str] = {}
+        fruitless_attempts = 0
+        finished_notes: set[str] = set()
+        while True:
+            try:
+                return _update_store(request, target, failed, cluster, reporter)
+            except EngineError as error:
+                # Without that video, the later frames move, so the shards are planned again.
+                notes = journal_files.select_notes(target.output.list_files(journal_files.NOTES))
+                fruitless_attempts = fruitless_attempts + 1 if notes <= finished_notes else 1
+                finished_notes = notes
+                if not request.skip_bad:
+                    error.propose_skipping()
+                    raise
+                if fruitless_attempts == MAX_ENGINE_FAILURES or error.video in failed:
+                    others = counted(len(failed), "other video")
+                    error.args = (f"{error} It has failed on {others} too, so check the engine.",)
+                    raise
+                failed[error.video] = error.reason
 
-        review.check_not_empty(name, listing)
-        check_frame_count(layout.offsets[-1])
-        sources = OldSources(request, attributes)
-        outgoing = list_outgoing(sources, stored_videos, layout)
-        planned_names = {video.name for video in layout.videos}
-        removed = [video.name for video in outgoing if video.name not in planned_names]
+
+def _update_store(
+    request: PackRequest[V],
+    target: Destination,
+    failed: Mapping[str, str],
+    cluster: Cluster,
+    reporter: Reporter,
+) -> PackResult:
+    """Do the work of `pack_store` in its locked `target`; `failed` is as in `ListContext`."""
+    name = target.name
+    settings = request.source.context.settings
+    # Read the existing store, list the videos that it is to have, and assign them to shards.
+    update = _StoreUpdate(request, target, failed, cluster, reporter)
+    attributes = update.attributes
+    review.check_recorded_options(request, attributes, reporter)
+    stored_videos, stored = update.load_stored()
+    listing = update.list_videos(stored_videos, is_rebuilt=not stored.layout.videos)
+    layout = ShardLayout(listing.videos, settings, stored.layout.capacities)
+
+    review.check_not_empty(name, listing)
+    check_frame_count(layout.offsets[-1])
+    sources = OldSources(request, attributes)
+    outgoing = list_outgoing(sources, stored_videos, layout)
+    planned_names = {video.name for video in layout.videos}
+    removed = [video.name for video in outgoing if video.name not in planned_names]
+    if not request.is_disposable:
+        review.check_lost_arrays(request, attributes, stored_videos, layout, outgoing, reporter)
+
+    # At a URL, listing all shards takes many requests; so do it only if no video has changed.
+    stored = update.find_damage(stored, compare_sizes=listing.is_stored or target.output.is_local)
+    has_all_arrays = layout.arrays == stored.layout.arrays  # older stores lack object IDs
+    needs_repair = stored.damage.shards or optional_tables.is_from_earlier_version(attributes)
+    is_up_to_date = listing.is_stored and has_all_arrays and not needs_repair
+    changes = [] if is_up_to_date else stored.plan_changes(layout)
+    if is_up_to_date:
+        update.remove_leftovers(layout)
+    else:
+        ledger.check_not_being_read(name)
+        copy_notice.report_copies(name, attributes, stored, layout, changes, reporter)
+        dropped_labels = []
         if not request.is_disposable:
-            review.check_lost_arrays(request, attributes, stored_videos, layout, outgoing, reporter)
+            dropped_labels = list_dropped_labels(sources, stored_videos, layout, outgoing)
+        provenance = update.describe_source(listing, stored)
+        with update.commit_afterwards(layout, provenance, stored, changes) as journal:
+            update.write_shards(journal, layout, stored, changes)
+            write_copy = partial(pack_store, cluster=cluster, reporter=reporter)
+            set_aside = partial(copy_aside, name, write_copy)
+            keeping.release_videos(name, outgoing, set_aside, reporter)
+            aside_labels = release_labels(sources, dropped_labels, reporter)
+            release_edited_files(sources, stored, reporter)
+        report_labels(sources, aside_labels, reporter)
+        attributes = store_record.read_attributes(target.url) or {}
 
-        # At a URL, listing all shards takes many requests; so do it only if no video has changed.
-        stored = update.find_damage(
-            stored, compare_sizes=listing.is_stored or target.output.is_local
-        )
-        has_all_arrays = layout.arrays == stored.layout.arrays  # older stores lack object IDs
-        needs_repair = stored.damage.shards or optional_tables.is_from_earlier_version(attributes)
-        is_up_to_date = listing.is_stored and has_all_arrays and not needs_repair
-        changes = [] if is_up_to_date else stored.plan_changes(layout)
-        if is_up_to_date:
-            update.remove_leftovers(layout)
-        else:
-            ledger.check_not_being_read(name)
-            copy_notice.report_copies(name, attributes, stored, layout, changes, reporter)
-            dropped_labels = []
-            if not request.is_disposable:
-                dropped_labels = list_dropped_labels(sources, stored_videos, layout, outgoing)
-            provenance = update.describe_source(listing, stored)
-            with update.commit_afterwards(layout, provenance, stored, changes) as journal:
-                update.write_shards(journal, layout, stored, changes)
-                write_copy = partial(pack_store, cluster=cluster, reporter=reporter)
-                set_aside = partial(copy_aside, name, write_copy)
-                keeping.release_videos(name, outgoing, set_aside, reporter)
-                aside_labels = release_labels(sources, dropped_labels, reporter)
-                release_edited_files(sources, stored, reporter)
-            report_labels(sources, aside_labels, reporter)
-            attributes = store_record.read_attributes(target.url) or {}
-
-        update.source.report_videos(layout.videos, reporter)
-        old_videos = {(v.name, v.hash_arrays(settings)["img"]) for v in stored.layout.videos}
-        new_videos = {(v.name, v.hash_arrays(settings)["img"]) for v in layout.videos}
-        new_count = len(new_videos - old_videos)
-        return PackResult(
-            name,
-            attributes,
-            layout,
-            listing,
-            new_count,
-            removed,
-            is_up_to_date,
-            update.still_frames,
-            {array for change in changes for array in change.arrays},
-        )
+    update.source.report_videos(layout.videos, reporter)
+    old_videos = {(v.name, v.hash_arrays(settings)["img"]) for v in stored.layout.videos}
+    new_videos = {(v.name, v.hash_arrays(settings)["img"]) for v in layout.videos}
+    new_count = len(new_videos - old_videos)
+    return PackResult(
+        name,
+        attributes,
+        layout,
+        listing,
+        new_count,
+        removed,
+        is_up_to_date,
+        update.still_frames,
+        {array for change in changes for array in change.arrays},
+    )
 
 
 class _StoreUpdate(Generic[V]):
     """One update of a locked store. The constructor finishes an interrupted commit."""
 
     def __init__(
-        self, request: PackRequest[V], target: Destination, cluster: Cluster, reporter: Reporter
+        self,
+        request: PackRequest[V],
+        target: Destination,
+        failed: Mapping[str, str],
+        cluster: Cluster,
+        reporter: Reporter,
     ) -> None:
         self._request = request
         self._settings = request.source.context.settings
         self._target = target
+        self._failed = failed
         self._cluster = cluster
         self._reporter = reporter
         self.still_frames = StillFrames()
@@ -198,6 +237,7 @@ class _StoreUpdate(Generic[V]):
             # The store of a training has to have all videos of its dataset.
             removed_earlier=set() if self._request.is_disposable else removed,
             is_forced=self._request.force,
+            failed=self._failed,
             journal=self._journal,
             files=self._files,
             cluster=self._cluster,
@@ -237,7 +277,10 @@ class _StoreUpdate(Generic[V]):
         """Delete the journal and empty folders, unless they have the work of another command."""
         own_keys = {shard.key for shard in layout.shards}
         notes = journal_files.select_notes(self._files)
-        if other_notes := [n for n in notes if journal_files.read_shard_key(n) not in own_keys]:
+        other_notes = [note for note in notes if journal_files.read_shard_key(note) not in own_keys]
+        if self._failed:  # the journal is that of this job's earlier attempt
+            commit.abandon_work(self._claim_store(), self.attributes)
+        elif other_notes:
             self._reporter.say(
                 f"note: {self._target.name} keeps the work of an interrupted pack "
                 f"({self._journal.describe_notes(other_notes)}). Repeat that command to finish it."
@@ -281,13 +324,14 @@ class _StoreUpdate(Generic[V]):
         change_by_note = {journal.locate_note(change.key): change for change in changes}
         finished_notes = journal_files.select_notes(journal.output.list_files(journal_files.NOTES))
         # A note marks a shard as finished. The shards of an abandoned plan will be overwritten.
-        if outdated := sorted(finished_notes - change_by_note.keys()):
+        outdated = sorted(finished_notes - change_by_note.keys())
+        if outdated and not self._failed:
             self._reporter.warn(
                 f"{self._target.name}: discards {counted(len(outdated), 'finished shard')} of an "
                 f"interrupted pack ({journal.describe_notes(outdated)}), whose videos or settings "
                 "were not those of this one."
             )
-            journal.output.remove(outdated)
+        journal.output.remove(outdated)
         missing = [change for note, change in change_by_note.items() if note not in finished_notes]
         tasks = [plan_task(self.source, layout, stored, change) for change in missing]
         frame_counts: dict[str, Counter[Size]] = defaultdict(Counter)

@@ -19,6 +19,7 @@ from vsodpipe.flows import Engine, Flow, shots
 from vsodpipe.flows.colour import flow_to_picture, measure_largest_motion
 from vsodpipe.flows.compute import pairs as flow_pairs
 from vsodpipe.flows.compute import video_plan as flow_video
+from vsodpipe.flows.compute.compute_video import locate_frames
 from vsodpipe.flows.engines.resized import skip_upscaling
 from vsodpipe.flows.flow_options import JPEG_QUALITY
 from vsodpipe.flows.pipeline import finish_ahead
@@ -159,6 +160,7 @@ class VideoFlowStream:
                 self._stops_at_cuts,
                 self._check_length,
                 self._source.is_stream,
+                locate_frames(self._source.video),
             )
             flows = finish_ahead(_finish_vectors, vectors, self._threads)
         elif self._folder is None:
@@ -209,6 +211,7 @@ class VideoFlowStream:
             gap,
             options.tail,
             self._check_length,
+            locate_frames(self._source.video),
             with_reverse=self._has_backward,
             is_live=self._source.is_stream,
         )

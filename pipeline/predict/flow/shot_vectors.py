@@ -15,6 +15,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from vsodpipe.flows import Engine, Flow, Image
+from vsodpipe.flows.compute.engine_errors import FramePlace, locate_errors
 from vsodpipe.flows.engines.resized import get_flow_size, skip_upscaling
 from vsodpipe.flows.flow_options import FlowOptions, Tail
 from vsodpipe.flows.pipeline import PendingFlow, launch_flows
@@ -42,6 +43,7 @@ def compute_vectors(
     stops_at_cuts: bool,
     check_length: Callable[[int], None],
     is_live: bool,
+    place: FramePlace,
 ) -> Generator[PendingInputs]:
     """Yield `flow` of each frame, and `flow_backward` if `options` has both directions.
 
@@ -52,6 +54,7 @@ def compute_vectors(
         stops_at_cuts: Whether the training had the tail rule at cuts too.
         check_length: Is called with the length of the video; raises if it is too short.
         is_live: Whether the frames may come from a camera, so that none is read ahead.
+        place: Where the frames come from, which the errors of the engine name.
     """
     length = 0
     has_ended = False
@@ -75,6 +78,8 @@ def compute_vectors(
             choose_tail(shot == 0),
             lambda: choose_tail(has_ended),
             is_live,
+            place,
+            first_frame=length - 1,
         )
 
 
@@ -89,6 +94,8 @@ def _compute_shot(
     start_tail: Tail,
     choose_end_tail: Callable[[], Tail],
     is_live: bool,
+    place: FramePlace,
+    first_frame: int,
 ) -> Iterator[PendingInputs]:
     """Yield the vectors of one shot. Only its last frame shows whether the video ends with it."""
     gap = options.gap
@@ -112,10 +119,10 @@ def _compute_shot(
     last_flow = None
     first_reverse = None
     direction = "both" if has_backward else "forward"
-    launched = launch_flows(
-        engine, remember_images(), direction, gap, is_live=is_live, in_parallel=not is_live
+    launch = partial(
+        launch_flows, engine, direction=direction, gap=gap, is_live=is_live, in_parallel=not is_live
     )
-    with closing(launched):
+    with closing(locate_errors(launch, remember_images(), place, first_frame)) as launched:
         for pending in launched:
             flow = pending[0]
             inputs = {"flow": flow}
@@ -140,7 +147,8 @@ def _compute_shot(
             inputs = {"flow": make_zeros()}
         elif end_tail == "backward" and has_previous:
             pair = [recent_images[-back], recent_images[-back - gap]]
-            (pending,) = launch_flows(engine, pair, "forward", 1, is_live=True)
+            launch = partial(launch_flows, engine, direction="forward", gap=1, is_live=True)
+            (pending,) = locate_errors(launch, pair, place, first_frame + length - back)
             inputs = {"flow": partial(_negate_flow, pending[0])}
         else:
             inputs = {"flow": last_flow}

@@ -8,6 +8,9 @@ import pytest
 
 from vsodpipe.flows import pairwise
 from vsodpipe.flows.compute import pairs
+from vsodpipe.flows.compute.engine_errors import FramePlace
+
+PLACE = FramePlace("v", str)
 
 
 class Naming:
@@ -58,7 +61,7 @@ def test_each_frame_gets_its_flow_once(ways, tail):
         count = {"backward": 2 * gap, "repeat": gap + 1}.get(tail, 1) + more
         counts = []
         engine = Naming(parallel_pairs=more == 1)
-        given = (engine, make_frames(count), ways, gap, tail, counts.append)
+        given = (engine, make_frames(count), ways, gap, tail, counts.append, PLACE)
         results = list(pairs.compute_frame_flows(*given, with_reverse=with_reverse))
         assert counts == [count] and {result.way for result in results} <= set(ways)
         for way in ways:
@@ -73,7 +76,7 @@ def test_each_frame_gets_its_flow_once(ways, tail):
 
 @pytest.mark.parametrize("gap", [1, 3])
 def test_backward_flow_is_taken_from_earlier_pairs(gap):
-    given = (Naming(), make_frames(8), ("forward",), gap, "backward", lambda _: None)
+    given = (Naming(), make_frames(8), ("forward",), gap, "backward", lambda _: None, PLACE)
     results = pairs.add_backward_flow(pairs.compute_frame_flows(*given, with_reverse=True), gap)
     assert {r.frame: read_levels(r.backward) for r in results} == list_pairs(8, -gap, "backward")
 
@@ -81,7 +84,7 @@ def test_backward_flow_is_taken_from_earlier_pairs(gap):
 @pytest.mark.parametrize("has_previous", [False, True])
 def test_backward_flow_of_a_shot_leads_into_its_context(has_previous):
     results = pairs.compute_shot_flows(
-        Naming(), make_frames(3), has_previous=has_previous, with_backward=True
+        Naming(), make_frames(3), PLACE, has_previous=has_previous, with_backward=True
     )
     levels = [(image.max(), read_levels(r.flow), read_levels(r.backward)) for image, r in results]
     assert levels == [(1, (1, 2), (1, 2)), (2, (2, 3), (2, 1)), (3, (3, 2), (3, 2))][has_previous:]

@@ -129,7 +129,7 @@ def test_small_flow_is_scaled_and_its_occlusion_judged_in_native_pixels(size, er
         np.full((*NATIVE, 2), vector, np.float32) / 2
         for vector in ((0.2, 0.1), (error - 0.2, -0.1), (3, -1))
     )
-    reader = decode.ComputedRows(("flow", "flow_backward", "occlusion"), ())
+    reader = decode.ComputedRows(("flow", "flow_backward", "occlusion"), (), video="v")
     motion = FrameFlow("forward", 0, (flow.copy, reverse.copy), 0, backward.copy)
     row = reader._make_row(np.zeros((12, 30, 3), np.uint8), motion, size)
     scale = np.array([size[1] / 30, size[0] / 12])

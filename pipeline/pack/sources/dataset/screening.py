@@ -5,15 +5,19 @@ the flow of the whole dataset. Files that only fail to decode are found later, b
 """
 
 import os
+from collections.abc import Iterable
 from dataclasses import dataclass, replace
 from pathlib import Path
 
 from vsodpipe.datasets import array_files, catalogue
 from vsodpipe.datasets.catalogue import VideoFiles
 from vsodpipe.errors import DataError, counted
+from vsodpipe.flows import job as flow_job
+from vsodpipe.flows.compute.engine_errors import EngineError
 from vsodpipe.io import images
 from vsodpipe.pack.source import BadVideo
 from vsodpipe.resolve.dataset import Dataset
+from vsodpipe.runtime.progress import Reporter
 
 
 @dataclass(frozen=True)
@@ -22,6 +26,14 @@ class ScreenedDataset:
 
     dataset: catalogue.DatasetFolder
     unreadable: dict[str, BadVideo]
+
+    def drop_videos(self, faults: dict[str, str]) -> "ScreenedDataset":
+        """Return it without further bad videos, given their errors by name. Raises DataError."""
+        if not faults:
+            return self
+        videos = tuple(video for video in self.dataset.videos if video.name not in faults)
+        bad_videos = _collect_bad_videos(self.dataset.name, faults, has_good_videos=bool(videos))
+        return ScreenedDataset(replace(self.dataset, videos=videos), self.unreadable | bad_videos)
 
 
 def screen_folder(name: str, root: Path, *, skip_bad: bool, gets_flow: bool) -> ScreenedDataset:
@@ -50,6 +62,27 @@ def screen_folder(name: str, root: Path, *, skip_bad: bool, gets_flow: bool) -> 
     videos = tuple(video for video in dataset.videos if video.name not in faults)
     unreadable = _collect_bad_videos(dataset.name, faults, has_good_videos=bool(videos))
     return ScreenedDataset(replace(dataset, videos=videos), unreadable)
+
+
+def complete_flow(
+    dataset: catalogue.DatasetFolder,
+    jobs: Iterable[flow_job.JobOptions],
+    skip_bad: bool,
+    reporter: Reporter,
+) -> dict[str, str]:
+    """Write the missing flow files. Return name -> error of the videos that `skip_bad` skips."""
+    faults: dict[str, str] = {}
+    for job in jobs:
+        while videos := tuple(video for video in dataset.videos if video.name not in faults):
+            try:
+                flow_job.complete_flow(replace(dataset, videos=videos), job, reporter)
+                break
+            except EngineError as error:
+                if not skip_bad:
+                    error.propose_skipping()
+                    raise
+                faults[error.video] = error.reason
+    return faults
 
 
 def _check_video(video: VideoFiles, gets_flow: bool) -> None:

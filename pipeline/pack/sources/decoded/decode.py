@@ -6,9 +6,10 @@ It yields one row for each frame: a dict from array name to pixels; see `pack.wr
 
 from bisect import bisect_left, bisect_right
 from collections.abc import Collection, Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from functools import lru_cache, partial
-from itertools import islice
+from itertools import accumulate, islice
+from typing import Any
 
 import numpy as np
 
@@ -16,6 +17,7 @@ from vsodpipe.arrays import get_array
 from vsodpipe.datasets.discovery import locations
 from vsodpipe.errors import DataError
 from vsodpipe.flows import Flow, Image
+from vsodpipe.flows.compute.engine_errors import FramePlace
 from vsodpipe.flows.compute.pairs import FrameFlow, compute_shot_flows
 from vsodpipe.flows.engines.resized import upscale_flow
 from vsodpipe.flows.occlusion import find_occlusion
@@ -63,12 +65,23 @@ class ComputedRows(RowReader):
 
     arrays: tuple[str, ...]
     parts: tuple[ShotPart, ...]
+    video: str = field(kw_only=True)
+    """The name of the video in the store."""
+
+    def list_decoded(self) -> Sequence[int] | Sequence[str]:
+        """Return the number in its video, or the file, of each frame of `decode_frames`."""
+        raise NotImplementedError
+
+    def _name_frame(self, first: int, position: int) -> int | str:
+        frames = self.list_decoded()
+        return frames[min(first + position, len(frames) - 1)]
 
     def read_rows(
         self, context: ReadContext, size: Size, decoded: Iterator[Image]
     ) -> Iterator[LazyRow]:
         """Yield for each frame a function that returns its arrays at `size`."""
-        for part in self.parts:
+        starts = accumulate((part.decoded_count for part in self.parts), initial=0)
+        for start, part in zip(starts, self.parts, strict=False):
             frames = islice(decoded, part.decoded_count)
             if context.get_engine is None or self.arrays == ("img",):
                 yield from (partial(self._make_row, image, None, size) for image in frames)
@@ -76,6 +89,7 @@ class ComputedRows(RowReader):
             flows = compute_shot_flows(
                 context.get_engine(),
                 frames,
+                FramePlace(self.video, partial(self._name_frame, start)),
                 has_previous=part.has_previous,
                 has_next=part.has_next,
                 with_reverse="occlusion" in self.arrays,
@@ -122,9 +136,12 @@ class DecodedRows(ComputedRows):
     needed_size: Size | None = None
     """The stored size, if nothing needs the native one. HDR frames may then come at that size."""
 
+    def list_decoded(self) -> Any:
+        return decompress(self.frames)
+
     def decode_frames(self) -> Iterator[Image]:
         """Yield the RGB frames at their native size, with the neighbours that the flow needs."""
-        numbers_or_files = decompress(self.frames)
+        numbers_or_files = self.list_decoded()
         if isinstance(numbers_or_files[0], str):
             threads = choose_threads(DECODER_THREAD_BYTES)
             with map_in_threads(images.read_image, numbers_or_files, threads) as frames:
@@ -168,7 +185,14 @@ def plan_decoded_rows(
         )
     seek_point = frames.seek_points[earlier_points - 1] if earlier_points else None
     return DecodedRows(
-        tuple(arrays), parts, video.url, video.stamp, compress(to_decode), seek_point, needed_size
+        tuple(arrays),
+        parts,
+        video.url,
+        video.stamp,
+        compress(to_decode),
+        seek_point,
+        needed_size,
+        video=video.name,
     )
 
 

@@ -127,6 +127,14 @@ class DecodedSource:
 
         videos, skipped, removed = self._collect_videos(context)
         check_video_count(len(videos))
+        failed = context.failed
+        skipped += [BadVideo(v.url, failed[v.name]) for v in videos if v.name in failed]
+        old_videos = {} if context.is_rebuilt else {video.name: video for video in context.stored}
+        videos = [
+            old_videos[video.name] if video.name in failed else video
+            for video in videos
+            if video.name not in failed or video.name in old_videos
+        ]
         videos = cut_rule.apply_cut_rule(videos, self.settings, self._by_url, context.reporter)
         videos = blank_videos.adopt_store_encodings(videos, context.stored, context.reporter)
         videos = label_arrays.complete_arrays(videos)
@@ -431,7 +439,7 @@ class DecodedSource:
         part = decode.ShotPart(len(first_frames), has_previous=False, has_next=False)
         arrays = settings.computed_arrays
         reader = decode.DecodedRows(
-            arrays, (part,), video.url, stamp, compress(first_frames), seek_point=None
+            arrays, (part,), video.url, stamp, compress(first_frames), None, video=video.name
         )
         return count, size, reader
 

@@ -44,7 +44,11 @@ CLUSTER_BLOCKS = 8
 @dataclass(frozen=True, slots=True)
 class _HeldImages(ComputedRows):
     images: Sequence[Image]
+    numbers: range
     decodes_ahead = False
+
+    def list_decoded(self) -> range:
+        return self.numbers
 
     def decode_frames(self) -> Iterator[Image]:
         return iter(self.images)
@@ -106,7 +110,8 @@ class VideoEncoder:
                 cuts = [cut for cut in moved_cuts if start <= cut <= stop]
                 parts = plan_shots(cuts, length, start, stop, arrays)
                 begin, end = start - parts[0].has_previous, stop + parts[-1].has_next
-                yield _HeldImages(arrays, parts, held[begin - first : end - first])
+                block = held[begin - first : end - first]
+                yield _HeldImages(arrays, parts, block, numbers[begin:end], video=self.name)
                 del held[: stop - 1 - first]
                 first = stop - 1
 

@@ -21,6 +21,7 @@ from vsodpipe.datasets import given_flow, keeping
 from vsodpipe.datasets.discovery.recognition import clean_name
 from vsodpipe.datasets.removal import Removal
 from vsodpipe.errors import DataError, VsodpipeError, counted, few
+from vsodpipe.flows.compute.engine_errors import EngineError
 from vsodpipe.flows.timing import advice
 from vsodpipe.io.files import get_partial_path, remove, shorten_location
 from vsodpipe.pack.maintenance import damage
@@ -166,7 +167,7 @@ class Recorder:
             scanned = scan.scan_video(columns, source.settings, sink=encoder)
         except BaseException as error:
             self._file.truncate(start)
-            if not (isinstance(error, DataError) and source.skip_bad):
+            if not (isinstance(error, DataError | EngineError) and source.skip_bad):
                 raise
             return BadVideo(name, str(error))
         return replace(scanned, columns={}, chunks=encoder.chunks)

@@ -74,6 +74,9 @@ class FrameRows(ComputedRows):
     frames: ColumnPart
     decodes_ahead = False  # the user's reader may be tied to its thread, as sqlite3 and decord are
 
+    def list_decoded(self) -> range:
+        return self.frames.numbers
+
     def decode_frames(self) -> Iterator[Image]:
         """Yield the RGB frames at their native size, with the neighbours that the flow needs."""
         return self.frames.read_frames()
@@ -189,7 +192,8 @@ def plan_rows(
             shots = plan_shots(video.cuts, video.count, start, stop, names)
             # The flow may need one neighbouring frame on either side.
             rows = slice(start - shots[0].has_previous, stop + shots[-1].has_next)
-            readers.append(FrameRows(tuple(names), shots, _slice_column(video, "img", rows)))
+            frames = _slice_column(video, "img", rows)
+            readers.append(FrameRows(tuple(names), shots, frames, video=video.name))
         else:
             part = _slice_column(video, names[0], slice(start, stop))
             readers.append(ColumnRows(tuple(names), part))

@@ -93,7 +93,10 @@ class MemorySource:
         with reporter.task(f"scan {self.dataset}", unread_count, "video") as counter:
             for name in names:
                 old = by_name.get(clean_name(name))
-                video = self.scanned.get(name) or self._scan_video(name, context.cluster)
+                if reason := context.failed.get(clean_name(name)):
+                    video: MemoryVideo | BadVideo = BadVideo(name, reason)
+                else:
+                    video = self.scanned.get(name) or self._scan_video(name, context.cluster)
                 if isinstance(video, BadVideo):
                     skipped.append(video)
                 else:
