@@ -7,7 +7,7 @@ for each missing range of frames, and `check_unchanged` before the commit.
 
 from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import Any, Generic, Protocol, TypedDict, TypeVar
+from typing import Any, Generic, NamedTuple, Protocol, TypedDict, TypeVar
 
 from vsodpipe.io.derived import Record
 from vsodpipe.pack.transaction.journal import PackJournal
@@ -163,6 +163,16 @@ class SourceSample:
     """The names of the videos, where a store will have the same."""
 
 
+class VideoOutline(NamedTuple):
+    """A video as far as its header tells. The length may be an estimate."""
+
+    name: str
+    size: Size
+    count: int
+    is_stored: bool = False
+    """Whether the store has these frames under this name."""
+
+
 class PackSource(Protocol[V]):
     """Videos to pack, with the settings that they are read with."""
 
@@ -187,6 +197,9 @@ class PackSource(Protocol[V]):
 
     def list_videos(self, context: ListContext[V]) -> Listing[V]:
         """Return the videos that the store is to have. Raises DataError for a bad one."""
+
+    def outline_videos(self, stored: Sequence[V]) -> list[VideoOutline]:
+        """Return about what `list_videos` would without removals, but decode and write nothing."""
 
     def list_whole_video(self, video: V) -> Sequence[str] | int | None:
         """Return the names of all frames of the source video, including frames that are not stored.

@@ -8,6 +8,7 @@ from typing import Any
 from vsodpipe.errors import counted, few, shell
 from vsodpipe.flows import shots
 from vsodpipe.pack.estimate import PackEstimate
+from vsodpipe.pack.preview import UpdatePreview
 from vsodpipe.pack.writer.layout import ShardLayout
 from vsodpipe.pack.writer.request import PackResult
 from vsodpipe.provenance.records.store_record import DecodeSettings
@@ -34,6 +35,15 @@ def summarize_estimate(url: str, estimate: PackEstimate) -> Summary:
         f"(measured on {counted(estimate.measured, 'frame')})"
     )
     return asdict(estimate), [line]
+
+
+def summarize_removal(url: str, update: UpdatePreview) -> Summary:
+    """Return the summary of a dry run that adds nothing."""
+    line = (
+        f"{url}: would keep {counted(update.frames, 'frame')} of "
+        f"{counted(update.videos, 'video')}, and copy about {update.copied_bytes / 1e6:.0f} MB"
+    )
+    return {"videos": update.videos, "frames": update.frames}, [line]
 
 
 def summarize_result(result: PackResult, manifest: Path | None, reporter: Reporter) -> Summary:

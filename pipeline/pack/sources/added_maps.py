@@ -32,6 +32,7 @@ from vsodpipe.pack.source import (
     PackVideo,
     Provenance,
     SourceSample,
+    VideoOutline,
 )
 from vsodpipe.pack.sources import mapped_flow
 from vsodpipe.pack.sources.dataset.file_rows import plan_file_rows
@@ -338,6 +339,9 @@ class MappedSource:
         contents = compute_fingerprints([{str(n): path for n, path in enumerate(paths) if path}])
         content = hashlib.sha256(json.dumps([contents, present]).encode()).hexdigest()[:16]
         return VideoMap(content, present, paths, end_status)
+
+    def outline_videos(self, stored: Sequence[MappedVideo]) -> list[VideoOutline]:
+        return self._source.outline_videos([video.video for video in stored])
 
     def list_whole_video(self, video: MappedVideo) -> Sequence[str] | int | None:
         return self._source.list_whole_video(video.video)

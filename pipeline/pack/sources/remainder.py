@@ -13,7 +13,14 @@ from vsodpipe.datasets import catalogue
 from vsodpipe.errors import DataError, UsageError
 from vsodpipe.io import derived
 from vsodpipe.manifest import inheritance
-from vsodpipe.pack.source import BadVideo, ListContext, Listing, Provenance, SourceSample
+from vsodpipe.pack.source import (
+    BadVideo,
+    ListContext,
+    Listing,
+    Provenance,
+    SourceSample,
+    VideoOutline,
+)
 from vsodpipe.pack.sources.dataset import file_source
 from vsodpipe.pack.sources.dataset.file_source import FileVideo
 from vsodpipe.pack.writer.rows import ReadContext, RowReader
@@ -51,6 +58,10 @@ class RemainderSource:
         names = [video.name for video in context.stored if context.is_removed(video.name)]
         removed = {*context.removed_earlier, *map(RemovedVideo, self._drop_deleted(names))}
         return Listing(videos, skipped, is_stored=not names, removed=removed)
+
+    def outline_videos(self, stored: Sequence[FileVideo]) -> list[VideoOutline]:
+        """Return the stored videos."""
+        return [VideoOutline(v.name, v.size, v.count, is_stored=True) for v in stored]
 
     def _drop_deleted(self, names: list[str]) -> list[str]:
         """Return `names` without those that their dataset has lost, and may so get anew."""
@@ -104,5 +115,5 @@ class RemainderSource:
         """Report nothing, since a removal reads no source files."""
 
     def take_sample(self, frames: int) -> SourceSample:
-        """Raise UsageError, since a removal has no dry run."""
+        """Raise UsageError, since a removal adds no frames to estimate."""
         raise UsageError("--dry-run estimates what is added. Leave it out to remove videos.")

@@ -27,7 +27,14 @@ from vsodpipe.io.derived import Record
 from vsodpipe.io.fingerprints import compute_fingerprints
 from vsodpipe.manifest import inheritance, maps
 from vsodpipe.manifest.schema import Frame, Video
-from vsodpipe.pack.source import BadVideo, ListContext, Listing, Provenance, SourceSample
+from vsodpipe.pack.source import (
+    BadVideo,
+    ListContext,
+    Listing,
+    Provenance,
+    SourceSample,
+    VideoOutline,
+)
 from vsodpipe.pack.sources.dataset.file_rows import plan_file_rows
 from vsodpipe.pack.sources.kept_out import keep_out
 from vsodpipe.pack.writer.rows import ReadContext, RowReader
@@ -289,6 +296,14 @@ class FileSource:
             )
         )
         return Listing(videos, list(skipped.values()), is_stored, removed=removed)
+
+    def outline_videos(self, stored: Sequence[FileVideo]) -> list[VideoOutline]:
+        """Return the videos that the store is to have, without reading their frames."""
+        stored_images = {(video.name, video.inputs.get("img")) for video in stored}
+        return [
+            VideoOutline(v.name, v.size, v.count, (v.name, v.inputs.get("img")) in stored_images)
+            for v in self.videos
+        ]
 
     @cached_property
     def _reading(self) -> MaskReading:

@@ -10,7 +10,7 @@ import math
 import os
 from collections import defaultdict
 from collections.abc import Callable, Collection, Mapping, Sequence
-from contextlib import closing
+from contextlib import closing, suppress
 from dataclasses import dataclass, field, replace
 from functools import cached_property, lru_cache
 from typing import NamedTuple
@@ -29,7 +29,14 @@ from vsodpipe.io import video as video_files
 from vsodpipe.io.derived import Record
 from vsodpipe.manifest import inheritance
 from vsodpipe.manifest.schema import Selection
-from vsodpipe.pack.source import BadVideo, ListContext, Listing, Provenance, SourceSample
+from vsodpipe.pack.source import (
+    BadVideo,
+    ListContext,
+    Listing,
+    Provenance,
+    SourceSample,
+    VideoOutline,
+)
 from vsodpipe.pack.sources.dataset.file_rows import plan_file_rows
 from vsodpipe.pack.sources.decoded import (
     blank_videos,
@@ -40,6 +47,7 @@ from vsodpipe.pack.sources.decoded import (
     listing,
     mask_rows,
     naming,
+    outlines,
     scan,
 )
 from vsodpipe.pack.sources.decoded.credentials import Credentials, redact_video
@@ -59,7 +67,7 @@ from vsodpipe.redaction import redact
 from vsodpipe.runtime.cluster import split_tasks
 from vsodpipe.runtime.cores import choose_threads
 from vsodpipe.runtime.progress import Reporter
-from vsodpipe.store.settings import Size, check_video_count
+from vsodpipe.store.settings import Size, check_frame_count, check_video_count
 
 MAX_VIDEOS_PER_TASK = 64
 """Maximum videos that one task scans."""
@@ -125,6 +133,7 @@ class DecodedSource:
             context, stored=list(map(self._credentials.restore_video, context.stored))
         )
 
+        self._check_headers(context)
         videos, skipped, removed = self._collect_videos(context)
         check_video_count(len(videos))
         failed = context.failed
@@ -168,6 +177,25 @@ class DecodedSource:
         listed_urls = {video.url for video in self.videos}
         unlisted_count = sum(video.url not in listed_urls for video in videos)
         return Listing(videos, skipped, is_stored, unlisted_count if self.videos else 0, removed)
+
+    def _check_headers(self, context: ListContext[ScannedVideo]) -> None:
+        """Raise UsageError if the headers of the videos promise more frames than a store holds."""
+        stored = [] if context.is_rebuilt else context.stored
+        if not outlines.has_room(stored, self._bound_new_frames(stored)):
+            kept_out = {video.name for video in context.removed_earlier}
+            with suppress(DataError):  # the scan reports a bad video or row
+                videos = (v for v in self.outline_videos(stored) if v.name not in kept_out)
+                check_frame_count(sum(v.count for v in videos if not context.is_removed(v.name)))
+
+    def _bound_new_frames(self, stored: Sequence[ScannedVideo]) -> int:
+        return sum(map(outlines.bound_frames, outlines.list_unscanned(self.videos, stored)))
+
+    def outline_videos(self, stored: Sequence[ScannedVideo]) -> list[VideoOutline]:
+        """Return the videos that the store is to have, by their headers."""
+        stored = list(map(self._credentials.restore_video, stored))
+        return outlines.outline_videos(
+            self.videos, stored, self.keep_unlisted, lambda v: self._measure_video(v, 1)[:2]
+        )
 
     def _collect_videos(self, context: ListContext[ScannedVideo]) -> CollectedVideos:
         """Scan the videos of the command, and merge them with those of the store."""

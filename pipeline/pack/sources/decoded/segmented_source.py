@@ -8,7 +8,7 @@ one table: the last that was given with `--segments` and names it. A table witho
 
 from collections import defaultdict
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
-from contextlib import closing
+from contextlib import closing, suppress
 from dataclasses import dataclass, field, replace
 
 import numpy as np
@@ -18,13 +18,14 @@ from vsodpipe.datasets.segments import SegmentRow, is_for_one_recording
 from vsodpipe.errors import DataError, counted, few
 from vsodpipe.io import video as video_files
 from vsodpipe.io.files import shorten_location
-from vsodpipe.pack.source import BadVideo, ListContext, Listing, SourceSample
-from vsodpipe.pack.sources.decoded import listing, recordings, scan, segment_scan
+from vsodpipe.pack.source import BadVideo, ListContext, Listing, SourceSample, VideoOutline
+from vsodpipe.pack.sources.decoded import listing, outlines, recordings, scan, segment_scan
 from vsodpipe.pack.sources.decoded.decoded_source import CollectedVideos
 from vsodpipe.pack.sources.decoded.row_assignment import AssignedRow, OpenTable, RowAssigner
 from vsodpipe.pack.sources.decoded.segment_scan import RecordingRequest, RecordingScanner
 from vsodpipe.pack.sources.decoded.watched_source import WatchedSource
 from vsodpipe.pack.sources.kept_out import keep_out
+from vsodpipe.pack.writer.rows import RowReader
 from vsodpipe.provenance.records.mask_choices import contains
 from vsodpipe.provenance.records.removed_videos import RemovedVideo
 from vsodpipe.provenance.records.scanned import ScannedVideo
@@ -32,6 +33,7 @@ from vsodpipe.provenance.records.segment_tables import SegmentTable
 from vsodpipe.redaction import redact
 from vsodpipe.runtime.cores import choose_threads
 from vsodpipe.runtime.progress import Reporter
+from vsodpipe.store.settings import Size
 
 MAX_NOTES = 10
 """Notes on single rows and recordings that are shown."""
@@ -316,31 +318,65 @@ class SegmentedSource(WatchedSource):
 
     def take_sample(self, frames: int) -> SourceSample:
         """Return the sample of a dry run. The headers of the recordings give the frame counts."""
-        rows_by_url = defaultdict(list)
-        table_by_url = {url: t.file for t in self.tables for url in t.recordings or ()}
-        for url, row, _ in self._make_assigner(table_by_url).assign_rows(self.opened):
-            rows_by_url[url].append(row)
+        rows_by_url = self._group_rows(stored=())
         if not rows_by_url:
             raise DataError(
                 f"{self.opened[-1].file}: names none of the recordings. Check its rows."
             )
         counts: dict[tuple[int, int], float] = defaultdict(float)
         for url, rows in rows_by_url.items():
-            video = self._by_url[url]
-            whole_count, size, reader = self._measure_video(video, frames)
-            if length := len(video.frames):
-                spans = list(
-                    segment_scan.RowLocator(self.skip_bad).locate_in_folder(video, rows).values()
-                )
-            else:
-                location = locations.locate_file(url, video.stamp or locations.read_stamp(url))
-                length = video_files.length(location)
-                numbers = np.arange(length)
-                times = numbers / video_files.rate(location)
-                spans = [r.segment.locate(times if r.segment.is_timed else numbers) for r in rows]
-            counts[size] += whole_count * sum(map(len, spans)) / max(1, length)
+            count_by_name, size, reader = self._measure_rows(url, rows, frames)
+            counts[size] += sum(count_by_name.values())
         row_count = sum(map(len, rows_by_url.values()))
         return SourceSample(row_count, counts, self.settings.computed_arrays, size, [reader])
+
+    def _bound_new_frames(self, stored: Sequence[ScannedVideo]) -> int:
+        longest = max(map(outlines.bound_frames, self.videos), default=0)
+        return longest * sum(len(table.rows) for table in self.opened)
+
+    def outline_videos(self, stored: Sequence[ScannedVideo]) -> list[VideoOutline]:
+        """Return the segments that the store is to have, by the headers of their recordings."""
+        stored = self.locate_sources(stored)
+        segments = {video.name: video.segment for video in stored}
+        rows_by_url = self._group_rows(stored)
+        names = {row.name for rows in rows_by_url.values() for row in rows}
+        by_name = {
+            video.name: VideoOutline(video.name, video.size, video.count, is_stored=True)
+            for video in stored
+            if video.name in names or video.url not in rows_by_url
+        }
+        for url, rows in rows_by_url.items():
+            if new_rows := [row for row in rows if row.segment != segments.get(row.name)]:
+                with suppress(DataError):  # the scan reports a bad recording
+                    counts, size, _ = self._measure_rows(url, new_rows, 1)
+                    by_name |= {n: VideoOutline(n, size, round(counts[n])) for n in counts}
+        return [outline for outline in by_name.values() if outline.count]
+
+    def _group_rows(self, stored: Sequence[ScannedVideo]) -> dict[str, list[SegmentRow]]:
+        """Return the rows of the opened tables by the URL of their recording."""
+        rows_by_url: dict[str, list[SegmentRow]] = {}
+        table_by_url = {url: t.file for t in self.tables for url in t.recordings or ()}
+        for url, row, _ in self._make_assigner(table_by_url, stored).assign_rows(self.opened):
+            rows_by_url.setdefault(url, []).append(row)
+        return rows_by_url
+
+    def _measure_rows(
+        self, url: str, rows: Sequence[SegmentRow], max_frames: int
+    ) -> tuple[dict[str, float], Size, RowReader]:
+        """Do the same as `_measure_video`, but return the number of frames of each row."""
+        video = self._by_url[url]
+        whole_count, size, reader = self._measure_video(video, max_frames)
+        if length := len(video.frames):
+            spans = segment_scan.RowLocator(self.skip_bad).locate_in_folder(video, rows)
+        else:
+            location = locations.locate_file(url, video.stamp or locations.read_stamp(url))
+            length = video_files.length(location)
+            numbers = np.arange(length)
+            times = numbers / video_files.rate(location)
+            segments = (row.segment for row in rows)
+            spans = {s: s.locate(times if s.is_timed else numbers) for s in segments}
+        share = whole_count / max(1, length)
+        return {row.name: share * len(spans.get(row.segment, ())) for row in rows}, size, reader
 
 
 def _restore_rows(videos: Sequence[ScannedVideo]) -> list[SegmentRow]:

@@ -24,7 +24,14 @@ from vsodpipe.io import derived
 from vsodpipe.io.conversion_loss import describe_lost_contrast
 from vsodpipe.manifest import inheritance
 from vsodpipe.manifest.schema import Selection
-from vsodpipe.pack.source import BadVideo, ListContext, Listing, Provenance, SourceSample
+from vsodpipe.pack.source import (
+    BadVideo,
+    ListContext,
+    Listing,
+    Provenance,
+    SourceSample,
+    VideoOutline,
+)
 from vsodpipe.pack.sources.kept_out import keep_out
 from vsodpipe.pack.sources.memory import scan
 from vsodpipe.pack.sources.memory.chunks import VideoChunks
@@ -117,6 +124,18 @@ class MemorySource:
             )
         is_stored = videos == stored and has_same_skipped and has_same_cut_rule
         return Listing(videos, skipped, is_stored, unlisted_count if names else 0, removed)
+
+    def outline_videos(self, stored: Sequence[MemoryVideo]) -> list[VideoOutline]:
+        """Return the videos of the store. One with its stored length and size counts as stored."""
+        outlines = {v.name: VideoOutline(v.name, v.size, v.count, is_stored=True) for v in stored}
+        for name in list_video_names(self.videos):
+            with suppress(DataError):  # the sample reports a bad video
+                length, size = scan.measure_video(self.list_columns(name)["img"])
+                count = math.ceil(length / self.settings.require_stride())
+                outline = VideoOutline(clean_name(name), size, count)
+                if outlines.get(outline.name) != outline._replace(is_stored=True):
+                    outlines[outline.name] = outline
+        return list(outlines.values())
 
     def _scan_video(self, name: str, cluster: Cluster) -> MemoryVideo | BadVideo:
         columns = self.list_columns(name)
