@@ -19,7 +19,7 @@ from vsodpipe.pack.transaction.interrupted import open_after_finishing
 NAMES = (
     *("flow", "flow-force", "flow-flat", "flow-flat-force", "manifest"),
     *("pack", "pack-force", "pack-hdf5"),
-    *("pack-videos", "pack-videos-grow", "pack-videos-force", "train-packed"),
+    *("pack-videos", "pack-videos-grow", "pack-videos-map", "pack-videos-force", "train-packed"),
 )
 """The commands with this promise."""
 OFTEN = "from vsodpipe.flows.compute import compute_video; compute_video.CHECKPOINT_PAIRS = 2\n"

@@ -110,6 +110,7 @@ COMMANDS: dict[str, Command] = {
     "pack-hdf5": Command((*PACK, "--format", "hdf5"), _LISTED),
     "pack-videos": Command(VIDEOS),
     "pack-videos-grow": Command((*VIDEOS, "data/TINY_train/cube"), (VIDEOS,)),
+    "pack-videos-map": Command((*VIDEOS, "--map", "edge=data/*/{video}/GT/{frame}.png"), (VIDEOS,)),
     "pack-videos-force": Command((*VIDEOS, "--stride", "2", "--force"), (VIDEOS,)),
     "unpack": Command(("unpack", "data/TINY_train.zarr", "--out", "out"), (*_LISTED, PACK)),
     "train": Command(NEW_RUN, _LISTED, again=_resumed),
