@@ -482,8 +482,9 @@ def pack(
             optionally name. Each row becomes a video.
         stride: Store every Nth frame of a video.
         fps: Store at most this many frames per second.
-        skip_bad: List unreadable videos and rows without frames, and continue without them.
-        dry_run: Only estimate size and time.
+        skip_bad: List unreadable videos, those on which the engine fails, and rows without frames,
+            and continue without them.
+        dry_run: Only estimate size, time, and what an update copies.
         cluster: Dask cluster: local:N for N processes, or the tcp:// address of a scheduler.
         device: auto, cpu, cuda, cuda:1, xpu or mps.
         data: Data root (default: $VSODPIPE_DATA or ./datasets).

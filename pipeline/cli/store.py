@@ -166,7 +166,8 @@ SkipBadOption = Annotated[
     bool,
     Option(
         "--skip-bad",
-        help="List unreadable videos and rows without frames, and continue without them.",
+        help="List unreadable videos, those on which the engine fails, and rows without "
+        "frames, and continue without them.",
         rich_help_panel=VIDEO_SECTION,
     ),
 ]
@@ -202,7 +203,9 @@ def pack(
     stride: StrideOption = None,
     fps: FpsOption = None,
     skip_bad: SkipBadOption = False,
-    dry_run: Annotated[bool, Option("--dry-run", help="Only estimate size and time.")] = False,
+    dry_run: Annotated[
+        bool, Option("--dry-run", help="Only estimate size, time, and what an update copies.")
+    ] = False,
     cluster: app.ClusterOption = None,
     device: app.DeviceOption = "auto",
     data: app.DataOption = None,

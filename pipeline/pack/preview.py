@@ -2,7 +2,7 @@
 
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any
 
 from vsodpipe.datasets.removal import Removal
@@ -53,7 +53,7 @@ def preview_update(
     url = plan.url
     settings = source.context.settings
     attributes: Mapping[str, Any] = {}
-    stored_videos: Sequence[Any] = []
+    stored_videos: list[Any] = []
     with suppress(DataError):  # there is no store yet, or the job would rebuild or refuse it
         if not force and (recorded := store_record.read_attributes(url)):
             if plan.open_sample:  # it stands in for the files of a dataset
@@ -70,15 +70,16 @@ def preview_update(
     outlines = source.outline_videos([] if plan.open_sample else stored_videos)
     if plan.open_sample:
         lengths = {(video.name, video.count) for video in stored_videos}
-        outlines = [o._replace(is_stored=(o.name, o.count) in lengths) for o in outlines]
+        outlines = [replace(o, is_stored=(o.name, o.count) in lengths) for o in outlines]
     for name in (*by_name, *kept_out):  # which counts the patterns as used
         removal.is_removed(name)
     outlines = [o for o in outlines if not removal.is_removed(o.name) and o.name not in kept_out]
     if not force:
         removal.check_used(url, list(by_name))
+    arrays = stored.layout.arrays
     videos: list[Any] = [
-        by_name[name] if is_stored else _UnreadVideo(name, size, count, stored.layout.arrays)
-        for name, size, count, is_stored in outlines
+        by_name[o.name] if o.is_stored else _UnreadVideo(o.name, o.size, o.count, arrays)
+        for o in outlines
     ]
     layout = ShardLayout(videos, settings, stored.layout.capacities)
     check_frame_count(layout.offsets[-1])

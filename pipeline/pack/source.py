@@ -7,7 +7,7 @@ for each missing range of frames, and `check_unchanged` before the commit.
 
 from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import Any, Generic, NamedTuple, Protocol, TypedDict, TypeVar
+from typing import Any, Generic, Protocol, TypedDict, TypeVar
 
 from vsodpipe.io.derived import Record
 from vsodpipe.pack.transaction.journal import PackJournal
@@ -163,7 +163,8 @@ class SourceSample:
     """The names of the videos, where a store will have the same."""
 
 
-class VideoOutline(NamedTuple):
+@dataclass(frozen=True, slots=True)
+class VideoOutline:
     """A video as far as its header tells. The length may be an estimate."""
 
     name: str

@@ -158,7 +158,11 @@ class _Inbox:
     """Shows each message of the workers once, as a task of this process would show it."""
 
     def __init__(self, say: Callable[[str], None]) -> None:
-        self._show = {"log": log.warning, "warning": Reporter().warn, "note": say}
+        self._show: dict[str, Callable[[str], None]] = {
+            "log": log.warning,
+            "warning": Reporter().warn,
+            "note": say,
+        }
         self._shown: set[tuple[str, str]] = set()
         self._lock = threading.Lock()
 

@@ -9,6 +9,7 @@ import math
 from collections import Counter
 from collections.abc import Callable, Sequence
 from contextlib import suppress
+from dataclasses import replace
 
 from vsodpipe.datasets.discovery import locations
 from vsodpipe.datasets.discovery.found import FoundVideo
@@ -79,7 +80,7 @@ def outline_videos(
     for old in stored:
         changed = None if old.segment else unscanned.pop(old.url, None)
         if changed and (outline := _read_header(changed, measure)):
-            outlines.append(outline._replace(name=old.name))
+            outlines.append(replace(outline, name=old.name))
         elif keep_unlisted or old.url in named or old.name in named:
             outlines.append(VideoOutline(old.name, old.size, old.count, is_stored=True))
     return outlines + _outline_new_videos(list(unscanned.values()), stored, measure)

@@ -133,7 +133,7 @@ class MemorySource:
                 length, size = scan.measure_video(self.list_columns(name)["img"])
                 count = math.ceil(length / self.settings.require_stride())
                 outline = VideoOutline(clean_name(name), size, count)
-                if outlines.get(outline.name) != outline._replace(is_stored=True):
+                if outlines.get(outline.name) != replace(outline, is_stored=True):
                     outlines[outline.name] = outline
         return list(outlines.values())
 
