@@ -5,6 +5,7 @@ name, a rename or a deletion lasts once its folder is synced. All else may or ma
 """
 
 import atexit
+import errno
 import os
 import pickle
 import random
@@ -41,6 +42,11 @@ class Trace(NamedTuple):
     """The events before this one describe what was on the disk at first."""
 
 
+def _refuse_link(*_, **__):
+    """Act as a file system without hard links, since a trace has one name for each inode."""
+    raise OSError(errno.EPERM, "no hard links")
+
+
 class Recorder:
     """Looks for changes below `root` before each of CALLS; saves its `Trace` at exit."""
 
@@ -55,6 +61,7 @@ class Recorder:
         self.note_changes()
         for name in CALLS:
             setattr(os, name, self.wrap(name, getattr(os, name)))
+        os.link = _refuse_link
         atexit.register(self.save, file, len(self.events))
 
     def save(self, file, start):
