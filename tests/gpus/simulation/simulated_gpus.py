@@ -125,11 +125,16 @@ class _Call:
         return target
 
 
+@cache
+def _flag_tensor_parameters(operator):
+    return [isinstance(entry.type, torch.TensorType) for entry in operator._schema.arguments]
+
+
 def _compute_as_it_is(operator, *arguments, **keywords):
     """Torch passes the 8 of `tensor % 8` as a number, which needs another overload."""
     has_number_as_tensor = any(
-        isinstance(value, int | float) and isinstance(parameter.type, torch.TensorType)
-        for value, parameter in zip(arguments, operator._schema.arguments, strict=False)
+        is_tensor and isinstance(value, int | float)
+        for value, is_tensor in zip(arguments, _flag_tensor_parameters(operator), strict=False)
     )
     return (operator.overloadpacket if has_number_as_tensor else operator)(*arguments, **keywords)
 
