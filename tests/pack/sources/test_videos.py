@@ -69,9 +69,9 @@ def computed(monkeypatch):
     names = []
     make_row = decode.DecodedRows._make_row
 
-    def count(self, *rest):
+    def count(self, *rest, **options):
         names.append(Path(self.url).stem)
-        return make_row(self, *rest)
+        return make_row(self, *rest, **options)
 
     monkeypatch.setattr(decode.DecodedRows, "_make_row", count)
     return names
