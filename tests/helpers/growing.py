@@ -75,9 +75,6 @@ def run_reader(manifest: str, url: str, number: int) -> None:
                 frame = int(np.ravel(index)[0])
                 order.append((video, frame))
                 for key, frames in make_video(int(video[1:])).items():
-                    if key == "flow" and video == "v0":  # its two frames of noise count as a cut
-                        assert not batch["flow_valid"][slot]
-                        continue
                     values = np.moveaxis(batch[key][slot].numpy(), -3, -1).squeeze()
                     values = np.rint(values * 255) if key == "img" else values
                     assert np.array_equal(values, frames[frame]), (video, frame, key)
