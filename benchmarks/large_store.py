@@ -72,7 +72,7 @@ def enlarge_store(seed: Path, out: Path, videos: int, length: int) -> None:
     attributes |= {"videos": names, "groups": [{**group.model_dump(mode="json"), "bytes": sizes}]}
     content = {k: v for k, v in attributes.items() if k not in ("fingerprint", "skipped")}
     attributes["fingerprint"] = commit._hash_content(content, tables)
-    files = dict(zarr_format.encode_metadata_files(attributes, tables, {}))
+    files = dict(zarr_format.encode_metadata_files(attributes, tables, {}, {}))
     files[record_files.SOURCE_LIST] = _repeat_sources(
         json.loads((seed / record_files.SOURCE_LIST).read_bytes()), names
     )

@@ -37,6 +37,7 @@ def import_(
     force: bool = False,
     remove: str | Path | Iterable[str | Path] | None = None,
     unlabelled: Literal["skip", "empty"] | None = None,
+    attributes: str | Path | None = None,
     quiet: bool = False,
 ) -> dict[str, Any]:
     """Check a downloaded dataset, or your own videos, and link it into the data root.
@@ -62,6 +63,8 @@ def import_(
         remove: With own: remove a video, which needs no SOURCE; or a list, * is any text.
         unlabelled: empty: in videos with masks, frames without one show no object, and get an empty
             mask (default: skip).
+        attributes: Labels, captions or subjects: a CSV, TSV or JSON Lines file with a row for each
+            video, and a column video.
         quiet: Print warnings and errors only.
 
     Returns what `vsodpipe import --json` prints. Raises VsodpipeError.
@@ -148,7 +151,7 @@ def manifest(
     video: str | Path | Iterable[str | Path] | None = None,
     where: str | Path | None = None,
     sample: int | None = None,
-    hold_out: float | None = None,
+    hold_out: float | str | None = None,
     seed: int | None = None,
     weight: str | Path | Iterable[str | Path] | Mapping[str, float] | None = None,
     check: bool = False,
@@ -162,6 +165,7 @@ def manifest(
     class_: str | Path | Iterable[str | Path] | None = None,
     void: str | Path | Iterable[str | Path] | None = None,
     cuts: Literal["auto", "none"] | None = None,
+    by: str | Path | None = None,
     quiet: bool = False,
 ) -> dict[str, Any]:
     """Write manifests: checked lists of frames, masks and flow, for training and evaluation.
@@ -171,10 +175,11 @@ def manifest(
         name: Write a single manifest with this name.
         split: Only this split: train, val or test.
         video: Only videos with this name or quoted glob; or a list.
-        where: Only frames for which this holds: comparisons of the columns of stats, joined by and,
-            or, not. p10 is a quantile, video.motion the median of a video.
+        where: Only frames for which this holds: comparisons of attributes or columns of stats,
+            joined by and, or, not. p10 is a quantile, video.motion the median of a video.
         sample: Random sample of N videos per dataset.
-        hold_out: Split by video into train and val; about this share is val.
+        hold_out: Split by video into train and val: about this share is val, or the videos for
+            which an expression such as 'fold == 2' holds.
         seed: Random seed of sample and hold_out (default: 0).
         weight: Sampling weight of a dataset in training; or a list.
         check: Check existing manifests, all their files, and leaks.
@@ -189,6 +194,7 @@ def manifest(
             a list.
         void: Unlabelled pixels: a number or R,G,B in mask images, or none; or a list.
         cuts: With where: none says that the videos have no cuts (default: auto).
+        by: With hold_out: videos with the same value, as of a patient, stay in one split.
         quiet: Print warnings and errors only.
 
     Returns what `vsodpipe manifest --json` prints. Raises VsodpipeError.
@@ -330,7 +336,7 @@ def eval(
         workers: Number of processes (default: one per core).
         metric: Metric to show, such as max_f; or a list (default: as the protocol says).
         curves: Plot precision-recall and F-measure curves: .png, .svg or .pdf.
-        attributes: Metrics per attribute, from the db_info.yml of DAVIS.
+        attributes: Metrics for each value of this attribute, or for the db_info.yml of DAVIS.
         compare: Test the first method against the others, and name what differs between runs.
         wide: One table with the datasets side by side, and means over seeds.
         quoted: CSV file of published results to show beside yours; see docs/formats.md.
@@ -423,6 +429,7 @@ def pack(
     masks_as: Literal["white", "black", "objects", "alpha"] | None = None,
     map: str | Path | Iterable[str | Path] | None = None,
     segments: str | Path | None = None,
+    attributes: str | Path | None = None,
     stride: int | None = None,
     fps: float | None = None,
     skip_bad: bool = False,
@@ -479,7 +486,9 @@ def pack(
             flow, flow_backward and occlusion take flow that you already have. An import takes maps
             only with --own.
         segments: Pack parts of long recordings: a CSV file with the columns video, start, end and
-            optionally name. Each row becomes a video.
+            optionally name. Each row becomes a video, and further columns its attributes.
+        attributes: Labels, captions or subjects: a CSV, TSV or JSON Lines file with a row for each
+            video, and a column video.
         stride: Store every Nth frame of a video.
         fps: Store at most this many frames per second.
         skip_bad: List unreadable videos, those on which the engine fails, and rows without frames,

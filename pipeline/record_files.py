@@ -42,6 +42,14 @@ Reader: later imports, and `manifest`.
 If deleted: the files count as painted by the user, so the next import sets aside what it changes.
 """
 
+ATTRIBUTES = "attributes.csv"
+"""In a dataset folder: the attributes of its videos, such as labels. Users may edit it.
+
+Writer: `datasets.importing.attribute_import` and `store.unpack`.
+Reader: `datasets.attributes.dataset_file`, for `pack`, `manifest`, `stats`, `eval` and samples.
+If deleted: **edited values are lost.** The next import restores those of its tables.
+"""
+
 UNFINISHED_IMPORT = ".unfinished"
 """In a dataset folder while it is being imported.
 

@@ -20,6 +20,7 @@ nav:  # hooks.py adds the pages that lie outside of docs/
       - manifests.md
       - stores.md
       - segments.md
+      - attributes.md
       - python.md
       - python_flow.md
       - training.md

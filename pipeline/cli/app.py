@@ -203,6 +203,14 @@ VoidOption = Annotated[
         help="Unlabelled pixels: a number or R,G,B in mask images, or none; repeatable.",
     ),
 ]
+AttributesOption = Annotated[
+    str | None,
+    Option(
+        metavar="TABLE",
+        help="Labels, captions or subjects: a CSV, TSV or JSON Lines file with a row for each "
+        "video, and a column video.",
+    ),
+]
 MapOption = Annotated[
     list[str] | None,
     Option(

@@ -135,6 +135,7 @@ def import_(
         ),
     ] = None,
     unlabelled: UnlabelledOption = None,
+    attributes: app.AttributesOption = None,
 ) -> None:
     """Check a downloaded dataset, or your own videos, and link it into the data root."""
 
@@ -202,17 +203,19 @@ def manifest(
         str | None,
         Option(
             metavar="EXPRESSION",
-            help="Only frames for which this holds: comparisons of the columns of stats, joined by "
-            "and, or, not. p10 is a quantile, video.motion the median of a video.",
+            help="Only frames for which this holds: comparisons of attributes or columns of stats, "
+            "joined by and, or, not. p10 is a quantile, video.motion the median of a video.",
         ),
     ] = None,
     sample: Annotated[
         int | None, Option(min=1, help="Random sample of N videos per dataset.")
     ] = None,
     hold_out: Annotated[
-        float | None,
+        str | None,
         Option(
-            metavar="FRACTION", help="Split by video into train and val; about this share is val."
+            metavar="FRACTION",
+            help="Split by video into train and val: about this share is val, or the videos for "
+            "which an expression such as 'fold == 2' holds.",
         ),
     ] = None,
     seed: Annotated[
@@ -246,6 +249,13 @@ def manifest(
     cuts: Annotated[
         choices.Cuts | None,
         Option(help="With --where: none says that the videos have no cuts (default: auto)."),
+    ] = None,
+    by: Annotated[
+        str | None,
+        Option(
+            metavar="ATTRIBUTE",
+            help="With --hold-out: videos with the same value, as of a patient, stay in one split.",
+        ),
     ] = None,
 ) -> None:
     """Write manifests: checked lists of frames, masks and flow, for training and evaluation."""

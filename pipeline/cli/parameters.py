@@ -45,6 +45,11 @@ class Parameter:
         return bool in help_page.walk_type(self.annotation)
 
     @property
+    def is_number_or_text(self) -> bool:
+        """Whether it takes either. The parser knows no such type, so it is declared as text."""
+        return self.name == "hold_out"
+
+    @property
     def is_text(self) -> bool:
         """Whether it takes any text or path, rather than a number or one of some choices."""
         return any(part is str or part is Path for part in help_page.walk_type(self.annotation))

@@ -151,4 +151,6 @@ def _format_call(program: str, name: str = "", *words: str) -> str:
 def _read_word(parameter: Parameter, word: Any) -> Any:
     """Return a word as the number that a parameter takes it for; else as it is."""
     parts = list(help_page.walk_type(parameter.annotation))
+    if parameter.is_number_or_text and re.fullmatch(r"[0-9]*\.?[0-9]+", word):
+        return float(word)
     return next((kind(word) for kind in (int, float) if kind in parts), word)

@@ -48,6 +48,8 @@ def format_type(parameter: Parameter, *, is_list: bool) -> str:
         text = f"Literal{choices}"
     if _is_size(parameter):
         return "tuple[int, int] | int | str"
+    if parameter.is_number_or_text:
+        return "float | str"
     if parameter.name in _COMMA_LISTS:
         return "str | Iterable[str]"
     text = f"{text} | Iterable[{text}]" if is_list else text

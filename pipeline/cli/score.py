@@ -142,7 +142,11 @@ def eval_(
         Path | None, Option(help="Plot precision-recall and F-measure curves: .png, .svg or .pdf.")
     ] = None,
     attributes: Annotated[
-        Path | None, Option(help="Metrics per attribute, from the db_info.yml of DAVIS.")
+        Path | None,
+        Option(
+            metavar="NAME|PATH",
+            help="Metrics for each value of this attribute, or for the db_info.yml of DAVIS.",
+        ),
     ] = None,
     compare: Annotated[
         bool,

@@ -148,7 +148,7 @@ SegmentsOption = Annotated[
     Option(
         metavar="TABLE",
         help="Pack parts of long recordings: a CSV file with the columns video, start, end and "
-        "optionally name. Each row becomes a video.",
+        "optionally name. Each row becomes a video, and further columns its attributes.",
         rich_help_panel=VIDEO_SECTION,
     ),
 ]
@@ -200,6 +200,7 @@ def pack(
     masks_as: app.MasksAsOption = None,
     maps: app.MapOption = None,
     segments: SegmentsOption = None,
+    attributes: app.AttributesOption = None,
     stride: StrideOption = None,
     fps: FpsOption = None,
     skip_bad: SkipBadOption = False,

@@ -1,7 +1,8 @@
 """`vsodpipe manifest --hold-out`: split datasets by video into training and validation data.
 
 A *side* is train or val. A *unit* is a set of videos that must be on the same side: those of one
-recording, and whole videos whose pixels show that they are *copies* or *pieces* of each other.
+recording or of one *subject* (`--by`), and whole videos whose pixels show that they are *copies* or
+*pieces* of each other.
 
 `split_source` is the entry point. It finds the related videos, lets a `Splitter` pick the
 validation videos of each dataset, and builds the new manifest. The side of a unit follows from a
@@ -10,6 +11,8 @@ of a table of segments. In return, the held-out share only approximates the frac
 """
 
 import hashlib
+import math
+import re
 from collections.abc import Callable, Collection, Hashable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from itertools import pairwise
@@ -58,12 +61,30 @@ class HoldOut:
     seed: int = 0
     earlier: Mapping[str, Sides] = field(default_factory=dict)
     """Dataset -> its sides in an earlier split with these settings."""
+    by: str | None = None
+    """The attribute of `--by`."""
+    subjects: Mapping[VideoKey, str] = field(default_factory=dict)
+    """Its value for each video. Videos of one subject are never parted."""
+
+    def format_options(self) -> str:
+        by = f" --by {self.by}" if self.by else ""
+        return f"--hold-out {self.fraction:g}{by} --seed {self.seed}"
 
 
-def check_fraction(fraction: float) -> None:
-    """Raise UsageError unless `fraction` leaves videos on both sides."""
+def parse_option(value: float | str | None) -> float | str | None:
+    """Return the fraction or the expression of `--hold-out`. Raises UsageError."""
+    if value is None:
+        return None
+    try:
+        fraction = float(value)
+    except ValueError:
+        if re.search(r"[^\W\d]", str(value)):
+            return " ".join(str(value).splitlines())
+        fraction = math.nan
     if not 0 < fraction < 1:
-        raise UsageError(f"--hold-out {fraction:g}: expected a fraction between 0 and 1, as 0.2.")
+        shown = value if math.isnan(fraction) else f"{fraction:g}"
+        raise UsageError(f"--hold-out {shown}: expected a fraction between 0 and 1, as 0.2.")
+    return fraction
 
 
 def name_train_and_val(dataset: str) -> tuple[str, str]:
@@ -111,6 +132,23 @@ def split_source(
     Raises UsageError without training data and if a new name is taken, and DataError for a dataset
     that is too small.
     """
+    training = list_training_data(source, only)
+    related = find_related([Dataset(source, split) for split in training], reporter)
+    splitter = Splitter(training, related, hold_out.subjects)
+    _report_related(splitter.related, reporter, has_several_datasets=len(training) > 1)
+    held_out = splitter.choose_all(hold_out, reporter)
+    _warn_of_parted_copies(related, held_out, reporter)
+    for split in training:
+        _warn_of_moved_segments(split, held_out[split.dataset], hold_out, reporter)
+    result = apply_split(
+        source, held_out, hold_out.format_options(), f" (seed {hold_out.seed})", reporter
+    )
+    _warn_if_far_from_fraction(splitter, held_out, hold_out, format_command, reporter)
+    return result
+
+
+def list_training_data(source: Source, only: str | None = None) -> list[Split]:
+    """Return the datasets to split. Raises UsageError if there is none, or a new name is taken."""
     training = [s for s in source.manifest.datasets if s.split in ("train", None)]
     training = [split for split in training if only in (None, split.dataset)]
     if not training:
@@ -120,23 +158,33 @@ def split_source(
         )
     for split in training:
         _check_names_are_free(split.dataset, source)
-    related = find_related([Dataset(source, split) for split in training], reporter)
-    splitter = Splitter(training, related)
-    _report_related(splitter.related, reporter, has_several_datasets=len(training) > 1)
-    held_out = splitter.choose_all(hold_out, reporter)
-    _warn_of_parted_copies(related, held_out, reporter)
-    for split in training:
-        _warn_of_moved_segments(split, held_out[split.dataset], hold_out, reporter)
+    return training
+
+
+def apply_split(
+    source: Source,
+    held_out: Mapping[str, Collection[str]],
+    option: str,
+    remark: str,
+    reporter: Reporter,
+) -> Source:
+    """Return the manifest in which the videos `held_out` of each dataset are validation data.
+
+    The manifest records `option` as the cause, and the message on each dataset ends with `remark`.
+    """
     splits: list[Split] = []
     roots: dict[str, str] = {}
     for dataset in list_datasets(source):
         split = dataset.split
         parts: Sequence[Split] = [split]
-        if split.dataset in held_out:
-            parts = _split_dataset(split, held_out[split.dataset], hold_out, reporter)
+        if (videos := held_out.get(split.dataset)) is not None:
+            parts = _split_dataset(split, videos, option)
+            reporter.say(
+                f"{split.dataset}: {len(videos)} of {counted(len(split.videos), 'video')} held out "
+                f"as {name_train_and_val(split.dataset)[1]}{remark}"
+            )
         splits += parts
         roots |= {part.dataset: dataset.root for part in parts}
-    _warn_if_far_from_fraction(splitter, held_out, hold_out, format_command, reporter)
     manifest = source.manifest.model_copy(update={"datasets": tuple(splits)})
     return replace(source, manifest=manifest, roots=roots if source.roots else {})
 
@@ -151,6 +199,7 @@ def choose_videos(
     extents: Mapping[str, Extent],
     pieces: Iterable[Collection[str]] = (),
     decided: Mapping[str, bool] | None = None,
+    subjects: Mapping[str, str] = {},
 ) -> set[str]:
     """Return the videos to hold out.
 
@@ -166,6 +215,7 @@ def choose_videos(
         extents: The extent of each video.
         pieces: Videos of one recording, besides those whose extents or names say so.
         decided: Whether a video is held out, if a related one in another dataset decides that.
+        subjects: The value of `--by` of each video, whose hash then decides its side.
     """
     groups = list(groups)
     decided = decided or {}
@@ -186,13 +236,18 @@ def choose_videos(
         if not has_conflict and (len(list_usable(units)) > 1 or decided):
             break
     if len(list_usable(units)) < 2 and not decided:
-        raise _make_too_few_error(dataset, has_masks, units)
+        raise _make_too_few_error(dataset, has_masks, units, hold_out.by)
     if relation is not Relation.NAME:
         reporter.warn(
             f"{dataset}: by their names or frames, all videos are shots of one. They are split."
         )
 
-    ranks = {unit: _rank_unit(dataset, unit, extents, relation, hold_out.seed) for unit in units}
+    ranks = {
+        unit: _rank_name(min(subjects[video] for video in unit), hold_out.seed)
+        if subjects
+        else _rank_unit(dataset, unit, extents, relation, hold_out.seed)
+        for unit in units
+    }
     earlier = hold_out.earlier.get(dataset, Sides())
     val_units = set()
     for unit in units:
@@ -272,8 +327,11 @@ def _join_names(names: Sequence[str]) -> str:
 class Splitter:
     """Runs `choose_videos` on each dataset, and keeps units that span datasets on one side."""
 
-    def __init__(self, splits: Sequence[Split], related: RelatedVideos) -> None:
+    def __init__(
+        self, splits: Sequence[Split], related: RelatedVideos, subjects: Mapping[VideoKey, str] = {}
+    ) -> None:
         self.splits = splits
+        self._subjects = subjects
         self._extents = {s.dataset: {v.name: v.extent for v in s.videos} for s in splits}
         placements = [
             ((s.dataset, video), place_video(s.original_name, extent)._replace(dataset=s.dataset))
@@ -289,7 +347,14 @@ class Splitter:
             pieces=[pair for pair in related.pieces if segments.isdisjoint(pair)],
         )
         """The relations by pixels that keep videos on one side."""
-        copies = [*self.related.copies, *group_videos(placements, Relation.FRAMES)]
+        by_subject: dict[str, list[VideoKey]] = {}
+        for key, subject in subjects.items():
+            by_subject.setdefault(subject, []).append(key)
+        copies = [
+            *self.related.copies,
+            *group_videos(placements, Relation.FRAMES),
+            *by_subject.values(),
+        ]
         relatives = [*copies, *self.related.pieces, *group_videos(placements, Relation.NAME)]
         self._copy_units = [unit for unit in _merge_groups(keys, copies) if len(unit) > 1]
         self._recording_units = [unit for unit in _merge_groups(keys, relatives) if len(unit) > 1]
@@ -325,6 +390,7 @@ class Splitter:
                 extents=extents,
                 pieces=[_list_videos(unit, split) for unit in self._recording_units],
                 decided=decided,
+                subjects={v: s for (d, v), s in self._subjects.items() if d == split.dataset},
             )
             held_out[split.dataset] = val_videos
             is_held_out |= {(split.dataset, video): video in val_videos for video in has_masks}
@@ -336,22 +402,15 @@ def _list_videos(unit: Iterable[VideoKey], split: Split) -> list[str]:
     return [video for dataset, video in unit if dataset == split.dataset]
 
 
-def _split_dataset(
-    split: Split, held_out: Collection[str], hold_out: HoldOut, reporter: Reporter
-) -> list[Split]:
+def _split_dataset(split: Split, held_out: Collection[str], option: str) -> list[Split]:
     """Return NAME_train, and NAME_val with the videos `held_out`. An empty side is left out."""
     train_name, val_name = name_train_and_val(split.dataset)
-    option = f"--hold-out {hold_out.fraction:g} --seed {hold_out.seed}"
     train = subset.keep_videos(split, [v for v in split.videos if v.name not in held_out], option)
     val = subset.keep_videos(split, [v for v in split.videos if v.name in held_out], option)
     # The name NAME_val already tells of the hold-out. So it is listed among the selections only
     # if there are earlier ones.
     val_selections = val.selections if split.selections else split.selections
     val = val.model_copy(update={"weight": None, "selections": val_selections})
-    reporter.say(
-        f"{split.dataset}: {len(held_out)} of {counted(len(split.videos), 'video')} held out as "
-        f"{val_name} (seed {hold_out.seed})"
-    )
     parts = []
     for part, name, side in ((train, train_name, "train"), (val, val_name, "val")):
         origin = split.original_name if name != split.original_name else None
@@ -427,17 +486,18 @@ def _warn_if_far_from_fraction(
         else ""
     )
     reporter.warn(
-        f"{few(off_target)}: the held-out share is far from {fraction:.0%}, as each video's side "
-        f"is chosen independently.{advice}"
+        f"{few(off_target)}: the held-out share is far from {fraction:.0%}, as each "
+        f"{hold_out.by or 'video'}'s side is chosen independently.{advice}"
     )
 
 
 def _make_too_few_error(
-    dataset: str, has_masks: Mapping[str, bool], units: Iterable[Collection[str]]
+    dataset: str, has_masks: Mapping[str, bool], units: Iterable[Collection[str]], by: str | None
 ) -> DataError:
     what = "videos with masks" if any(has_masks.values()) else "videos"
     copies = max(units, key=len)
-    reason = f", and these share frames: {few(sorted(copies))}" if len(copies) > 1 else ""
+    shared = f"frames or their {by}" if by else "frames"
+    reason = f", and these share {shared}: {few(sorted(copies))}" if len(copies) > 1 else ""
     return DataError(
         f"{dataset}: a hold-out needs at least two different {what}, one for each side{reason}. "
         "Add videos, or train without validation."
@@ -477,5 +537,9 @@ def _rank_unit(
         first = min(extents[video].recording for video in unit)
     is_exact = relation is Relation.RECORDING and any(extents[v].is_segment for v in unit)
     name = first if is_exact else name_recording(dataset, first)
+    return _rank_name(name, seed)[0], first
+
+
+def _rank_name(name: str, seed: int) -> tuple[float, str]:
     digest = hashlib.sha256(f"{seed}/{name}".encode()).digest()
-    return int.from_bytes(digest[:6], "big") / 2**48, first
+    return int.from_bytes(digest[:6], "big") / 2**48, name

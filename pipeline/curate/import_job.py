@@ -13,6 +13,7 @@ from vsodpipe.datasets import catalogue, scanning, video_layouts
 from vsodpipe.datasets.card import load_cards
 from vsodpipe.datasets.hints import flow_hints, next_step
 from vsodpipe.datasets.importing import update
+from vsodpipe.datasets.importing.attribute_import import AttributeImport
 from vsodpipe.datasets.importing.data_folder import lock_data_root
 from vsodpipe.datasets.importing.import_record import ImportCall, is_imported
 from vsodpipe.datasets.importing.import_types import ImportSettings
@@ -40,6 +41,8 @@ class ImportOptions(ImportSettings):
     """The data root (default: `catalogue.data_root`)."""
     own: bool = False
     """Whether `source` has the user's own videos, which need no card."""
+    attributes: str | None = None
+    """A table with a row for each video."""
 
 
 def run(options: ImportOptions, reporter: Reporter) -> Outcome:
@@ -61,6 +64,7 @@ def _import_and_summarize(options: ImportOptions, root: Path, reporter: Reporter
     """Import and verify the datasets; return their counts, a summary and the next command."""
     name = options.name
     card = None
+    attributes = AttributeImport(options.attributes, options.force, reporter)
     is_first_import = not any(map(is_imported, folders.list_entries(root)))
     if options.own:
         if options.source:
@@ -70,9 +74,11 @@ def _import_and_summarize(options: ImportOptions, root: Path, reporter: Reporter
         _check_official(options)
         imported = import_dataset(name, Path(options.source[0]), root, reporter, options)
         card = load_cards(root)[name]
-    lines = []
     for split in imported:
         read_back.verify_or_roll_back(split, reporter)
+    attributes.update_datasets([split.folder for split in imported])
+    lines = []
+    for split in imported:
         if split.videos:  # the number of videos, which is 0 for still images
             _warn_of_pixels(split.folder, reporter)
         count_text = counted(split.frames, "frame" if split.videos else "image")
@@ -112,11 +118,11 @@ def _warn_of_pixels(folder: Path, reporter: Reporter) -> None:
 
 
 def _check_removal(options: ImportOptions, root: Path) -> None:
-    """Validate a call without SOURCE, which must be `--own NAME --remove ...`.
+    """Validate a call without SOURCE, which must be `--own NAME` with `--remove` or `--attributes`.
 
     Raises UsageError.
     """
-    if not options.remove:
+    if not options.remove and not (options.attributes and options.own):
         raise UsageError(
             f"import {options.name}: missing argument SOURCE. Name the downloaded folder or "
             "archive; with --own, your videos."
@@ -128,9 +134,10 @@ def _check_removal(options: ImportOptions, root: Path) -> None:
         )
     has_other_options = ImportCall.from_settings((), options) != ImportCall()
     if has_other_options:
+        only = "--remove only removes some" if options.remove else "only --attributes applies"
         raise UsageError(
-            f"import {options.name}: without videos to import, --remove only removes some. Name "
-            "the videos, or leave out the other options."
+            f"import {options.name}: without videos to import, {only}. Name the videos, or leave "
+            "out the other options."
         )
     if not (root / options.name).is_dir():
         raise unknown("dataset", options.name, catalogue.list_datasets(root))

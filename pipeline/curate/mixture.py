@@ -6,18 +6,19 @@ the datasets that share a complete manifest, such as DAVIS_train and DAVIS_test 
 """
 
 import os
-from collections.abc import Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
+from functools import cache
 from pathlib import Path
 
-from vsodpipe.curate import hold_out
+from vsodpipe.curate import attribute_splits, hold_out
 from vsodpipe.curate.inputs import open_names, sort_splits
 from vsodpipe.curate.options import ManifestOptions, build_command, collect_arguments
 from vsodpipe.datasets import catalogue
 from vsodpipe.datasets.hints import manifest_commands
 from vsodpipe.datasets.masks.mask_options import ReadingUpdate
-from vsodpipe.errors import DataError, shell
+from vsodpipe.errors import DataError, few, shell
 from vsodpipe.manifest import freshness, subset
 from vsodpipe.manifest.schema import Source, read_outline
 from vsodpipe.resolve.dataset import list_datasets
@@ -27,6 +28,7 @@ from vsodpipe.resolve.names import (
 )
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.stats import selection, where
+from vsodpipe.stats.video_attributes import VideoAttributes
 
 
 def build_mixture(
@@ -42,8 +44,22 @@ def build_mixture(
         reporter: Receives progress, notes and warnings.
     """
     weights = subset.parse_weights(options.weight)
-    expression = None if options.where is None else where.parse_expression(options.where)
-    parts = open_names(options, names, root, reporter)
+
+    @cache
+    def open_parts() -> list[Source]:
+        return open_names(options, names, root, reporter)
+
+    @cache
+    def open_attributes() -> VideoAttributes:
+        return VideoAttributes(list_datasets(subset.join_sources(open_parts(), name)), reporter)
+
+    # A faulty expression is refused before the data is opened, unless it names an attribute.
+    expression = held_out = None
+    if options.where is not None:
+        expression = where.parse_expression(options.where, open_attributes)
+    if isinstance(options.hold_out, str):
+        held_out = where.parse_expression(options.hold_out, open_attributes, "--hold-out")
+    parts = open_parts()
     for part in parts:
         if part.is_built:  # just built from the files, so it cannot be outdated
             continue
@@ -70,21 +86,74 @@ def build_mixture(
     if options.sample is not None:
         manifest = subset.sample_videos(manifest, options.sample, options.seed or 0)
     manifest = subset.apply_weights(manifest, weights)
+    used_names = [n for e in (expression, held_out) if e is not None for n in e.attributes]
+    if options.by is not None:
+        open_attributes().require_name("--by", options.by)
+        used_names.append(options.by)
+    hashes = _inherit_hashes(
+        parts, open_attributes().hash_columns(used_names) if used_names else {}
+    )
     command_fields = {
         "made_by": _format_made_by(options, parts),
-        "made_with": collect_arguments(options),
+        "made_with": collect_arguments(options).model_copy(update={"attributes": hashes or None}),
         "converted_by": None,
     }
     source = replace(source, manifest=manifest.model_copy(update=command_fields))
     if options.hold_out is None:
         return source
-    settings = hold_out.HoldOut(options.hold_out, options.seed or 0, _read_earlier_sides(options))
+    return _split_source(source, options, held_out, open_attributes, reporter)
+
+
+def _split_source(
+    source: Source,
+    options: ManifestOptions,
+    expression: where.Expression | None,
+    open_attributes: Callable[[], VideoAttributes],
+    reporter: Reporter,
+) -> Source:
+    """Apply `--hold-out`, which is a fraction unless there is an `expression`, and `--by`."""
+    training = hold_out.list_training_data(source, options.hold_out_of)
+    subjects = {}
+    if options.by is not None:
+        subjects = attribute_splits.find_subjects(training, options.by, open_attributes())
 
     def format_command(seed: int) -> str:
         out = manifest_commands.list_out_option(options.out)
         return shell(*build_command(replace(options, seed=seed)), *out)
 
-    return hold_out.split_source(source, settings, reporter, format_command, options.hold_out_of)
+    if expression is None:
+        assert isinstance(options.hold_out, float)
+        earlier = _read_earlier_sides(options)
+        settings = hold_out.HoldOut(
+            options.hold_out, options.seed or 0, earlier, options.by, subjects
+        )
+        result = hold_out.split_source(
+            source, settings, reporter, format_command, options.hold_out_of
+        )
+    else:
+        videos = attribute_splits.choose_by_expression(
+            source, training, expression, open_attributes(), reporter
+        )
+        attribute_splits.check_subjects_whole(str(options.by), subjects, videos)
+        option = shell("--hold-out", expression.text)
+        result = hold_out.apply_split(source, videos, option, "", reporter)
+    if options.by is not None:
+        attributes = VideoAttributes(list_datasets(result), Reporter(quiet=True))
+        splits = result.manifest.datasets
+        if leaks := list(attribute_splits.find_parted_subjects(splits, options.by, attributes)):
+            reporter.warn(f"{few([' '.join(leak) for leak in leaks], 3)}. Leave one of them out.")
+    return result
+
+
+def _inherit_hashes(
+    parts: Sequence[Source], own: Mapping[str, Mapping[str, str]]
+) -> dict[str, dict[str, str]]:
+    """Add the hashes of the attributes by which the inputs were selected."""
+    hashes = {dataset: dict(columns) for dataset, columns in own.items()}
+    for arguments in (part.manifest.arguments for part in parts):
+        for dataset, columns in (arguments and arguments.attributes or {}).items():
+            hashes.setdefault(dataset, {}).update(columns)
+    return hashes
 
 
 def _is_whole_group(source: Source, root: Path) -> bool:
@@ -108,12 +177,13 @@ def _is_whole_group(source: Source, root: Path) -> bool:
 def _read_earlier_sides(options: ManifestOptions) -> dict[str, hold_out.Sides]:
     """Return the sides of each dataset in the manifest that will be replaced.
 
-    Empty unless that manifest was made with the same fraction and seed.
+    Empty unless that manifest was made with the same fraction, `--by` and seed.
     """
     with suppress(DataError):  # no readable manifest yet
         earlier = read_outline(options.out / f"{options.name}.json")
         given = earlier.arguments
-        if given and (given.hold_out, given.seed) == (options.hold_out, options.seed or 0):
+        settings = options.hold_out, options.by, options.seed or 0
+        if given and (given.hold_out, given.by, given.seed) == settings:
             return hold_out.read_sides(earlier)
     return {}
 

@@ -2,6 +2,7 @@
 
 import re
 from collections.abc import Sequence
+from functools import partial
 from typing import NamedTuple
 
 from vsodpipe.datasets.discovery.locations import is_video_file
@@ -40,6 +41,10 @@ class Columns(NamedTuple):
     video: int | None = None
     name: int | None = None
 
+    def list_positions(self) -> list[int]:
+        positions = (*(self.times or ()), *(self.frames or ()), self.video, self.name)
+        return [position for position in positions if position is not None]
+
     def describe(self, header: Sequence[str]) -> str | None:
         """Return which columns are taken; None if the table has only our own names."""
         start, end = self.times or self.frames or (None, None)
@@ -65,11 +70,7 @@ def find_columns(file: str, header: Sequence[str], first_row: Sequence[str]) -> 
     """Return the columns of a `header`; None if it has no start and end. Raises DataError."""
     titles = list(map(normalise, header))
 
-    def find(spellings: Sequence[str]) -> int | None:
-        title = next((spelling for spelling in spellings if spelling in titles), None)
-        if title is not None and titles.count(title) > 1:
-            raise DataError(f"{file}: has the column {title} twice. Rename one.")
-        return None if title is None else titles.index(title)
+    find = partial(_find_title, file, titles)
 
     def find_bounds(unit: str) -> tuple[int, int] | None:
         forms = SPELLINGS[unit]
@@ -80,10 +81,24 @@ def find_columns(file: str, header: Sequence[str], first_row: Sequence[str]) -> 
     times = seconds or find_bounds("milliseconds")
     if not (times or frames):
         return None
+    video = find_video_column(file, header, first_row)
+    return Columns(times, frames, seconds is None, video, find(["name"]))
+
+
+def find_video_column(file: str, header: Sequence[str], first_row: Sequence[str]) -> int | None:
+    """Return the position of the column that names the video, if any. Raises DataError."""
+    titles = list(map(normalise, header))
     # A column of file names comes before one of IDs, whatever its title.
     files = [n for n, cell in enumerate(first_row[: len(titles)]) if is_video_file(cell)]
     file_titles = [title for title in SPELLINGS["video"] if title in (titles[n] for n in files)]
-    video = find(["video", *file_titles])
+    video = _find_title(file, titles, ["video", *file_titles])
     if video is None:
-        video = files[0] if files else find(SPELLINGS["video"])
-    return Columns(times, frames, seconds is None, video, find(["name"]))
+        return files[0] if files else _find_title(file, titles, SPELLINGS["video"])
+    return video
+
+
+def _find_title(file: str, titles: Sequence[str], spellings: Sequence[str]) -> int | None:
+    title = next((spelling for spelling in spellings if spelling in titles), None)
+    if title is not None and titles.count(title) > 1:
+        raise DataError(f"{file}: has the column {title} twice. Rename one.")
+    return None if title is None else titles.index(title)

@@ -16,12 +16,15 @@ from typing import Any, NamedTuple
 import numpy as np
 from numpy.typing import NDArray
 
-from vsodpipe.datasets import segment_columns
+from vsodpipe.datasets import segment_columns, table_rows
+from vsodpipe.datasets.attributes import table_file
+from vsodpipe.datasets.attributes.cells import Column
 from vsodpipe.datasets.discovery import video_lists
 from vsodpipe.datasets.discovery.locations import is_video_file
 from vsodpipe.datasets.segment_columns import NEEDED_HEADER, Columns
 from vsodpipe.errors import DataError, counted, few
 from vsodpipe.io import text
+from vsodpipe.redaction import redact
 
 TIME_TOLERANCE = 1e-3 + 1e-9
 """Seconds within which a time means the nearest frame, as tools and MKV round to milliseconds."""
@@ -80,11 +83,11 @@ def read_table(file: str, say: Callable[[str], None] = lambda _: None) -> list[S
 
     `say` receives notes on the columns that were taken, and on rows that were left out.
     """
-    header, columns, lines = _split_table(file, say)
+    header, columns, lines, _ = _split_table(file, say)
     if header and (description := columns.describe(header)):
         say(f"note: {file}: taking {description}")
     _check_clock(file, header, [cells for _, cells in lines])
-    rows = [_parse_row(f"{file}, line {line}", cells, columns) for line, cells in lines]
+    rows = [_parse_row(_name_place(file, line), cells, columns) for line, cells in lines]
     if header and columns.video is None:
         rows = [
             row._replace(cells=tuple(zip(header, cells, strict=True)))
@@ -100,6 +103,34 @@ def read_table(file: str, say: Callable[[str], None] = lambda _: None) -> list[S
     if not rows:
         raise DataError(f"{file}: has no segments. Add a row such as walk.mp4,12.5,1:03")
     return rows if columns.video is not None else _make_labels_unique(rows)
+
+
+class FurtherColumns(NamedTuple):
+    """The columns of a table that become attributes of its segments."""
+
+    columns: dict[str, Column]
+    positions: dict[str, int]
+    """The `place` of each row -> its position in the columns."""
+
+
+def read_further_columns(file: str, say: Callable[[str], None]) -> FurtherColumns:
+    """Return the columns that do not define the segments. `say` learns of unusable ones."""
+    header, used, lines, separator = _split_table(file, lambda _: None)
+    columns = table_file.parse_columns(
+        redact(file),
+        header,
+        lines,
+        used.list_positions(),
+        say,
+        has_decimal_commas=separator == ";",
+        is_optional=True,
+    )
+    positions = {_name_place(file, line): position for position, (line, _) in enumerate(lines)}
+    return FurtherColumns(columns, positions)
+
+
+def _name_place(file: str, line: int) -> str:
+    return f"{file}, line {line}"
 
 
 def is_for_one_recording(rows: Sequence[SegmentRow]) -> bool:
@@ -125,20 +156,13 @@ def _make_labels_unique(rows: Sequence[SegmentRow]) -> list[SegmentRow]:
 
 def _split_table(
     file: str, say: Callable[[str], None]
-) -> tuple[list[str], Columns, list[tuple[int, list[str]]]]:
-    """Return the header, its columns, and the line number and the cells of each row below it."""
-    rows = video_lists.read_rows(file, keeps_tabs=True)
-    for position, (_, row) in enumerate(rows[: text.MAX_HEADER_ROWS]):
-        for separator in "\t,;":
-            header = text.split_cells(row, separator)
-            next_row = rows[position + 1][1] if position + 1 < len(rows) else ""
-            first_cells = text.split_cells(next_row, separator)
-            if columns := segment_columns.find_columns(file, header, first_cells):
-                return (
-                    header,
-                    columns,
-                    _split_rows(file, rows[position + 1 :], separator, len(header)),
-                )
+) -> tuple[list[str], Columns, list[tuple[int, list[str]]], str]:
+    """Return the header, its columns, the number and the cells of each row, and the separator."""
+    rows = video_lists.split_table(text.read_text(file, file_names=True))
+    for titles, separator, first_cells, position in table_rows.propose_headers(rows):
+        if columns := segment_columns.find_columns(file, titles, first_cells):
+            lines = table_rows.split_rows(file, rows[position + 1 :], separator, len(titles))
+            return titles, columns, lines, separator
 
     for separator in ",\t":
         if rows and all(_is_cut(text.split_cells(row, separator)) for _, row in rows):
@@ -146,7 +170,8 @@ def _split_table(
                 f"note: {file}: has no header, so its columns are taken as start, end in "
                 "seconds, name"
             )
-            return [], Columns((0, 1), None, name=2), _split_rows(file, rows, separator, 3)
+            lines = table_rows.split_rows(file, rows, separator, 3)
+            return [], Columns((0, 1), None, name=2), lines, separator
     raise DataError(
         f"{file}: expected one row for each segment, below the header {NEEDED_HEADER} or "
         "video,start_frame,end_frame, and optionally name. Add or rename these columns."
@@ -157,24 +182,6 @@ def _is_cut(cells: Sequence[str]) -> bool:
     """Return whether a row has two times and a label, as LosslessCut writes it."""
     is_label = len(cells) == 3 and not _TIME.fullmatch(cells[2]) and not is_video_file(cells[2])
     return is_label and all(not cell or _TIME.fullmatch(cell) for cell in cells[:2])
-
-
-def _split_rows(
-    file: str, rows: Sequence[tuple[int, str]], separator: str, count: int
-) -> list[tuple[int, list[str]]]:
-    """Return the line number and `count` cells of each row. Raises DataError if it has more."""
-    lines = []
-    for line, row in rows:
-        cells = text.split_cells(row, separator)
-        if len(cells) < count and row.count('"') % 2:  # an open quote has swallowed the rest
-            cells = [cell.strip() for cell in row.split(separator)]
-        if any(cells[count:]):
-            raise DataError(
-                f"{file}, line {line}: has more cells than the header. Write decimals with a "
-                "point, and put other text with separators in quotes."
-            )
-        lines.append((line, (cells + [""] * count)[:count]))
-    return lines
 
 
 def _check_clock(file: str, header: Sequence[str], rows: Sequence[Sequence[str]]) -> None:
@@ -193,6 +200,7 @@ def _check_clock(file: str, header: Sequence[str], rows: Sequence[Sequence[str]]
 
 
 def _parse_row(place: str, cells: Sequence[str], columns: Columns) -> SegmentRow:
+    cells = [cell.replace("\n", " ") for cell in cells]
     video = "" if columns.video is None else cells[columns.video]
     if not video and columns.video is not None:
         raise DataError(f"{place}: names no video. Write its name into the column video.")

@@ -110,13 +110,13 @@ def make_encoding_error(name: object, line: int) -> DataError:
     )
 
 
-def split_rows(text: str) -> Iterator[tuple[int, str]]:
+def split_rows(text: str, *, keeps_comments: bool = False) -> Iterator[tuple[int, str]]:
     """Yield number and text of each row of a list, without `#` comments and empty rows.
 
     Spreadsheets write empty rows as separators, and may name theirs in a first row `sep=;`.
     """
     for number, row in enumerate(text.split("\n"), 1):
-        if not _SKIPPED_ROW.fullmatch(row):
+        if not _SKIPPED_ROW.fullmatch(row) or (keeps_comments and "#" in row):
             yield number, row.strip()
 
 

@@ -9,9 +9,9 @@ from contextlib import suppress
 from dataclasses import fields
 from itertools import pairwise, takewhile
 from pathlib import Path
-from typing import Any
+from typing import Annotated, Any
 
-from pydantic import BaseModel, ConfigDict, ValidationError
+from pydantic import BaseModel, ConfigDict, Field, ValidationError
 
 from vsodpipe.datasets.hints import manifest_commands
 from vsodpipe.datasets.masks.mask_options import MaskReading
@@ -27,10 +27,14 @@ class SelectionArguments(BaseModel):
     video: tuple[str, ...] = ()
     where: str | None = None
     sample: int | None = None
-    hold_out: float | None = None
+    hold_out: Annotated[float | str, Field(union_mode="left_to_right")] | None = None
+    """A fraction, or an expression."""
+    by: str | None = None
     seed: int = 0
     reading: MaskReading = MaskReading()
     """The options for masks that the command was given, without those of its inputs."""
+    attributes: dict[str, dict[str, str]] | None = None
+    """Dataset -> a hash of each attribute by which this command or an earlier one has selected."""
 
     def list_input_manifests(self) -> list[Path]:
         return manifest_commands.find_manifests(self.names)

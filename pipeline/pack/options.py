@@ -44,6 +44,8 @@ class PackOptions(FrameSelection, MaskOptions, EngineOptions):
     maps: Sequence[str] = ()
     segments: str | None = None
     """A table whose rows name the parts of the videos to pack."""
+    attributes: str | None = None
+    """A table with a row for each video."""
     skip_bad: bool = False
     dry_run: bool = False
     cluster: str | None = None

@@ -9,6 +9,9 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, Generic, Protocol, TypedDict, TypeVar
 
+from vsodpipe.datasets.attributes.kept_tables import KeptTable
+from vsodpipe.datasets.attributes.matching import VideoPlace
+from vsodpipe.datasets.attributes.table import AttributeRows
 from vsodpipe.io.derived import Record
 from vsodpipe.pack.transaction.journal import PackJournal
 from vsodpipe.pack.writer.rows import ReadContext, RowReader
@@ -174,6 +177,20 @@ class VideoOutline:
     """Whether the store has these frames under this name."""
 
 
+@dataclass(frozen=True)
+class SourceAttributes:
+    """What a source knows of the attributes of the videos of a store."""
+
+    places: Sequence[VideoPlace]
+    """Each video, as a table may name it."""
+    inherited: Sequence[AttributeRows] = ()
+    """Those of its dataset, store or arrays."""
+    segments: Sequence[AttributeRows] = ()
+    """Those of each table of segments that was read."""
+    files: list[KeptTable] | None = None
+    """The files of a dataset that `inherited` was read from; None if no dataset was read."""
+
+
 class PackSource(Protocol[V]):
     """Videos to pack, with the settings that they are read with."""
 
@@ -221,6 +238,9 @@ class PackSource(Protocol[V]):
 
     def describe(self, listing: Listing[V]) -> Provenance:
         """Return the metadata that the store records about this source."""
+
+    def collect_attributes(self, videos: Sequence[V], reporter: Reporter) -> SourceAttributes:
+        """Return the attributes that the source has for the result of `list_videos`."""
 
     def report_videos(self, videos: Sequence[V], reporter: Reporter) -> None:
         """After packing, tell the user what was inferred, such as the encoding of the masks."""

@@ -27,7 +27,13 @@ from vsodpipe.flows.records import record as flow_record
 from vsodpipe.io.files import shorten_location
 from vsodpipe.manifest import inheritance
 from vsodpipe.manifest.schema import Source, Video
-from vsodpipe.provenance import dataset_changes, origin_changes, readings, video_changes
+from vsodpipe.provenance import (
+    attribute_changes,
+    dataset_changes,
+    origin_changes,
+    readings,
+    video_changes,
+)
 from vsodpipe.provenance.dataset_changes import format_commands
 from vsodpipe.provenance.records import stored_maps
 from vsodpipe.provenance.records.segment_tables import read_tables
@@ -98,9 +104,12 @@ def find_changes(
     if list_change := find_changed_list(source):
         yield list_change
 
+    seen = set()
     is_store_by_path: dict[str, bool] = {}  # several datasets may share a store or folder
     for dataset in list_datasets(source, None if datasets is None else [*datasets]):
-        if change := find_stale_flow(dataset) or find_outdated_selection(dataset):
+        change = find_stale_flow(dataset) or find_outdated_selection(dataset)
+        if change and str(change) not in seen:  # both sides of a split have the same
+            seen.add(str(change))
             yield change
         if dataset.is_stored:
             is_store_by_path[dataset.location] = True
@@ -175,9 +184,10 @@ def _has_deleted_frames(dataset: Dataset, video: Video) -> bool:
 
 
 def find_outdated_selection(dataset: Dataset) -> Change | None:
-    """Return a Change if a selection was made from other masks, or another reading of them."""
+    """Return a Change if a selection was made from other masks, readings or attributes."""
     with suppress(DataError):  # the reader reports missing and damaged files
-        if reason := readings.explain_outdated_selection(dataset):
+        reason = readings.explain_outdated_selection(dataset)
+        if reason := reason or attribute_changes.explain_outdated_selection(dataset):
             file = Path(dataset.source.file)
             return Change(str(file), reason, manifest_commands.list_commands(file))
     return None

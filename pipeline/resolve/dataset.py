@@ -11,7 +11,7 @@ batches from such a store through `stream.reading.store_reader`.
 
 import hashlib
 import os
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import cached_property
@@ -23,6 +23,8 @@ from numpy.typing import NDArray
 
 from vsodpipe.arrays import VECTOR_ARRAYS, Array, get_file_array
 from vsodpipe.datasets import array_files
+from vsodpipe.datasets.attributes import dataset_file
+from vsodpipe.datasets.attributes.table import AttributeTable
 from vsodpipe.datasets.masks import mask_decoding, mask_survey, mask_values, objects
 from vsodpipe.datasets.masks.mask_decoding import MaskEncoding, Pixels
 from vsodpipe.errors import DataError, UsageError
@@ -156,6 +158,27 @@ class Dataset:
         with suppress(DataError, UsageError):  # vectors are often deleted once they are packed
             return self.vector_folders.record
         return None
+
+    # The attributes of its videos
+
+    @cached_property
+    def attribute_files(self) -> list[str]:
+        """The `attributes.csv` files that lie above the frames of a dataset of files."""
+        return list(self._videos_by_attribute_file)
+
+    @cached_property
+    def _videos_by_attribute_file(self) -> dict[str, list[str]]:
+        first_images = {video.name: video.frames[0].img for video in self.videos}
+        return dataset_file.find_files(first_images, self.source.path)
+
+    def read_attributes(self, names: Collection[str] | None = None) -> AttributeTable:
+        """Return some attributes, by default all, as they are now. Raises DataError.
+
+        The table may also have videos that a selection has left out.
+        """
+        if self.is_stored:
+            return self.store.read_attribute_table(names)
+        return dataset_file.read_files(self._videos_by_attribute_file).select_columns(names)
 
     # Its stores
 

@@ -1,9 +1,10 @@
-"""Metrics by the video attributes of DAVIS, such as occlusion, from its official list.
+"""Metrics by attribute: by the values of an attribute of the dataset, or by the list of DAVIS.
 
-The list is `db_info.yml` in the DAVIS download or evaluation code: `sequences`, each with a `name`
-and its `attributes`. It is not part of vsodpipe.
+That list is `db_info.yml` in the DAVIS download or evaluation code: `sequences`, each with a `name`
+and its `attributes`, such as occlusion. It is not part of vsodpipe.
 """
 
+from collections import defaultdict
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any
@@ -11,14 +12,39 @@ from typing import Any
 import numpy as np
 import yaml
 
+from vsodpipe.datasets.attributes.table import format_value
 from vsodpipe.errors import DataError
 from vsodpipe.io.text import make_name_key, read_text
 from vsodpipe.score.results import EvalResult, MetricRow
+from vsodpipe.stats.video_attributes import VideoAttributes
 
 LIST_PATHS = ("db_info.yml", "db_info.yaml", "Annotations/db_info.yml", "data/db_info.yaml")
 """Paths of the list in the download and the evaluation code."""
 MAX_BYTES = 2**22
 """Size limit; the official list has 20 kB."""
+
+
+def is_attribute_name(option: Path) -> bool:
+    """Return whether `--attributes` names an attribute of the videos, and no list of DAVIS."""
+    has_list = option.is_file() or any((option / path).is_file() for path in LIST_PATHS)
+    return str(option).isidentifier() and not has_list
+
+
+def add_value_means(result: EvalResult, name: str, attributes: VideoAttributes) -> None:
+    """Add to each dataset of `result` the mean metrics for each value of an attribute."""
+    for method in result["methods"].values():
+        for dataset, scored in method["datasets"].items():
+            groups = defaultdict(list)
+            for video, row in scored["videos"].items():
+                groups[attributes.get_value(name, dataset, video)].append(row)
+            lacking = groups.pop(None, None)
+            means = {
+                f"{name}={format_value(value)}": _average_videos(groups[value])
+                for value in sorted(value for value in groups if value is not None)
+            }
+            if means:
+                rest = {f"no {name}": _average_videos(lacking)} if lacking else {}
+                scored["attributes"] = means | rest
 
 
 def read_attributes(path: Path) -> dict[str, tuple[str, ...]]:

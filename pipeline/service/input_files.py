@@ -118,6 +118,8 @@ class JobInputs(BaseModel):
     segments: list[str] = []
     sources: list[str] = []
     """Further videos, which the other rows of these tables need."""
+    attributes: list[str] = []
+    """The tables of `--attributes`: the given one, and those that the dataset keeps."""
     recording_keys: list[str] = []
     """The size or first image of each stored recording that the job looks for under any name."""
     stored_masks: list[str] = []
@@ -138,6 +140,5 @@ class JobInputs(BaseModel):
     def list_label_sources(self) -> list[str]:
         """Return the absolute paths and patterns of the masks, maps and tables."""
         maps = (text.partition("=")[2] for text in self.maps)
-        return list(
-            filter(os.path.isabs, [self.masks or "", *maps, *self.segments, *self.stored_masks])
-        )
+        tables = (*self.segments, *self.attributes)
+        return list(filter(os.path.isabs, [self.masks or "", *maps, *tables, *self.stored_masks]))

@@ -46,7 +46,7 @@ from vsodpipe.service.targets import name_target
 from vsodpipe.service.used_files import Kind, find_used_files, match_paths
 
 _VIDEO_OPTIONS = {"pack": ("name", "more"), "import": ("source",), "flow": ("names",)}
-_LABEL_OPTIONS = ("masks", "map", "segments")
+_LABEL_OPTIONS = ("masks", "map", "segments", "attributes")
 _RESULT_OPTIONS = ("out", "preview")
 """Those of `flow`."""
 _LOCAL_STARTS = ("./", "../", f".{os.sep}", f"..{os.sep}")
@@ -212,6 +212,7 @@ class _InputFolder:
         inputs.masks = inputs.masks and restore(inputs.masks)
         inputs.maps = [key + restore(path) for key, path in map(_split_map, inputs.maps)]
         inputs.segments = list(map(restore, inputs.segments))
+        inputs.attributes = list(map(restore, inputs.attributes))
         inputs.stored_masks = list(map(restore, inputs.stored_masks))
         inputs.removed = list(map(restore, inputs.removed))
         inputs.sources = list(map(restore, inputs.sources))

@@ -150,6 +150,10 @@ class _FileSearch:
             self._add_maps(inputs.maps, copied_videos)
         else:
             self._add_decoded_videos(inputs)
+        self._add(Kind.TABLE, (table for table in inputs.attributes if _is_local(table)))
+        if self._command == "pack":  # which takes over the attributes of a dataset
+            folders = (Path(name) for name in self._names if catalogue.is_dataset(Path(name)))
+            self._add(Kind.TABLE, (folder / record_files.ATTRIBUTES for folder in folders))
         return self._files
 
     def _add(self, kind: Kind, files: Iterable[str | Path]) -> None:

@@ -12,16 +12,19 @@ import numpy as np
 from rich.markup import escape
 from rich.table import Table
 
+from vsodpipe.datasets.attributes.dataset_file import format_cell
+from vsodpipe.errors import DataError
 from vsodpipe.io import contact_sheet
 from vsodpipe.io.files import lock_path, replace_atomically
 from vsodpipe.io.text import escape_csv
 from vsodpipe.manifest import preview
-from vsodpipe.runtime.progress import escape_unprintable
+from vsodpipe.runtime.progress import Reporter, escape_unprintable
 from vsodpipe.runtime.tables import make_table
 from vsodpipe.stats.columns import COLUMNS, DECIMALS, FLAGS, MEASURES, TEXTS
 from vsodpipe.stats.distributions import BINS, QUANTILES, HistogramCell
 from vsodpipe.stats.measure import resize_array
 from vsodpipe.stats.table import FrameTable
+from vsodpipe.stats.video_attributes import VideoAttributes
 
 MAX_LISTED_FINDINGS = 25
 """Findings of one kind that the terminal shows."""
@@ -93,10 +96,23 @@ def format_findings(findings: Sequence[Summary], *, with_dataset: bool) -> Itera
             yield f"  and {len(members) - MAX_LISTED_FINDINGS} more, which --json lists"
 
 
-def write_csv(file: Path, table: FrameTable) -> None:
-    """Write all rows. Names are quoted, flags are 0 or 1, and what is undefined is empty."""
+def write_csv(file: Path, table: FrameTable, reporter: Reporter) -> None:
+    """Write all rows. Names are quoted, flags are 0 or 1, and what is undefined is empty.
+
+    The attributes of each frame's video follow the columns of the table.
+    """
+    attributes = VideoAttributes([*dict.fromkeys(dataset for dataset, _ in table.videos)], reporter)
+    try:
+        columns = (*COLUMNS, *attributes.list_names())
+    except DataError as error:
+        reporter.warn(f"{error} Until then, {file} has no attributes.")
+        columns = COLUMNS
 
     def format_column(name: str) -> Iterator[str]:
+        if name not in COLUMNS:
+            values = (attributes.get_value(name, d.name, video.name) for d, video in table.videos)
+            cells = [format_cell(int(v) if isinstance(v, bool) else v) for v in values]
+            return map(cells.__getitem__, table.video_of_row.tolist())
         if name in TEXTS:
             texts = (escape_csv(text).replace('"', '""') for text in table.list_texts(name))
             return (f'"{text}"' if text else "" for text in texts)
@@ -109,8 +125,8 @@ def write_csv(file: Path, table: FrameTable) -> None:
         replace_atomically(file) as partial,
         open(partial, "w", encoding="utf-8") as opened,
     ):
-        opened.write(",".join(COLUMNS) + "\n")
-        for cells in zip(*map(format_column, COLUMNS), strict=True):
+        opened.write(",".join(columns) + "\n")
+        for cells in zip(*map(format_column, columns), strict=True):
             opened.write(",".join(cells) + "\n")
 
 

@@ -2,7 +2,8 @@
 
 import numpy as np
 
-from vsodpipe.errors import DataError, counted, few
+from vsodpipe.errors import DataError, counted, few, shell
+from vsodpipe.manifest import subset
 from vsodpipe.manifest.schema import Manifest, Selection, Source, Video
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.stats import leaks, where
@@ -17,7 +18,8 @@ def select_frames(source: Source, expression: where.Expression, reporter: Report
     selection. Raises DataError if no frame is left.
     """
     knows_cuts = all(v.cuts is not None for s in source.manifest.datasets for v in s.videos)
-    if knows_cuts and not where.needs_measures(expression):
+    is_measured = where.needs_measures(expression) or not (knows_cuts or expression.attributes)
+    if not is_measured:
         table = list_frames(source)
     else:
         table = compute_table(source, reporter, with_duplicates=where.needs_duplicates(expression))
@@ -33,6 +35,7 @@ def select_frames(source: Source, expression: where.Expression, reporter: Report
         reporter.say(report)
     reporter.say(f"selected {np.count_nonzero(is_selected)} of {counted(len(table), 'frame')}")
     thresholds = {name: value for term in terms for name, value in term.thresholds.items()}
+    is_by_video = bool(expression.attributes) and where.is_about_videos(expression)
     all_rows = map(table.get_rows, range(len(table.videos)))
     splits = []
     for split in source.manifest.datasets:
@@ -41,11 +44,18 @@ def select_frames(source: Source, expression: where.Expression, reporter: Report
         # selections of earlier versions have lost the ends of their videos
         marks_ends = not is_whole and not split.is_filtered
         parts = (
-            _select_in_video(video, is_selected[rows], table.columns["cut"][rows], marks_ends)
+            _select_in_video(
+                video, is_selected[rows], table.columns["cut"][rows], marks_ends, is_measured
+            )
             for video, rows in pairs
         )
+        if is_by_video:
+            parts = (video if is_selected[rows.start] else None for video, rows in pairs)
         if not (videos := tuple(video for video in parts if video is not None)):
             reporter.warn(f"{split.dataset}: --where selects none of its frames, so it is left out")
+            continue
+        if is_by_video:  # like --video, it leaves the videos as they are
+            splits.append(subset.keep_videos(split, videos, shell("--where", expression.text)))
             continue
         selection = Selection(where=expression.text, thresholds=thresholds, of_frames=split.frames)
         selections = split.selections if is_whole else (*(split.selections or ()), selection)
@@ -53,6 +63,14 @@ def select_frames(source: Source, expression: where.Expression, reporter: Report
     if np.count_nonzero(is_selected) <= leaks.MAX_COMPARED_FRAMES:
         _keep_thumbnails(table, is_selected, reporter)
     return source.manifest.model_copy(update={"datasets": tuple(splits)})
+
+
+def evaluate_videos(source: Source, expression: where.Expression) -> dict[leaks.VideoKey, bool]:
+    """Return whether an expression that `is_about_videos` holds for each video."""
+    table = list_frames(source)
+    rows = np.logical_and.reduce([term.rows for term in where.evaluate_terms(expression, table)])
+    keys = ((dataset.name, video.name) for dataset, video in table.videos)
+    return dict(zip(keys, rows[table.offsets[:-1]].tolist(), strict=True))
 
 
 def _keep_thumbnails(table: FrameTable, is_selected: where.Rows, reporter: Reporter) -> None:
@@ -65,7 +83,7 @@ def _keep_thumbnails(table: FrameTable, is_selected: where.Rows, reporter: Repor
 
 
 def _select_in_video(
-    video: Video, is_selected: where.Rows, is_cut: where.Rows, marks_ends: bool
+    video: Video, is_selected: where.Rows, is_cut: where.Rows, marks_ends: bool, is_measured: bool
 ) -> Video | None:
     """Return a video with only the selected frames; None if there are none."""
     positions = np.flatnonzero(is_selected)
@@ -76,7 +94,8 @@ def _select_in_video(
     names = set(part.list_names())
     knows_ends = marks_ends or video.ends is not None
     ends = tuple(name for name in video.list_ends() if name in names) if knows_ends else None
-    return part.model_copy(update={"cuts": cuts, "ends": ends})
+    knows_cuts = is_measured or cuts or video.cuts is not None
+    return part.model_copy(update={"cuts": cuts if knows_cuts else None, "ends": ends})
 
 
 def _describe_term(term: where.TermResult, table: FrameTable) -> str:

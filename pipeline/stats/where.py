@@ -2,6 +2,7 @@
 
     video.object_motion > 0.3 and not duplicate
     p10 < motion < p99.5 or video == 'bear'
+    label == 'cat' and fold != 2 and has_caption
 
 The syntax is a small part of Python's, and so its parser reads it. Nothing is ever executed: the
 tree is checked and translated node by node. A comparison with an undefined value is false.
@@ -20,11 +21,13 @@ from typing import Any, Literal
 import numpy as np
 from numpy.typing import NDArray
 
+from vsodpipe.datasets.attributes.table import MAX_EXACT_INTEGER, Kind
 from vsodpipe.datasets.naming import frame_names
-from vsodpipe.errors import DataError, UsageError, similar, unknown
+from vsodpipe.errors import DataError, UsageError, few, similar, unknown
 from vsodpipe.io.text import make_name_key
 from vsodpipe.stats.columns import COLUMNS, FLAGS, MEASURES, TEXTS
 from vsodpipe.stats.table import FrameTable
+from vsodpipe.stats.video_attributes import VideoAttributes
 
 MAX_LENGTH = 2000
 """Longest expression, in characters."""
@@ -43,6 +46,8 @@ _COMPARISONS: dict[type[ast.cmpop], Callable[[Any, Any], Any]] = {
 _QUOTED = "'[^']*'|\"[^\"]*\""
 _DECIMAL_QUANTILE = re.compile(rf"({_QUOTED})|\b(p\d+)\.(?=\d)")
 """Matches `p99.` of `p99.5` outside of quotes, which becomes the name `p99_5`."""
+_KEYWORD = re.compile(rf"({_QUOTED})|\b(class|from|global|pass|return|break|with|as|del|try)\b")
+"""Words of Python that are likely titles of columns. The parser gets as many underscores."""
 _QUANTILE = re.compile(r"p([0-9]+(?:_[0-9]+)?)")
 
 Rows = NDArray[np.bool_]
@@ -51,12 +56,13 @@ Rows = NDArray[np.bool_]
 
 @dataclass(frozen=True)
 class _Operand:
-    kind: Literal["column", "median", "quantile", "number", "text"]
+    kind: Literal["column", "median", "attribute", "quantile", "number", "text"]
     value: Any
+    attribute_kind: Kind | None = None
 
     @property
     def is_column(self) -> bool:
-        return self.kind in ("column", "median")
+        return self.kind in ("column", "median", "attribute")
 
     def __str__(self) -> str:
         return f"video.{self.value}" if self.kind == "median" else str(self.value)
@@ -85,6 +91,11 @@ class Expression:
     text: str
     terms: tuple[tuple[str, _Condition], ...]
     """The parts that `and` joins at the top, with their texts."""
+    option: str = "--where"
+    """The option that has given it."""
+    attributes: tuple[str, ...] = ()
+    """The attributes that it names, and `has_NAME`."""
+    values: VideoAttributes | None = None
 
 
 @dataclass(frozen=True)
@@ -109,44 +120,63 @@ class Range:
     high: float | None = None
 
 
-def parse_expression(text: str) -> Expression:
-    """Return the expression in `text`. Raises UsageError if it is none."""
+def parse_expression(
+    text: str,
+    open_attributes: Callable[[], VideoAttributes] | None = None,
+    option: str = "--where",
+) -> Expression:
+    """Return the expression in `text`. Raises UsageError if it is none.
+
+    `open_attributes` is called only for a name that is no column of the table of frames.
+    """
     text = " ".join(make_name_key(text).strip().splitlines())
     if len(text) > MAX_LENGTH:
-        raise UsageError(f"--where: has {len(text)} characters, the limit is {MAX_LENGTH}.")
+        raise UsageError(f"{option}: has {len(text)} characters, the limit is {MAX_LENGTH}.")
     try:
         with warnings.catch_warnings():
             warnings.simplefilter("ignore")  # of escape sequences in names
             source = _DECIMAL_QUANTILE.sub(lambda match: match[1] or f"{match[2]}_", text)
+            source = _KEYWORD.sub(lambda match: match[1] or "_" * len(match[2]), source)
             if "#" in re.sub(_QUOTED, "", text):
                 raise ValueError("Python would ignore the rest")
             tree = ast.parse(source, mode="eval").body
     except (SyntaxError, ValueError, RecursionError, MemoryError) as error:
         offset = getattr(error, "offset", None)
         position = f" at character {offset}" if offset else ""
+        example = EXAMPLE if option == "--where" else "fold == 2"
         raise UsageError(
-            f"--where {text!r}: cannot be read{position}. It takes < <= > >= == !=, and, or, not, "
-            f"brackets, and names in quotes: --where '{EXAMPLE}'"
+            f"{option} {text!r}: cannot be read{position}. It takes < <= > >= == !=, and, or, not, "
+            f"brackets, and names in quotes: {option} '{example}'"
         ) from error
-    translator = _Translator(text)
+    translator = _Translator(text, option, open_attributes)
     is_joined = isinstance(tree, ast.BoolOp) and isinstance(tree.op, ast.And)
     nodes = tree.values if isinstance(tree, ast.BoolOp) and is_joined else [tree]
-    terms = ((translator.quote(node), translator.translate(node, 0)) for node in nodes)
-    return Expression(text, tuple(terms))
+    terms = tuple((translator.quote(node), translator.translate(node, 0)) for node in nodes)
+    names = tuple(translator.attributes)
+    return Expression(
+        text, terms, option, names, open_attributes() if open_attributes and names else None
+    )
 
 
 class _Translator:
     """Turns the nodes that are allowed into conditions, and refuses all others."""
 
-    def __init__(self, text: str) -> None:
+    def __init__(
+        self, text: str, option: str, open_attributes: Callable[[], VideoAttributes] | None
+    ) -> None:
         self._text = text
+        self._option = option
+        self._open_attributes = open_attributes
+        self.attributes: dict[str, Kind] = {}
 
     def quote(self, node: ast.AST) -> str:
         return ast.get_source_segment(self._text, node) or self._text
 
     def translate(self, node: ast.AST, depth: int) -> _Condition:
         if depth > MAX_DEPTH:
-            raise UsageError(f"--where: is nested more than {MAX_DEPTH} levels deep. Simplify it.")
+            raise UsageError(
+                f"{self._option}: is nested more than {MAX_DEPTH} levels deep. Simplify it."
+            )
         if isinstance(node, ast.BoolOp):
             parts = tuple(self.translate(value, depth + 1) for value in node.values)
             return _Combination("and" if isinstance(node.op, ast.And) else "or", parts)
@@ -157,7 +187,7 @@ class _Translator:
             pairs = zip(pairwise(operands), node.ops, strict=True)
             return _Combination("and", tuple(self._compare(node, *two, op) for two, op in pairs))
         operand = self._translate_operand(node)
-        if not (operand.is_column and operand.value in FLAGS):
+        if not (operand.is_column and (operand.value in FLAGS or operand.attribute_kind == "bool")):
             raise self._refuse(node, "is no condition. Compare it, as in: motion > 0.5")
         return _Comparison(operand, operator.ge, _Operand("number", 0.5))
 
@@ -180,12 +210,23 @@ class _Translator:
                 return _Operand("quantile", percent)
             case ast.Name(name) if name in COLUMNS:
                 return _Operand("column", name)
-            case ast.Name(name):
-                raise UsageError(
-                    f"--where: unknown column {name!r}.{similar(name, COLUMNS)} Known: "
-                    f"{', '.join(COLUMNS)}. Names of videos need quotes."
-                )
+            case ast.Name():
+                return self._translate_attribute(self.quote(node))
         raise self._refuse(node, f"is not a column, number, quantile or name. Example: {EXAMPLE}")
+
+    def _translate_attribute(self, name: str) -> _Operand:
+        attributes = self._open_attributes() if self._open_attributes else None
+        kind = attributes.find_kind(name) if attributes else None
+        if kind is None and name in ("true", "false"):
+            return _Operand("number", float(name == "true"))
+        if kind is None:
+            known = [*(attributes.list_names() if attributes else ()), *COLUMNS]
+            raise UsageError(
+                f"{self._option}: unknown column {name!r}.{similar(name, known)} Known: "
+                f"{few(known, 40)}. Names of videos need quotes."
+            )
+        self.attributes[name] = kind
+        return _Operand("attribute", name, kind)
 
     def _compare(self, node: ast.AST, left: _Operand, right: _Operand, op: ast.cmpop) -> _Condition:
         if type(op) not in _COMPARISONS:
@@ -194,18 +235,22 @@ class _Translator:
             raise self._refuse(node, "compares no column. Name one, as in: motion > p10")
         column, operand = (left, right) if left.is_column else (right, left)
         if _compares_names(left, right):
-            if column.value not in TEXTS or not _is_name(operand):
+            if column.attribute_kind not in (None, "text"):
+                reason = f"compares text with {column}, which is {column.attribute_kind}"
+                raise self._refuse(node, f"{reason}. Remove the quotes")
+            if not (_is_name(column) and _is_name(operand)):
                 raise self._refuse(node, "compares a name with a number. Put names in quotes")
             if not isinstance(op, (ast.Eq, ast.NotEq)):
                 raise self._refuse(node, "compares names. Use == or !=")
         return _Comparison(left, _COMPARISONS[type(op)], right)
 
     def _refuse(self, node: ast.AST, reason: str) -> UsageError:
-        return UsageError(f"--where: {self.quote(node)!r} {reason}.")
+        return UsageError(f"{self._option}: {self.quote(node)!r} {reason}.")
 
 
 def _is_name(operand: _Operand) -> bool:
-    return operand.kind == "text" or (operand.kind == "column" and operand.value in TEXTS)
+    is_text = "text" in (operand.kind, operand.attribute_kind)
+    return is_text or (operand.kind == "column" and operand.value in TEXTS)
 
 
 def _compares_names(*operands: _Operand) -> bool:
@@ -216,15 +261,21 @@ def _compares_names(*operands: _Operand) -> bool:
 def evaluate_terms(expression: Expression, table: FrameTable) -> Iterator[TermResult]:
     """Yield what each term selects. Raises DataError for a column that no frame has."""
     for text, condition in expression.terms:
-        evaluator = _Evaluator(table)
+        evaluator = _Evaluator(table, expression)
         rows = evaluator.evaluate(condition)
         yield TermResult(text, rows, evaluator.undefined, evaluator.thresholds)
 
 
 def needs_measures(expression: Expression) -> bool:
-    """Return whether an expression has a column besides the names of dataset, video and frame."""
+    """Return whether an expression has a column besides attributes and the names of frames."""
     columns = {name for _, condition in expression.terms for name in _list_columns(condition)}
-    return not columns <= {"dataset", "video", "frame"}
+    return not columns <= {"dataset", "video", "frame", *expression.attributes}
+
+
+def is_about_videos(expression: Expression) -> bool:
+    """Return whether an expression gives the same result for all frames of a video."""
+    columns = {name for _, condition in expression.terms for name in _list_columns(condition)}
+    return columns <= {"dataset", "video", *expression.attributes}
 
 
 def needs_duplicates(expression: Expression) -> bool:
@@ -275,8 +326,10 @@ def _name_quantile(quantile: _Operand, column: _Operand) -> str:
 class _Evaluator:
     """Evaluates a condition, and notes its thresholds and undefined values on the way."""
 
-    def __init__(self, table: FrameTable) -> None:
+    def __init__(self, table: FrameTable, expression: Expression) -> None:
         self._table = table
+        self._option = expression.option
+        self._attributes = expression.values
         self.undefined = np.zeros(len(table), bool)
         self.thresholds: dict[str, float] = {}
 
@@ -288,20 +341,36 @@ class _Evaluator:
             return reduce(operator.and_ if condition.kind == "and" else operator.or_, parts)
         pairs = ((condition.left, condition.right), (condition.right, condition.left))
         if _compares_names(condition.left, condition.right):
-            return np.asarray(condition.compare(*(self._read_names(*pair) for pair in pairs)), bool)
-        left, right = (self._read_numbers(*pair) for pair in pairs)
-        is_undefined = np.isnan(left) | np.isnan(right)
+            left, right = (self._read_names(*pair) for pair in pairs)
+            is_undefined = np.equal(left, None) | np.equal(right, None)  # type: ignore[call-overload]
+        else:
+            left, right = (self._read_numbers(*pair) for pair in pairs)
+            is_undefined = np.isnan(left) | np.isnan(right)
         self.undefined |= is_undefined
-        return np.asarray(condition.compare(left, right) & ~is_undefined)
+        return np.asarray(condition.compare(left, right) & ~is_undefined, bool)
+
+    def _read_attribute(self, name: str) -> list[Any]:
+        """Return a value or None for each video."""
+        assert self._attributes is not None
+        videos = self._table.videos
+        values = (self._attributes.get_value(name, d.name, video.name) for d, video in videos)
+        return [make_name_key(value) if isinstance(value, str) else value for value in values]
 
     def _read_names(self, operand: _Operand, opposite: _Operand) -> Any:
+        if operand.kind == "attribute":
+            return np.array(self._read_attribute(operand.value), object)[self._table.video_of_row]
         if operand.is_column:
             return np.array(self._table.list_texts(operand.value), object)
         if opposite.value != "duplicate_of":  # a typo would select nothing, or everything
-            names = set(self._table.list_texts(opposite.value))
+            if self._attributes and opposite.kind == "attribute":
+                names = {
+                    make_name_key(str(v)) for v in self._attributes.list_values(opposite.value)
+                }
+            else:
+                names = set(self._table.list_texts(opposite.value))
             if operand.value not in names:
-                raise unknown(f"{opposite.value} in --where:", operand.value, names)
-        return operand.value
+                raise unknown(f"{opposite.value} in {self._option}:", operand.value, names)
+        return np.array(operand.value, object)
 
     def _read_numbers(self, operand: _Operand, opposite: _Operand) -> Any:
         if operand.kind == "number":
@@ -311,11 +380,13 @@ class _Evaluator:
             self.thresholds[_name_quantile(operand, opposite)] = threshold
             return threshold
         values = self._read_column(operand)
-        return values[self._table.video_of_row] if operand.kind == "median" else values
+        return values[self._table.video_of_row] if operand.kind != "column" else values
 
     def _read_column(self, operand: _Operand) -> NDArray[Any]:
-        """Return a value for each row; of a median, for each video."""
+        """Return a value for each row; of a median or an attribute, for each video."""
         table = self._table
+        if operand.kind == "attribute":
+            return self._read_numeric_attribute(operand.value)
         if operand.kind == "median":
             values = table.compute_medians(operand.value)
         elif operand.value == "frame":
@@ -329,6 +400,15 @@ class _Evaluator:
                 f"--where: {operand} is undefined for all frames, as it needs {needs}. Remove it."
             )
         return values
+
+    def _read_numeric_attribute(self, name: str) -> NDArray[Any]:
+        values = self._read_attribute(name)
+        if any(isinstance(value, int) and abs(value) > MAX_EXACT_INTEGER for value in values):
+            raise DataError(
+                f"{self._option}: {name} has integers that are too long to compare as numbers. "
+                f"Make it text, with the title {name}:text in its table."
+            )
+        return np.array([np.nan if value is None else value for value in values], np.float64)
 
 
 @lru_cache(maxsize=256)  # the frames of many videos have the same names

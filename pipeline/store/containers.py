@@ -1,13 +1,23 @@
 """The container of a store: a zarr folder, a zip of one, or an HDF5 file."""
 
 import os
-from contextlib import suppress
+from collections.abc import Collection, Mapping
+from contextlib import nullcontext, suppress
+from functools import partial
 from pathlib import Path
-from typing import Literal
+from typing import Any, Literal
 
+from vsodpipe.datasets.attributes.table import AttributeTable
 from vsodpipe.errors import DataError, RefusedError
 from vsodpipe.io import remote
-from vsodpipe.store import hdf5_format, schema, spare_metadata, updates, zarr_format
+from vsodpipe.store import (
+    hdf5_format,
+    schema,
+    spare_metadata,
+    updates,
+    video_attributes,
+    zarr_format,
+)
 from vsodpipe.store.cache import ShardCache
 from vsodpipe.store.fetch import Files
 from vsodpipe.store.zip_files import ZipFiles
@@ -77,6 +87,26 @@ def open_container(
             raise
     with remote.bypass_caches(key):
         return _open_revision(url, container, cache, cache_bytes, allow_damage)
+
+
+def read_attributes(
+    files: Files, container: Container, root: Mapping[str, Any], names: Collection[str] | None
+) -> AttributeTable:
+    """Return some attributes of the videos of an open store, by default all. Raises DataError."""
+    description = video_attributes.read_description(root, files.url)
+    if description is None:
+        return AttributeTable()
+    module = hdf5_format if container == "hdf5" else zarr_format
+    read_arrays = partial(module.read_attribute_arrays, files)
+    key = updates.make_cache_key(files.url, name_root(container), files.revision)
+    try:
+        with remote.bypass_caches(key) if key else nullcontext():
+            table = video_attributes.read_table(files.url, description, names, read_arrays)
+    except DataError:
+        if container == "zarr":
+            spare_metadata.check_metadata(files.url)
+        raise
+    return table.select_videos(root["videos"])
 
 
 def _open_revision(

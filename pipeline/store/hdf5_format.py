@@ -21,9 +21,10 @@ from typing import Any
 import numpy as np
 
 from vsodpipe.arrays import get_array
+from vsodpipe.datasets.attributes.table import Kind
 from vsodpipe.errors import DataError, VsodpipeError
 from vsodpipe.io.files import summarise_error
-from vsodpipe.store import optional_tables, schema, shards
+from vsodpipe.store import optional_tables, schema, shards, video_attributes
 from vsodpipe.store.fetch import Files
 from vsodpipe.store.zarr_format import name_shard_file
 
@@ -34,7 +35,13 @@ _WINDOWS_CRASH = 0xC0000000
 """The lowest exit code of a crashed process on Windows."""
 
 
-def assemble(target: Path, attributes: dict[str, Any], tables: schema.Tables, folder: Path) -> None:
+def assemble(
+    target: Path,
+    attributes: dict[str, Any],
+    tables: schema.Tables,
+    attribute_arrays: video_attributes.Arrays,
+    folder: Path,
+) -> None:
     """Write the file from the shards of a pack in `folder`, copying their encoded frames."""
     import h5py
 
@@ -45,6 +52,7 @@ def assemble(target: Path, attributes: dict[str, Any], tables: schema.Tables, fo
         for name in schema.compute_table_shapes(about):
             dataset = file.create_dataset(name, data=tables[name], track_times=False)
             _label_dimensions(dataset, schema.table_kind(name)[1])
+        _write_attribute_group(file, attribute_arrays)
         for group in about.groups:
             for array in about.arrays:
                 role = get_array(array).role
@@ -64,6 +72,44 @@ def assemble(target: Path, attributes: dict[str, Any], tables: schema.Tables, fo
                 for key, value in array_attributes.items():
                     dataset.attrs[key] = value
                 _copy_chunks(dataset, group, folder)
+
+
+def replace_attributes(
+    path: Path, attributes: dict[str, Any], attribute_arrays: video_attributes.Arrays
+) -> None:
+    """Give the file other attributes of its videos, and the root `attributes` that list them."""
+    import h5py
+
+    with h5py.File(path, "r+", libver=("v110", "v114")) as file:
+        for name in video_attributes.list_paths(json.loads(file.attrs["vsodpipe"]))[1:]:
+            file.pop(name, None)
+        if video_attributes.GROUP in file and not len(file[video_attributes.GROUP]):
+            del file[video_attributes.GROUP]
+        file.attrs["vsodpipe"] = json.dumps(attributes)
+        _write_attribute_group(file, attribute_arrays)
+
+
+def _write_attribute_group(file: Any, arrays: video_attributes.Arrays) -> None:
+    import h5py
+
+    for name, (kind, values) in arrays.items():
+        dtype = h5py.string_dtype() if kind == "text" else video_attributes.DTYPES[kind]
+        path = f"{video_attributes.GROUP}/{name}"
+        dataset = file.create_dataset(path, data=np.array(values, dtype), track_times=False)
+        _label_dimensions(dataset, ["video"])
+
+
+def read_attribute_arrays(files: Files, kinds: Mapping[str, Kind]) -> list[bytes]:
+    """Return some arrays of attributes, as `video_attributes.read_table` takes them."""
+    arrays = []
+    with _open_file(files) as file:
+        for name, kind in kinds.items():
+            dataset = _get_dataset(file, f"{video_attributes.GROUP}/{name}", files.url)
+            if dataset.chunks is not None or dataset.id.get_storage_size() < dataset.size:
+                raise schema.corrupt(files.url, f"unexpected layout of the attribute {name}")
+            values = dataset.asstr()[()] if kind == "text" else dataset[()]
+            arrays.append(video_attributes.encode_values(kind, values))
+    return arrays
 
 
 def _label_dimensions(dataset: Any, dimensions: Sequence[str]) -> None:
@@ -89,9 +135,11 @@ def has_other_content(path: str) -> bool:
     import h5py
 
     with h5py.File(path, "r") as file:
-        about = schema.check_attributes(json.loads(file.attrs["vsodpipe"]), path)
+        attributes = json.loads(file.attrs["vsodpipe"])
+        about = schema.check_attributes(attributes, path)
         names = {group.named(array) for group in about.groups for array in about.arrays}
         names |= {*schema.compute_table_shapes(about), *(group.path for group in about.groups)}
+        names.update(video_attributes.list_paths(attributes))
         other_name = file.visit(lambda name: None if name in names else name)
         return other_name is not None or set(file.attrs) != {"vsodpipe"}
 
@@ -142,7 +190,10 @@ def _read_with_limits(url: str, seconds: int) -> None:
         end = math.ceil(time.process_time()) + seconds
         for limit, most in ((resource.RLIMIT_CPU, end), (resource.RLIMIT_CORE, 0)):
             resource.setrlimit(limit, (most, resource.getrlimit(limit)[1]))
-    _read_metadata(Files(url, None, 0))
+    files = Files(url, None, 0)
+    about = _read_metadata(files).about
+    if description := video_attributes.read_description(dict(about), url):
+        video_attributes.read_table(url, description, None, partial(read_attribute_arrays, files))
 
 
 def _read_metadata(files: Files) -> schema.Parts:
@@ -152,6 +203,10 @@ def _read_metadata(files: Files) -> schema.Parts:
             attributes = json.loads(file.attrs.get("vsodpipe", "null"))
         except (ValueError, TypeError, RecursionError) as error:
             raise schema.corrupt(files.url, "its attributes are not JSON") from error
+        if isinstance(attributes, dict) and video_attributes.GROUP not in file:
+            attributes.pop(
+                video_attributes.GROUP, None
+            )  # an earlier version has rewritten the file
         about = schema.check_attributes(attributes, files.url)
         about, tables = optional_tables.read_fitting_tables(
             files.url, about, partial(_read_tables, file, files.url)

@@ -15,7 +15,7 @@ their new places, and only those of a changed or removed video raise an error.
 
 import operator
 import os
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, NamedTuple, TypeVar
@@ -24,6 +24,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from vsodpipe.arrays import find_array, get_array
+from vsodpipe.datasets.attributes.table import AttributeTable
 from vsodpipe.errors import DataError, RemoteError, UsageError, counted, unknown
 from vsodpipe.io import remote
 from vsodpipe.io.files import summarise_error
@@ -297,6 +298,47 @@ class Store(StoreTables):
             ['00000', '00001']
         """
         return super().frames(self._resolve_video(video))
+
+    def read_attributes(self) -> dict[str, list[Any]]:
+        """Return the attributes of all videos, such as labels, without reading a frame.
+
+        Returns:
+            For `video` and for each attribute, a list in the order of `videos`. It has None for a
+            video without a value. `pandas.DataFrame` takes the result as it is.
+
+        Raises:
+            DataError: If the store is damaged.
+
+        Examples:
+            >>> import vsodpipe as vp
+            >>> store = vp.Store("datasets/DEMO_train.zarr")
+            >>> store.read_attributes()["video"] == store.videos
+            True
+        """
+        table = self.read_attribute_table()
+        columns = {name: table.list_values(name, self.videos) for name in table.kinds}
+        return {"video": list(self.videos), **columns}
+
+    def read_attribute_table(self, names: Collection[str] | None = None) -> AttributeTable:
+        """Return some attributes, by default all, as the store has them now. Raises DataError."""
+        for _ in range(updates.MAX_ATTEMPTS):
+            store = self.open_current()
+            try:
+                return containers.read_attributes(
+                    store._files, store.container, store.attributes, names
+                )
+            except DataError:
+                if store._is_current():
+                    raise
+        raise updates.make_restless_error(self.url)
+
+    def open_current(self) -> "Store":
+        """Return this store, or its present state if it was updated since it was opened."""
+        return self if self._is_current() else self.reopen()
+
+    def _is_current(self) -> bool:
+        with remote.bypass_caches():
+            return updates.read_revision(self._files.location, self._root) == self._files.revision
 
     def _resolve_video(self, video: int | str) -> int:
         """Return the position of a video from 0. Raises UsageError or IndexError."""

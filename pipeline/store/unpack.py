@@ -9,6 +9,7 @@ import numpy as np
 from vsodpipe import record_files
 from vsodpipe.arrays import SOFT_MASKS, TABLE, VECTOR_ARRAYS, get_array, sort_names
 from vsodpipe.datasets import array_files, catalogue
+from vsodpipe.datasets.attributes import dataset_file
 from vsodpipe.datasets.card import find_card
 from vsodpipe.datasets.importing import frame_times
 from vsodpipe.flows.files import STEPS, write_flo
@@ -17,6 +18,7 @@ from vsodpipe.flows.records import record as flow_record
 from vsodpipe.flows.records.record import FlowAtCuts
 from vsodpipe.io import derived, inventory
 from vsodpipe.io.files import write_bytes
+from vsodpipe.io.set_aside import FileKeeper, Reason
 from vsodpipe.manifest import inheritance
 from vsodpipe.runtime.background import map_in_threads
 from vsodpipe.runtime.cores import THREAD_BYTES_PER_PIXEL, choose_threads
@@ -60,6 +62,7 @@ def unpack(
             reporter.say(f"{target}: already exists, from the same store")
             if not stills:
                 _update_times(store, target)  # which the fingerprint of the store leaves out
+            _update_attributes(store, target, reporter)
             return target
         rendered = ["flow_picture"] if store.name_source("flow_picture") == "flow" else []
         with_cuts = set(at_cuts.videos)
@@ -74,6 +77,7 @@ def unpack(
                     _write_frames(store, video, key, array_folder, video_cuts)
                 counter.advance(len(store.frames(video)))
         _write_records(store, folder, stills)
+        dataset_file.write_folder(folder, store.read_attribute_table(), store.videos)
         if not stills:
             _update_times(store, folder)
             # Times that were added later are in no inventory, and would stay as files of the user.
@@ -121,6 +125,17 @@ def _update_times(store: Store, folder: Path) -> None:
             write_bytes(file, record.dump().encode())
         else:
             file.unlink()
+
+
+def _update_attributes(store: Store, folder: Path, reporter: Reporter) -> None:
+    """Give a dataset the present attributes of its store, if that has any."""
+    file = folder / record_files.ATTRIBUTES
+    table = store.read_attribute_table()
+    data = dataset_file.encode_table(table, store.videos)
+    if table and not (file.is_file() and file.read_bytes() == data):
+        with FileKeeper(folder, reporter) as keeper:
+            keeper.set_aside([file] if file.is_file() else [], Reason.EDITED)
+            write_bytes(file, data)
 
 
 def _write_frames(store: Store, video: int, key: str, folder: Path, at_cuts: FlowAtCuts) -> None:

@@ -5,7 +5,7 @@ other programs. Opening reads zarr.json, and then all tables in parallel.
 """
 
 import json
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Literal
@@ -14,9 +14,10 @@ import numpy as np
 from numpy.typing import NDArray
 
 from vsodpipe.arrays import get_array
+from vsodpipe.datasets.attributes.table import Kind
 from vsodpipe.errors import DataError
 from vsodpipe.io.files import summarise_error
-from vsodpipe.store import optional_tables, schema, shards
+from vsodpipe.store import optional_tables, schema, shards, video_attributes
 from vsodpipe.store.fetch import Files
 
 if TYPE_CHECKING:
@@ -33,7 +34,10 @@ def name_shard_file(array: str, number: int) -> str:
 
 
 def encode_metadata_files(
-    attributes: dict[str, Any], tables: schema.Tables, user_nodes: Mapping[str, Any]
+    attributes: dict[str, Any],
+    tables: schema.Tables,
+    user_nodes: Mapping[str, Any],
+    attribute_arrays: video_attributes.Arrays,
 ) -> list[tuple[str, bytes]]:
     """Return all files of a store except its shards, in writing order.
 
@@ -58,11 +62,37 @@ def encode_metadata_files(
                 attributes=schema.array_attributes(array, attributes["flow_vectors"]),
             )
     for name in schema.compute_table_shapes(about):
-        files[f"{name}/{METADATA_FILE}"] = _encode_json(_describe_table(name, tables[name]))
-        files[_name_table_file(name)] = _encode_table(tables[name])
+        table, dimensions = tables[name], schema.table_kind(name)[1]
+        files[f"{name}/{METADATA_FILE}"] = _encode_json(
+            _describe_chunk(table.shape, table.dtype.name, dimensions)
+        )
+        files[_name_table_file(name)] = _encode_table(table)
+    files |= _encode_attribute_group(attribute_arrays)
     members = _consolidate_metadata(files, user_nodes)
     files[METADATA_FILE] = _encode_json(_describe_group(attributes, members))
     return list(files.items())
+
+
+def _encode_attribute_group(arrays: video_attributes.Arrays) -> dict[str, bytes]:
+    group = video_attributes.GROUP
+    files = {f"{group}/{METADATA_FILE}": _encode_json(_describe_group({}))} if arrays else {}
+    for name, (kind, values) in arrays.items():
+        dtype = video_attributes.DTYPES[kind]
+        metadata = _describe_chunk((len(values),), dtype, ["video"])
+        files[f"{group}/{name}/{METADATA_FILE}"] = _encode_json(metadata)
+        files[f"{group}/{name}/c/0"] = _add_checksum(video_attributes.encode_values(kind, values))
+    return files
+
+
+def list_attribute_files(attributes: Mapping[str, Any]) -> list[str]:
+    """Return the files that the attributes of the videos have in a store with this root."""
+    paths = video_attributes.list_paths(attributes)
+    return [*(f"{path}/{METADATA_FILE}" for path in paths), *(f"{path}/c/0" for path in paths[1:])]
+
+
+def read_attribute_arrays(files: Files, kinds: Mapping[str, Kind]) -> list[bytes]:
+    chunks = files.read_whole([f"{video_attributes.GROUP}/{name}/c/0" for name in kinds])
+    return [bytes(chunk[: -shards.CRC_BYTES]) for chunk in chunks]
 
 
 def encode_array_metadata(**arguments: Any) -> bytes:
@@ -114,18 +144,21 @@ def _name_table_file(name: str) -> str:
     return f"{name}/c{'/0' * len(schema.table_kind(name)[1])}"
 
 
-def _describe_table(name: str, table: NDArray[Any]) -> dict[str, Any]:
-    """Return the metadata with which other programs read the result of `_encode_table`."""
-    byte_order = {"configuration": {"endian": "little"}} if table.itemsize > 1 else {}
+def _describe_chunk(shape: Sequence[int], dtype: str, dimensions: Sequence[str]) -> dict[str, Any]:
+    """Return the metadata with which other programs read an array of one chunk with a checksum."""
+    serializer: dict[str, Any] = {"name": "vlen-utf8", "configuration": {}}
+    if dtype != "string":
+        byte_order = {"configuration": {"endian": "little"}} if np.dtype(dtype).itemsize > 1 else {}
+        serializer = {"name": "bytes", **byte_order}
     return {
-        "shape": table.shape,
-        "data_type": table.dtype.name,
-        "chunk_grid": {"name": "regular", "configuration": {"chunk_shape": table.shape}},
+        "shape": shape,
+        "data_type": dtype,
+        "chunk_grid": {"name": "regular", "configuration": {"chunk_shape": shape}},
         "chunk_key_encoding": {"name": "default", "configuration": {"separator": "/"}},
-        "fill_value": table.dtype.type(0).item(),
-        "codecs": [{"name": "bytes", **byte_order}, {"name": "crc32c"}],
+        "fill_value": "" if dtype == "string" else np.dtype(dtype).type(0).item(),
+        "codecs": [serializer, {"name": "crc32c"}],
         "attributes": {},
-        "dimension_names": schema.table_kind(name)[1],
+        "dimension_names": dimensions,
         "zarr_format": 3,
         "node_type": "array",
         "storage_transformers": [],
@@ -134,7 +167,10 @@ def _describe_table(name: str, table: NDArray[Any]) -> dict[str, Any]:
 
 def _encode_table(table: NDArray[Any]) -> bytes:
     """Return the only chunk of a table, as `_read_tables` reads it."""
-    body = table.astype(table.dtype.newbyteorder("<"), copy=False).tobytes()
+    return _add_checksum(table.astype(table.dtype.newbyteorder("<"), copy=False).tobytes())
+
+
+def _add_checksum(body: bytes) -> bytes:
     return body + shards.crc32c(body).to_bytes(shards.CRC_BYTES, "little")
 
 

@@ -18,6 +18,7 @@ import torch
 
 from vsodpipe import arrays
 from vsodpipe.arrays import is_sparse_key
+from vsodpipe.datasets.attributes import names as attribute_names
 from vsodpipe.errors import DataError, UsageError, check_whole, few, names_of, unknown
 from vsodpipe.flows.records.remedy import format_flow_remedy
 from vsodpipe.manifest.maps import propose_map
@@ -41,6 +42,7 @@ _SAMPLER_REMEDY = (
 )
 _PINNING_REMEDY = "Remove it: batches are pinned for every CUDA device, unless pin_memory=False."
 _USE_ZERO_FLOW = 'Pass without_flow="zero" to give still images a flow of 0'
+_ADD_ATTRIBUTES = "Labels and captions come from --attributes of import and pack."
 _USUAL_KEYS = (array.key for array in arrays.TABLE.values() if array.version == 1)
 """The arrays that the first version of the store format already had."""
 VECTOR_KEYS = {f"{key}_vectors": key for key in FLOW_KEYS}
@@ -194,12 +196,17 @@ def parse_tuple(as_tuple: object, keys: Sequence[str] | None) -> tuple[str, ...]
         raise UsageError(f"as_tuple: expected at least one name, such as {example}.")
     known_keys = (*TENSOR_KEYS, *FLOW_FLAGS, TIME, *DESCRIBING_KEYS, *FRAME_KEYS)
     for name in names:
-        if name not in known_keys and not is_sparse_key(name.removeprefix("has_")):
+        is_requested = is_sparse_key(name.removeprefix("has_")) or may_be_attribute(name)
+        if name not in known_keys and not is_requested:
             raise unknown("name in as_tuple:", name, known_keys)
         key = FLOW_FLAGS.get(name, name)
         if keys is not None and is_array_key(key) and key not in names_of("keys", keys, example):
             raise UsageError(f"as_tuple: {key} is not among keys. Add it, or remove keys.")
     return tuple(names)
+
+
+def may_be_attribute(key: str) -> bool:
+    return key.isidentifier() and attribute_names.find_conflict(key, ()) is None
 
 
 def check_output(transform: object, dtype: object) -> None:
@@ -326,7 +333,7 @@ def _check_key_names(keys: Sequence[str], readers: Sequence[Reader]) -> None:
         if key not in map_keys:
             error = unknown("key", key, dict.fromkeys((*built_in_keys, *map_keys)))
             if arrays.is_own_key(key):
-                raise UsageError(f"{error} Is it a map? {propose_map(key)}")
+                raise UsageError(f"{error} {_ADD_ATTRIBUTES} Is it a map? {propose_map(key)}")
             raise error
 
 

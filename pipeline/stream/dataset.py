@@ -30,6 +30,7 @@ from vsodpipe.resolve.names import NameOrPath
 from vsodpipe.runtime.python_call import name_keywords
 from vsodpipe.store.reader import Store
 from vsodpipe.stream import arguments
+from vsodpipe.stream.attributes import list_attributes
 from vsodpipe.stream.batching.collate import (
     Batch,
     Fields,
@@ -91,7 +92,9 @@ class VideoDataset(Dataset[Any]):
             (T, 1 or 3, H, W). A frame without such a map has zeros, and is False in
             `has_object_ids`, and so on, (T,). Without `gt`, every frame counts as annotated, both
             for `valid` and as the start of a clip. `time` gives float64 (T,), the seconds since the
-            first frame of the recording; a map of that name takes its place.
+            first frame of the recording; a map of that name takes its place. An attribute of the
+            videos, such as `label`, is one value for the whole sample: int64, float64, bool or
+            text. It comes with `has_label`, which is False for a video without a value.
         flow: "images" for the colour image, "vectors" for (T, 2, H, W), (u, v) in pixels, or "both"
             for the image, and the vectors as `flow_vectors`. Vectors need a store. "picture" and
             "raw" are older names of the first two.
@@ -105,7 +108,7 @@ class VideoDataset(Dataset[Any]):
             `dtype`, and masks keep their values. If it picks frames of a clip, `valid`,
             `flow_valid` and `time` follow. Colour transforms and `v2.Normalize` change only `img`;
             see `normalize_flow`. Put `v2.ToDtype(torch.float32, scale=True)` before
-            `v2.Normalize`, which needs floats.
+            `v2.Normalize`, which needs floats. The dict also has the attributes among `keys`.
         dtype: torch.float32, or torch.uint8 for images in 0..255.
         turn_flow: Whether flips and rotations in `transform` adapt the colours of flow images to
             the new directions. By default they do not, and a warning says so. With True,
@@ -222,7 +225,7 @@ class VideoDataset(Dataset[Any]):
             arguments.check_flow_normalisation(transform, has_flow_images)
         self._spec = spec
         self.readers = tuple(spec.readers)
-        self.keys = spec.keys
+        self.keys = (*spec.keys, *spec.attributes.kinds)
         """The keys that samples have of the data, such as img, flow and gt."""
         self._checks_transform = check_transform
         self.dtype = torch.uint8 if spec.uint8 else torch.float32
@@ -241,6 +244,7 @@ class VideoDataset(Dataset[Any]):
             turn_flow=turn_flow,
             normalize_flow=normalize_flow,
             maps=maps,
+            attribute_keys=spec.attributes.keys,
         )
         self.transform = transform
         self._training_transform = None
@@ -386,6 +390,34 @@ class VideoDataset(Dataset[Any]):
             if not any(isinstance(index, str) for index in indices):
                 return self._read_samples(indices)
         raise UsageError(f"video: expected a name, such as {self.videos[0]!r}, got {video!r}.")
+
+    def read_attributes(self) -> dict[str, list[Any]]:
+        """Return all attributes of all samples, such as labels, without reading a frame.
+
+        Returns:
+            For `video` and for each attribute, a list with the value for each index of the dataset.
+            It has None for a video without a value. `pandas.DataFrame` takes the result as it is.
+
+        Raises:
+            UsageError: If a dataset has a weight such as 0.5, so that an index has no fixed sample.
+
+        Examples:
+            >>> import vsodpipe as vp
+            >>> dataset = vp.VideoDataset("DEMO_train")
+            >>> dataset.read_attributes()["video"][0] == dataset[0]["video"]
+            True
+        """
+        weights = self._planner.weights
+        if any(weight % 1 for weight in weights):
+            raise UsageError(
+                "read_attributes: with the weights of this manifest, an index has no fixed video. "
+                "Pass weighted=False."
+            )
+        parts = np.split(self.anchors[:, :2], np.cumsum(self._table.counts)[:-1])
+        rows = np.concatenate(
+            [np.tile(p, (int(w), 1)) for p, w in zip(parts, weights, strict=True)]
+        )
+        return list_attributes(self._spec.attribute_readers or self.readers, rows)
 
     def _read_video(self, name: str, frames: whole_video.FrameChoice) -> Any:
         """Read and transform frames of the video `name`, and return them as one sample."""

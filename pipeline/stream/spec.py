@@ -6,7 +6,7 @@ as a `Stage` of a training recipe, so that users and training share the loading 
 """
 
 from collections.abc import Container, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from typing import Any, Literal
 
 from vsodpipe import models
@@ -20,6 +20,7 @@ from vsodpipe.store.reader import Store
 from vsodpipe.store.schema import TIME
 from vsodpipe.store.settings import PackSettings
 from vsodpipe.stream import arguments
+from vsodpipe.stream.attributes import SampleAttributes, choose_attributes
 from vsodpipe.stream.reading import sources
 from vsodpipe.stream.reading.readers import Reader, is_zero_flow
 from vsodpipe.stream.sampling.clip_samplers import ClipSampler
@@ -65,6 +66,10 @@ class DatasetSpec:
     """The keys of the flow vectors that samples have beside their flow images."""
     tuple_names: tuple[str, ...] | None = None
     """The keys of a sample that is returned as a tuple; None for dicts."""
+    attributes: SampleAttributes = field(default_factory=SampleAttributes)
+    """Those that samples have."""
+    attribute_readers: Sequence[Reader] = ()
+    """The datasets as the user has named them, which own the attributes; by default `readers`."""
     warns_of_unused_videos: bool = True
 
     @property
@@ -181,13 +186,12 @@ def specify_arguments(
     resizing = None if size is None else PackSettings(size=arguments.parse_size(size))
     flow_form, adds_vectors = arguments.parse_flow(flow)
     tuple_names = arguments.parse_tuple(as_tuple, keys)
-    if keys is None and tuple_names is not None:
-        keys = arguments.list_read_keys(tuple_names)
 
     # Open the data, and see which keys it has.
-    readers, chosen_keys = sources.open_with_keys(
-        source,
-        split,
+    named_readers = sources.open_readers(source, split)
+    attributes, keys = choose_attributes(named_readers, keys, tuple_names)
+    readers, chosen_keys = sources.provide_keys(
+        named_readers,
         keys,
         flow="vectors" if adds_vectors else flow_form,
         with_backward=direction == "both",
@@ -215,6 +219,7 @@ def specify_arguments(
     held_out = arguments.exclude_videos(readers, videos)
     if array_keys != chosen_keys:
         _require_times(readers, held_out)
+    attributes.warn_of_gaps(named_readers, held_out)
     return DatasetSpec(
         readers=readers,
         stage=Stage(name="dataset", network=None, data=data),
@@ -231,6 +236,8 @@ def specify_arguments(
         compose_flow=None if compose_flow is None else bool(compose_flow),
         vector_keys=vector_keys if adds_vectors else (),
         tuple_names=tuple_names,
+        attributes=attributes,
+        attribute_readers=named_readers,
     )
 
 

@@ -23,6 +23,7 @@ PROGRAMS = {
     "own_training_loop": "loss of the last batch",
     "augment_and_resume": "4 of 14 batches were left",
     "temporal_consistency": "consistency loss of the last batch: 0.",
+    "classify_clips": "accuracy on other scenes: 100%",
     "flow_of_a_video": "px right",
     "predict_a_video": "of the frame is salient",
     "score_in_memory": "s_measure",

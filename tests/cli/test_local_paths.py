@@ -15,6 +15,7 @@ TAKE_URLS = {
     *("--manifest", "manifest names", "export names", "stats names", "run name"),
     *("pack name", "pack more", "pack --out", "pack --masks", "pack --remove"),
     *("store url", "unpack url", "--cluster"),
+    *("import --attributes", "pack --attributes"),
 }
 ARE_NO_PATHS = {
     *(
@@ -32,7 +33,7 @@ ARE_NO_PATHS = {
     ),
     *("--size", "--sort", "--split", "--stage", "--task", "--video", "--weight", "--where"),
     *("--with", "--write", "datasets name", "download names", "import name", "synthetic name"),
-    "import --remove",
+    *("import --remove", "--hold-out", "--by"),
 }
 LOOKED_UP = {"flow names": ("--engine", "dis"), "predict names": ("--checkpoint", "motion")}
 """Names of datasets or files, whose lookup refuses a URL; with the options to get there."""

@@ -7,6 +7,7 @@ import pytest
 from sequences.shell import succeed
 from starlette.testclient import TestClient
 
+import vsodpipe as vp
 from helpers import write_video
 from helpers.routed import settings_of
 from helpers.videos import render_shot, write_file, write_masks
@@ -86,3 +87,33 @@ def test_the_same_command_works_after_its_copies_are_deleted(server, tmp_path, m
     assert len(Store(str(server.log.parent / "datasets/clips.zarr")).videos) == 2
     (job,) = server.get("/api/jobs?limit=1").json["jobs"]
     assert job["warnings"][0].startswith("the store gets no flow")
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    "command", ["pack clips --size 16 --out zoo.zarr", "import --own pen clips"]
+)
+def test_a_table_of_attributes_is_sent_and_kept(server, command, vsodpipe):
+    name = "pen" if "pen" in command else "zoo.zarr"
+    for seed, video in enumerate(("cat", "fox")):
+        write_file(f"clips/{video}.mp4", render_shot(seed, 2))
+    for option, fold in (("--attributes t.csv", 1), ("", 5)):
+        Path("t.csv").write_text(f"file_name,fold\nclips/cat.mp4,{fold}\nclips/fox.mp4,2\n")
+        succeed(f"{command} {option} --server {server.url}")
+        dataset = vp.VideoDataset(server.log.parent / "datasets" / name, keys=("img",))
+        assert dataset.read_attributes()["fold"] == [fold, fold, 2, 2]
+    split = ("--hold-out", "fold == 2", "--name", "folds")
+    assert vsodpipe("manifest", name, *split, "--server", server.url)[0] == 0
+    val = vp.VideoDataset(server.log.parent / "manifests/folds.json", "val", keys=("img", "fold"))
+    assert [sample["fold"] for sample in val] == [2, 2]
+
+
+def test_a_job_takes_attributes_and_expressions(settings):
+    for value in (0.2, "fold == 2"):
+        assert (
+            validate_request("manifest", {"hold_out": value}, settings).values["hold_out"] == value
+        )
+    arguments = {"folders": ["run"], "manifest": ["lab.json"]}
+    for text, value in (("patient", "patient"), ("db.yml", str(settings.runs / "db.yml"))):
+        request = validate_request("eval", {**arguments, "attributes": text}, settings)
+        assert request.values["attributes"] == value

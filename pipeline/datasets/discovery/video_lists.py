@@ -66,21 +66,22 @@ def read_videos(
     return urls
 
 
-def read_rows(list_file: str, *, keeps_tabs: bool = False) -> list[tuple[int, str]]:
-    """Return (line number, text) for each row. Line breaks inside quoted cells become spaces.
+def read_rows(list_file: str) -> list[tuple[int, str]]:
+    """Return (line number, text) for each row. Line breaks inside quoted cells become spaces."""
+    rows = split_table(text.read_text(list_file, file_names=True))
+    return [(line, row.replace("\n", " ").strip()) for line, row in rows]
 
-    With `keeps_tabs`, a row may begin with empty cells of a tab-separated table.
-    """
-    content = text.read_text(list_file, file_names=True)
+
+def split_table(content: str, *, keeps_comments: bool = False) -> list[tuple[int, str]]:
+    """Return (line number, text) for each row, which may begin with tabs and have line breaks."""
     # a text has no NUL, so it can stand for the line breaks inside cells
     content = _QUOTED_CELL.sub(_hide_line_breaks, content)
     rows = []
     breaks = 0
-    lines = content.split("\n") if keeps_tabs else []
-    for number, row in text.split_rows(content):
-        if keeps_tabs:
-            row = lines[number - 1].strip(" \r")
-        rows.append((number + breaks, row.replace("\0", " ")))
+    lines = content.split("\n")
+    for number, _ in text.split_rows(content, keeps_comments=keeps_comments):
+        row = lines[number - 1].strip(" \r")
+        rows.append((number + breaks, row.replace("\0", "\n")))
         breaks += row.count("\0")
     return rows
 

@@ -15,6 +15,7 @@ from pydantic import TypeAdapter
 
 from vsodpipe import record_files
 from vsodpipe.datasets import given_flow
+from vsodpipe.datasets.attributes.kept_tables import KeptTable
 from vsodpipe.datasets.discovery import patterns
 from vsodpipe.datasets.frame_selection import FrameSelection
 from vsodpipe.datasets.importing import source_record
@@ -31,6 +32,7 @@ MASK_RULE = "their reading"
 STILLS_READING = "mask_options"
 """The key of the user's options among the details of that record."""
 _REMOVED_KEY = "removed_contents"
+_TABLES_KEY = "attribute_tables"
 _FIXED_KEYS = (
     *("sources", "masks", "classes", "masks_as", "stride"),
     *("damaged", "maps", "videos", "removed", "unlabelled"),
@@ -135,6 +137,13 @@ class RemovedContent:
     """The fingerprint of its frames in the dataset."""
 
 
+class ImportedTable(KeptTable):
+    """A table of `--attributes`."""
+
+    rows: dict[str, str]
+    """Video -> a hash of each of its cells, separated by blanks."""
+
+
 def _supersedes(new: str | None, old: str | None) -> bool:
     """Return whether a `new` source of masks or maps makes the `old` source obsolete.
 
@@ -215,6 +224,33 @@ def add_removed_contents(folder: Path, contents: Mapping[str, RemovedContent]) -
         _write_calls(folder, record, read_calls(folder))
 
 
+def read_tables(folder: Path) -> list[ImportedTable]:
+    """Return the tables of attributes that a dataset remembers, with absolute paths."""
+    tables = []
+    with suppress(DataError, OSError, KeyError, TypeError, ValueError):
+        entries = read_json(folder / record_files.IMPORT, "")[_TABLES_KEY]
+        tables = TypeAdapter(list[ImportedTable]).validate_python(entries)
+    for table in (table for table in tables if "://" not in table.file):
+        table.file = os.path.normpath(os.path.join(os.path.realpath(folder), table.file))
+    return tables
+
+
+def replace_tables(folder: Path, tables: Sequence[ImportedTable]) -> None:
+    if is_imported(folder) and list(tables) != read_tables(folder):
+        record = read_json(folder / record_files.IMPORT, "Import the dataset again.")
+        record.pop(_TABLES_KEY, None)
+        _write_calls(folder, record | _dump_tables(folder, tables), read_calls(folder))
+
+
+def _dump_tables(folder: Path, tables: Sequence[ImportedTable]) -> dict[str, object]:
+    def name_file(file: str) -> str:
+        parent, name = os.path.split(file)
+        return file if "://" in file else os.path.join(name_in_project(parent, folder), name)
+
+    entries = [table.model_dump() | {"file": name_file(table.file)} for table in tables]
+    return {_TABLES_KEY: entries} if entries else {}
+
+
 def list_videos_with_flow(folder: Path) -> set[str]:
     """Return the videos of a dataset that were imported with `--map flow`."""
     calls = (c for c in read_calls(folder) if any(text.startswith("flow=") for text in c.maps))
@@ -270,6 +306,7 @@ def write_record(
     contents = read_removed_contents(folder)
     if still_removed := {name: asdict(contents[name]) for name in contents if name not in videos}:
         record[_REMOVED_KEY] = still_removed
+    record |= _dump_tables(folder, read_tables(folder))
     _write_calls(folder, record, [*calls, replace(call, videos=videos or None)])
 
 
@@ -283,7 +320,9 @@ def replace_calls(folder: Path, calls: Sequence[ImportCall]) -> None:
 def copy_without_calls(folder: Path, copy: Path) -> None:
     """Give a `copy` of imported videos their stride and object names, but no sources."""
     if is_imported(folder):
-        _write_calls(copy, read_json(folder / record_files.IMPORT, "Delete it."), [])
+        record = read_json(folder / record_files.IMPORT, "Delete it.")
+        record.pop(_TABLES_KEY, None)
+        _write_calls(copy, record, [])
 
 
 def _write_calls(folder: Path, record: Mapping[str, object], calls: Sequence[ImportCall]) -> None:

@@ -73,6 +73,11 @@ def recognise_videos(
     return Recognition(names, old_paths)
 
 
+def locate_sources(dataset: Path) -> dict[str, str]:
+    """Return the file or folder that each video came from, unless it shares that with others."""
+    return {video.name: video.url for video in _identify_imported(dataset)}
+
+
 def _index_by_path(videos: Sequence[FoundVideo]) -> dict[str, FoundVideo]:
     """Return the videos that have a file or a folder to themselves, by its real path."""
     paths = list(map(_locate_source, videos))

@@ -5,6 +5,7 @@
 """
 
 import json
+from collections import Counter
 from contextlib import suppress
 from pathlib import Path
 from typing import Any, NotRequired, TypedDict, cast
@@ -14,11 +15,13 @@ import numpy as np
 from vsodpipe import record_files
 from vsodpipe.arrays import SOFT_MASKS, sort_names
 from vsodpipe.datasets import array_files
+from vsodpipe.datasets.attributes.table import AttributeTable, Value, format_value
 from vsodpipe.errors import DataError, counted, few
 from vsodpipe.flows.colour import flow_to_picture
 from vsodpipe.flows.files import STEPS
 from vsodpipe.io import images
 from vsodpipe.io.output import OutputFolder
+from vsodpipe.io.text import shown
 from vsodpipe.manifest import preview as manifest_preview
 from vsodpipe.pack.features import feature_index
 from vsodpipe.pack.source import SkippedRecord
@@ -34,6 +37,8 @@ SUFFIXES = (".jpg", ".jpeg", ".png")
 """File types of a preview."""
 LISTED_SIZES = 6
 """The most frequent frame sizes that a description names."""
+LISTED_VALUES = 4
+"""The most frequent values of an attribute that a description names."""
 PREVIEW_ROWS = 24
 """Frames on a contact sheet."""
 
@@ -53,6 +58,17 @@ class FeatureDescription(TypedDict):
     """The shape of the features of one frame."""
     provenance: dict[str, Any]
     """The encoder, and the images that it was run on."""
+
+
+class AttributeDescription(TypedDict):
+    """An attribute of the videos in a `StoreDescription`."""
+
+    type: str
+    videos: int
+    """The number of videos that have a value."""
+    distinct: int
+    frequent: list[tuple[Value, int]]
+    """The most frequent values, each with its number of videos."""
 
 
 class StoreDescription(TypedDict):
@@ -79,6 +95,7 @@ class StoreDescription(TypedDict):
     cuts: int
     skipped: list[SkippedRecord]
     features: dict[str, FeatureDescription]
+    attributes: dict[str, AttributeDescription]
     preview: NotRequired[str]
     """The file of `--preview`."""
     check: NotRequired[dict[str, Any]]
@@ -113,7 +130,35 @@ def describe(store: Store) -> StoreDescription:
             name: {"shape": array.get("shape", [])[1:], "provenance": array["provenance"]}
             for name, array in feature_index.read_array_metadata(OutputFolder(store.url)).items()
         },
+        "attributes": _describe_attributes(store.read_attribute_table()),
     }
+
+
+def _describe_attributes(table: AttributeTable) -> dict[str, AttributeDescription]:
+    counts = {name: Counter(column.values()) for name, column in table.columns.items()}
+    return {
+        name: {
+            "type": kind,
+            "videos": counts[name].total(),
+            "distinct": len(counts[name]),
+            "frequent": counts[name].most_common(LISTED_VALUES),
+        }
+        for name, kind in table.kinds.items()
+    }
+
+
+def _format_attribute(name: str, attribute: AttributeDescription, video_count: int) -> str:
+    values = [
+        f"{shown(value, 30) if isinstance(value, str) else format_value(value)} ({count})"
+        for value, count in attribute["frequent"]
+    ]
+    more = attribute["distinct"] - len(values)
+    missing = video_count - attribute["videos"]
+    return (
+        f"  {name}: {attribute['type']}; {', '.join(values) or 'empty'}"
+        + (f" and {more} more" if more else "")
+        + (f"; missing in {counted(missing, 'video')}" if missing else "")
+    )
 
 
 def format_description(description: StoreDescription) -> list[str]:
@@ -142,6 +187,10 @@ def format_description(description: StoreDescription) -> list[str]:
     for name, features in description["features"].items():
         origin = ", ".join(f"{key} {value}" for key, value in features["provenance"].items())
         lines.append(f"  {name}: float16 {'x'.join(map(str, features['shape']))} ({origin})")
+    if description["attributes"]:
+        lines.append("attributes of the videos:")
+    for name, attribute in description["attributes"].items():
+        lines.append(_format_attribute(name, attribute, description["videos"]))
     if description["cuts"]:
         lines.append(f"{counted(description['cuts'], 'cut')} between shots")
     lines += [f"skipped: {bad.get('reason')}" for bad in description["skipped"]]

@@ -31,6 +31,7 @@ from vsodpipe.pack.source import (
     PackSource,
     PackVideo,
     Provenance,
+    SourceAttributes,
     SourceSample,
     VideoOutline,
 )
@@ -383,6 +384,11 @@ class MappedSource:
                 for name, entry in self._new_record.items()
             }
         return replace(provenance, record=replace(provenance.record, made=details))
+
+    def collect_attributes(
+        self, videos: Sequence[MappedVideo], reporter: Reporter
+    ) -> SourceAttributes:
+        return self._source.collect_attributes([video.video for video in videos], reporter)
 
     def report_videos(self, videos: Sequence[MappedVideo], reporter: Reporter) -> None:
         """Also show one matched file of each `--map`, and warn of doubtful matches."""

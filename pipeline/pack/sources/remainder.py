@@ -10,6 +10,7 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 
 from vsodpipe.datasets import catalogue
+from vsodpipe.datasets.attributes.matching import VideoPlace
 from vsodpipe.errors import DataError, UsageError
 from vsodpipe.io import derived
 from vsodpipe.manifest import inheritance
@@ -18,6 +19,7 @@ from vsodpipe.pack.source import (
     ListContext,
     Listing,
     Provenance,
+    SourceAttributes,
     SourceSample,
     VideoOutline,
 )
@@ -109,6 +111,15 @@ class RemainderSource:
             record=replace(record, inputs=file_source.collect_input_hashes(listing.videos)),
             skipped=listing.skipped or None,
             has_lossy_source=attributes["has_lossy_source"],
+        )
+
+    def collect_attributes(
+        self, videos: Sequence[FileVideo], reporter: Reporter
+    ) -> SourceAttributes:
+        """Return only the names of the videos, whose attributes stay as they are."""
+        recordings = inheritance.read_part(self.store.attributes, self.store.url).recordings
+        return SourceAttributes(
+            [VideoPlace(v.name, "", recordings.get(v.name, "")) for v in videos]
         )
 
     def report_videos(self, videos: Sequence[FileVideo], reporter: Reporter) -> None:

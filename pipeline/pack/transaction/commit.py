@@ -14,6 +14,7 @@ arrays with a row for each frame or video, such as names and checksums; see `sto
 
 import hashlib
 import json
+import shutil
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import asdict, dataclass, replace
@@ -27,7 +28,7 @@ import numpy as np
 from vsodpipe import __version__, record_files
 from vsodpipe.arrays import SOFT_MASKS, find_array
 from vsodpipe.datasets.naming import frame_names
-from vsodpipe.errors import VsodpipeError
+from vsodpipe.errors import VsodpipeError, unwritable
 from vsodpipe.flows.output import raw as flow_raw
 from vsodpipe.io.files import is_leftover, move_into_place
 from vsodpipe.io.output import OutputFolder
@@ -44,6 +45,7 @@ from vsodpipe.pack.writer.layout import (
     add_soft_array,
 )
 from vsodpipe.pack.writer.rows import list_copied_arrays
+from vsodpipe.provenance.records import attribute_sources
 from vsodpipe.store import (
     features,
     frame_facts,
@@ -52,6 +54,7 @@ from vsodpipe.store import (
     schema,
     shards,
     spare_metadata,
+    video_attributes,
     zarr_format,
 )
 from vsodpipe.store.reader import Store
@@ -69,11 +72,13 @@ _METADATA_NAMES = (
 """The files that an array may have besides its chunks."""
 NOT_CONTENT = ("packed_from", "created_with")
 """Attributes that the fingerprint leaves out: it covers the content, not where that came from."""
+_OF_VIDEO_ATTRIBUTES = (video_attributes.GROUP, attribute_sources.RECORD_KEY)
 _OPTIONAL_ATTRIBUTES = (
     *("has_cuts", "keeps_soft_masks", "has_lossy_source", "skipped"),
     *schema.FACT_TABLES.values(),
     optional_tables.ATTRIBUTE,
     inheritance.ATTRIBUTE,
+    *_OF_VIDEO_ATTRIBUTES,
 )
 """Attributes that `_build_attributes` may leave out. An update keeps all other old attributes that
 it does not write, as the user has added them."""
@@ -96,6 +101,9 @@ class Commit:
     """Empty for a new store."""
     user_nodes: Mapping[str, Any]
     """The metadata of the arrays and groups that the user has added, by path."""
+    attribute_entries: Mapping[str, Any]
+    """What the root says of the attributes of the videos."""
+    attribute_arrays: video_attributes.Arrays
 
 
 def commit_store(commit: Commit) -> None:
@@ -113,6 +121,7 @@ def commit_store(commit: Commit) -> None:
             stored_rows = _read_unchanged_tables(old_store, stored.layout, layout)
     notes = _collect_notes(commit, old_store)
     attributes, tables = _describe_store(layout, commit.provenance, notes, stored_rows)
+    attributes |= commit.attribute_entries
     for key, value in commit.old_attributes.items():
         if key not in _OPTIONAL_ATTRIBUTES:
             attributes.setdefault(key, value)
@@ -128,9 +137,29 @@ def _commit_hdf5(commit: Commit, attributes: dict[str, Any], tables: schema.Tabl
     for name, data in _build_empty_files(attributes, commit.layout.shards):
         output.write(name, data)
     folder = Path(output.url)
-    hdf5_format.assemble(folder / HDF5_FILE, attributes, tables, folder)
+    hdf5_format.assemble(folder / HDF5_FILE, attributes, tables, commit.attribute_arrays, folder)
     move_into_place(folder / HDF5_FILE, Path(commit.stored.url))
     commit.journal.discard()
+
+
+def commit_hdf5_attributes(
+    journal: PackJournal,
+    file: Path,
+    old_attributes: Mapping[str, Any],
+    entries: Mapping[str, Any],
+    arrays: video_attributes.Arrays,
+) -> None:
+    """Replace an HDF5 store with a copy in which only the attributes of the videos differ."""
+    copy = Path(journal.output.url, HDF5_FILE)
+    kept = {key: value for key, value in old_attributes.items() if key not in _OF_VIDEO_ATTRIBUTES}
+    try:
+        shutil.copyfile(file, copy)
+        hdf5_format.replace_attributes(copy, {**kept, **entries}, arrays)
+    except OSError as error:
+        journal.discard([HDF5_FILE])
+        raise unwritable(file, error) from error
+    move_into_place(copy, file)
+    journal.discard()
 
 
 def _commit_zarr(
@@ -147,11 +176,16 @@ def _commit_zarr(
         existing_files = output.list_files()
     else:  # no shard becomes obsolete, and listing a large store is slow
         existing_files = output.match_files(f"{features.PREFIX}*/*")
+        existing_files = [*existing_files, *zarr_format.list_attribute_files(commit.old_attributes)]
     kept_files, feature_markers = outgrown_features.plan_kept_features(
         output, existing_files, old_store, attributes["videos"], tables
     )
 
-    new_files = dict(zarr_format.encode_metadata_files(attributes, tables, commit.user_nodes))
+    new_files = dict(
+        zarr_format.encode_metadata_files(
+            attributes, tables, commit.user_nodes, commit.attribute_arrays
+        )
+    )
     new_files |= commit.provenance.files
     new_files[record_files.SPARE_METADATA] = spare_metadata.encode_files(new_files)
     new_files |= feature_markers
@@ -272,7 +306,7 @@ def _is_store_file(name: str) -> bool:
     folder, _, rest = name.partition("/")
     is_array = (
         bool(find_array(folder))
-        or folder in schema.TABLES
+        or folder in (*schema.TABLES, video_attributes.GROUP)
         or folder.startswith(_STORE_FOLDER_PREFIXES)
     )
     file_name = rest.rpartition("/")[2]

@@ -13,7 +13,7 @@ from vsodpipe import record_files
 from vsodpipe.errors import DataError
 from vsodpipe.io.output import OutputFolder
 from vsodpipe.pack.writer.layout import ShardLayout
-from vsodpipe.store import features, schema
+from vsodpipe.store import features, schema, video_attributes
 from vsodpipe.store.zarr_format import METADATA_FILE
 
 
@@ -26,6 +26,7 @@ def select_user_nodes(paths: Iterable[str], attributes: Mapping[str, Any]) -> li
     own_paths = {
         record_files.SOURCE_LIST.partition("/")[0],
         *schema.compute_table_shapes(about),
+        *video_attributes.list_paths(attributes),
         *(group.path for group in about.groups),
         *(group.named(array) for group in about.groups for array in about.arrays),
     }
@@ -42,14 +43,18 @@ def select_user_files(files: Iterable[str], attributes: Mapping[str, Any]) -> se
 
 
 def check_names_free(
-    store: str, output: OutputFolder, attributes: Mapping[str, Any], layout: ShardLayout[Any]
+    store: str,
+    output: OutputFolder,
+    attributes: Mapping[str, Any],
+    layout: ShardLayout[Any],
+    further_paths: Iterable[str],
 ) -> None:
-    """Raise DataError if writing `layout` would overwrite an array of the user."""
+    """Raise DataError if `layout` or `further_paths` would overwrite an array of the user."""
     paths = [group.named(array) for group, _ in layout.groups for array in layout.arrays]
     paths += (f"has_{array}" for array in layout.arrays if array != "img")
     if any(video.facts.times for video in layout.videos):
         paths.append(schema.TIME)
-    paths = select_user_nodes(paths, attributes)
+    paths = select_user_nodes([*paths, *further_paths], attributes)
     files = output.read_many(f"{path}/{METADATA_FILE}" for path in paths)
     for path, data in zip(paths, files, strict=True):
         if data is not None and not _is_table(data):

@@ -6,6 +6,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, Generic
 
+from vsodpipe.datasets.attributes.kept_tables import TableReader
 from vsodpipe.datasets.user_maps import MapName
 from vsodpipe.flows.still_frames import StillFrames
 from vsodpipe.pack.source import Listing, PackSource, V
@@ -32,6 +33,8 @@ class PackRequest(Generic[V]):
     """The folders of `--map`."""
     arguments: Sequence[str] = ()
     """The videos as the user has named them, for the commands that warnings propose."""
+    tables: TableReader | None = None
+    """Has the table of `--attributes`."""
     skip_bad: bool = False
     """Whether to go on without a video on which the flow engine fails."""
 

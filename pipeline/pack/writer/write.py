@@ -9,9 +9,11 @@ from contextlib import contextmanager, suppress
 from dataclasses import asdict, replace
 from functools import partial
 from itertools import product
+from pathlib import Path
 from typing import Any, Generic
 
 from vsodpipe.datasets import keeping
+from vsodpipe.datasets.attributes import kept_tables
 from vsodpipe.datasets.removal import Removal
 from vsodpipe.errors import DataError, VsodpipeError, counted, few
 from vsodpipe.flows.compute.engine_errors import EngineError
@@ -29,6 +31,7 @@ from vsodpipe.pack.transaction import journal as journal_files
 from vsodpipe.pack.transaction.destination import Destination
 from vsodpipe.pack.transaction.journal import PackJournal
 from vsodpipe.pack.writer import copy_notice, review
+from vsodpipe.pack.writer.attribute_update import AttributeUpdate, plan_attributes
 from vsodpipe.pack.writer.layout import ShardChange, ShardLayout, StoredState, describe_stored
 from vsodpipe.pack.writer.outgoing import copy_aside, list_outgoing, release_edited_files
 from vsodpipe.pack.writer.outgoing_labels import list_dropped_labels, release_labels, report_labels
@@ -40,7 +43,7 @@ from vsodpipe.provenance.records.removed_videos import RemovedVideo
 from vsodpipe.provenance.records.store_record import check_settings
 from vsodpipe.runtime.cluster import Cluster, split_tasks
 from vsodpipe.runtime.progress import Reporter
-from vsodpipe.store import optional_tables, view
+from vsodpipe.store import optional_tables, video_attributes, view
 from vsodpipe.store.settings import Size, check_frame_count
 from vsodpipe.store.updates import COMMIT
 
@@ -113,22 +116,29 @@ def _update_store(
     if not request.is_disposable:
         review.check_lost_arrays(request, attributes, stored_videos, layout, outgoing, reporter)
 
+    given = update.source.collect_attributes(listing.videos, reporter)
+    table = plan_attributes(request, attributes, given, layout.arrays, reporter)
+
     # At a URL, listing all shards takes many requests; so do it only if no video has changed.
     stored = update.find_damage(stored, compare_sizes=listing.is_stored or target.output.is_local)
     has_all_arrays = layout.arrays == stored.layout.arrays  # older stores lack object IDs
     needs_repair = stored.damage.shards or optional_tables.is_from_earlier_version(attributes)
-    is_up_to_date = listing.is_stored and has_all_arrays and not needs_repair
-    changes = [] if is_up_to_date else stored.plan_changes(layout)
+    has_frames = listing.is_stored and has_all_arrays and not needs_repair
+    is_up_to_date = has_frames and table.is_stored
+    changes = [] if has_frames else stored.plan_changes(layout)
     if is_up_to_date:
         update.remove_leftovers(layout)
+    elif has_frames and target.is_hdf5:
+        attributes = update.replace_hdf5_attributes(layout, table)
     else:
-        ledger.check_not_being_read(name)
+        if not has_frames:
+            ledger.check_not_being_read(name)
         copy_notice.report_copies(name, attributes, stored, layout, changes, reporter)
         dropped_labels = []
         if not request.is_disposable:
             dropped_labels = list_dropped_labels(sources, stored_videos, layout, outgoing)
         provenance = update.describe_source(listing, stored)
-        with update.commit_afterwards(layout, provenance, stored, changes) as journal:
+        with update.commit_afterwards(layout, provenance, stored, changes, table) as journal:
             update.write_shards(journal, layout, stored, changes)
             write_copy = partial(pack_store, cluster=cluster, reporter=reporter)
             set_aside = partial(copy_aside, name, write_copy)
@@ -138,6 +148,7 @@ def _update_store(
         report_labels(sources, aside_labels, reporter)
         attributes = store_record.read_attributes(target.url) or {}
 
+    kept_tables.report_changes(name, table.old, table.new, reporter)
     update.source.report_videos(layout.videos, reporter)
     old_videos = {(v.name, v.hash_arrays(settings)["img"]) for v in stored.layout.videos}
     new_videos = {(v.name, v.hash_arrays(settings)["img"]) for v in layout.videos}
@@ -364,14 +375,17 @@ class _StoreUpdate(Generic[V]):
         provenance: Provenance,
         stored: StoredState[V],
         changes: Sequence[ShardChange],
+        table: AttributeUpdate,
     ) -> Iterator[PackJournal]:
         """Claim the store, and commit the shards that the block writes, unless it fails."""
         output = self._target.output
         nodes = feature_index.read_nodes(output)
         feature_arrays = feature_index.select_feature_arrays(nodes)
         user_nodes = {p: nodes[p] for p in user_arrays.select_user_nodes(nodes, self.attributes)}
+        entries, arrays = table.encode([video.name for video in layout.videos])
         if not self._target.is_hdf5:
-            user_arrays.check_names_free(self._target.name, output, self.attributes, layout)
+            paths = video_attributes.list_paths(entries)
+            user_arrays.check_names_free(self._target.name, output, self.attributes, layout, paths)
         is_resumed = any(map(journal_files.is_journal_file, self._files))
         journal = self._claim_store()
         try:
@@ -384,7 +398,16 @@ class _StoreUpdate(Generic[V]):
                     commit.abandon_work(journal, self.attributes if is_zarr else {})
             raise
         pending_commit = commit.Commit(
-            journal, layout, provenance, stored, changes, is_resumed, self.attributes, user_nodes
+            journal,
+            layout,
+            provenance,
+            stored,
+            changes,
+            is_resumed,
+            self.attributes,
+            user_nodes,
+            entries,
+            arrays,
         )
         if layout.offsets[-1] > MAX_CLIENT_FRAMES:
             list(self._cluster.map_unordered(commit.commit_store, [pending_commit]))
@@ -394,6 +417,16 @@ class _StoreUpdate(Generic[V]):
         feature_index.register_kept_arrays(output, feature_arrays)
         store = OutputFolder(self._target.name)
         feature_index.report_dropped_arrays(store, feature_arrays, self._reporter)
+
+    def replace_hdf5_attributes(
+        self, layout: ShardLayout[V], table: AttributeUpdate
+    ) -> dict[str, Any]:
+        """Change only the attributes of the videos of an HDF5 store; return its new root."""
+        entries, arrays = table.encode([video.name for video in layout.videos])
+        file = Path(self._target.url)
+        commit.commit_hdf5_attributes(self._claim_store(), file, self.attributes, entries, arrays)
+        view.forget_stores()
+        return store_record.read_attributes(self._target.url) or {}
 
     def _claim_store(self) -> PackJournal:
         """Take ownership of the store, and return a journal that stops writing if that is lost.

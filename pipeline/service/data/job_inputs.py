@@ -11,14 +11,14 @@ from typing import Any
 from vsodpipe.arrays import get_array
 from vsodpipe.datasets import card
 from vsodpipe.datasets.discovery import search
-from vsodpipe.datasets.importing import update
+from vsodpipe.datasets.importing import import_record, update
 from vsodpipe.datasets.importing.import_types import ImportSettings
 from vsodpipe.io import archive
 from vsodpipe.pack.options import PackOptions
 from vsodpipe.pack.planner import kept_segments
 from vsodpipe.pack.planner.command import PackCommand, Target
 from vsodpipe.pack.sources.decoded import recordings
-from vsodpipe.provenance.records import mask_choices, source_list
+from vsodpipe.provenance.records import attribute_sources, mask_choices, source_list
 from vsodpipe.provenance.records.removed_videos import read_removed
 from vsodpipe.provenance.records.segment_tables import read_tables
 from vsodpipe.provenance.records.stored_maps import read_stored_maps
@@ -41,6 +41,7 @@ def describe_inputs(
         classes=values.get("class", []),
         maps=values.get("map", []),
         segments=[values["segments"]] if "segments" in values else [],
+        attributes=[values["attributes"]] if "attributes" in values else [],
     )
     sources = list_sources(request.kind, values)
     name = name_target(request.kind, values)
@@ -61,6 +62,7 @@ def describe_inputs(
         inputs.masks, inputs.classes, inputs.maps = kept.masks, [*kept.classes], [*kept.maps]
         if not given.force:
             inputs.removed_names = update.list_left_out(target, sources)
+            inputs.attributes += (table.file for table in import_record.read_tables(target))
     elif stores.locate_metadata(target).is_file():
         _plan_update(inputs, values, Target.inspect(str(target)), settings, client or ClientFiles())
     labels = [inputs.masks or "", *inputs.maps]
@@ -86,6 +88,8 @@ def _plan_update(
         **{key: values[key] for key in ("masks", "masks_as", "segments") if key in values},
     )
     command = PackCommand(options, None, SilentReporter())
+    kept_tables = attribute_sources.read_sources(target.url, target.attributes).tables
+    inputs.attributes += (table.file for table in kept_tables)
     inputs.is_decoded = stores.is_decoded(Path(target.url))
     stored_videos = source_list.load_videos(target.url) if inputs.is_decoded else []
     gone = {str(settings.data / path) for path in client.gone}

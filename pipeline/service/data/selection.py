@@ -12,6 +12,7 @@ import time
 from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import asdict, dataclass
+from functools import cache
 from itertools import chain
 from pathlib import Path
 from typing import Annotated, Any
@@ -39,6 +40,7 @@ from vsodpipe.stats import findings, summary, where
 from vsodpipe.stats.distributions import BinnedValues
 from vsodpipe.stats.results import VideoResults
 from vsodpipe.stats.table import FrameTable, assemble_table
+from vsodpipe.stats.video_attributes import VideoAttributes
 
 OPEN_DATASETS = 3
 """Datasets whose tables stay in memory; one of 10,000 videos takes a few hundred MB."""
@@ -121,9 +123,16 @@ def create_router(settings: Settings, inventory: Inventory) -> APIRouter:
         dataset: str, text: Annotated[str, Query(alias="where")] = "", version: str | None = None
     ) -> dict[str, Any]:
         """Return the frames that `manifest --where` would keep of the statistics in `version`."""
-        expression = where.parse_expression(text) if text.strip() else where.Expression("", ())
-        statistics = datasets.get_statistics(dataset, version)
-        return _describe_selection(statistics, expression)
+
+        @cache
+        def open_attributes() -> VideoAttributes:
+            videos = datasets.get_statistics(dataset, version).table.videos
+            return VideoAttributes([*dict.fromkeys(d for d, _ in videos)], Reporter(quiet=True))
+
+        expression = where.Expression("", ())
+        if text.strip():
+            expression = where.parse_expression(text, open_attributes)
+        return _describe_selection(datasets.get_statistics(dataset, version), expression)
 
     @router.get("/api/data/{dataset}/overlay", **schemas.declare_content("image/jpeg"))
     def get_overlay(dataset: str, video: str = "", frame: str = "") -> Response:

@@ -37,6 +37,7 @@ class Rule(Enum):
     MANIFEST = "a manifest, such as manifests/davis.json"
     RUN = "a path inside the folder of runs"
     RESULT = "a path in a folder of /api/inputs, from which the client fetches it"
+    ATTRIBUTE = "the name of an attribute, or a path inside the folder of runs or the data root"
     FILE = "a path inside the folder of runs or the data root"
     CHECKPOINT = "such a path, or the name of weights that come with vsodpipe"
     NAMED = "a checkpoint, or NAME=CHECKPOINT"
@@ -157,7 +158,9 @@ def confine_value(text: Any, rule: Rule, settings: Settings) -> Any:
             return _resolve_inside(text, settings, [settings.runs])
         case Rule.CHECKPOINT if _names_shipped_weights(text, settings):
             return text
-        case Rule.FILE | Rule.CHECKPOINT:
+        case Rule.ATTRIBUTE if text.isidentifier() and not _is_server_path(text, settings):
+            return text
+        case Rule.FILE | Rule.CHECKPOINT | Rule.ATTRIBUTE:
             return _resolve_inside(text, settings, [settings.runs, settings.data])
         case Rule.NAMED:
             name = _LABEL.match(text)
@@ -167,6 +170,10 @@ def confine_value(text: Any, rule: Rule, settings: Settings) -> Any:
             return _resolve_inside(text, settings, [settings.runs, settings.data])
         case _:
             return text
+
+
+def _is_server_path(word: str, settings: Settings) -> bool:
+    return word == settings.data.name or (settings.runs / word).exists() or os.path.exists(word)
 
 
 def _is_uploaded_store(path: Path, settings: Settings) -> bool:

@@ -144,6 +144,8 @@ def _build_field(kind: str, name: str, parameter: Parameter) -> tuple[Any, Any]:
         settings |= {"max_length": _MAX_VALUES, "min_length": 1}
     default: Any = ... if parameter.default is REQUIRED else parameter.default
     settings = {key: value for key, value in settings.items() if value is not None}
+    if parameter.is_number_or_text:
+        return float | str | None, Field(default, **settings)
     return _to_json_type(parameter.annotation), Field(default, **settings)
 
 

@@ -19,7 +19,8 @@ const listSuggestions = (kind, option) => {
   return suggestions[option] ?? [];
 };
 
-const getType = (schema) => (schema.anyOf ?? [schema]).find((type) => type.type !== "null");
+// An option that takes a number or text gets a field for text.
+const getType = (schema) => (schema.anyOf ?? [schema]).findLast((type) => type.type !== "null");
 
 const createInput = (schema, attributes, value) => {
   const type = getType(schema).items ?? getType(schema);

@@ -1,7 +1,7 @@
 """Open the argument `source` of `VideoDataset` as one `Reader` per dataset (`open_readers`).
 
 A source is a manifest, a store, a folder, the name of a dataset, or a list of these.
-`open_with_keys` also checks that the datasets have the requested arrays, such as flow.
+`provide_keys` then checks that the datasets have the requested arrays, such as flow.
 
 A dataset of image files may be read from a store that was packed from these files. `choose_fastest`
 switches only if every sample stays the same, bit for bit. Flow vectors exist only in stores, so
@@ -79,19 +79,17 @@ def open_readers(
     return split_readers
 
 
-def open_with_keys(
-    source: NameOrPath | Store | Sequence[Any],
-    split: str | None,
+def provide_keys(
+    readers: list[Reader],
     keys: Sequence[str] | None,
     flow: str,
     with_backward: bool,
     zero_flow: bool = False,
 ) -> tuple[list[Reader], tuple[str, ...]]:
-    """Open a source, and decide which keys (`img`, `flow`, `gt`, ...) its samples have.
+    """Decide which arrays (`img`, `flow`, `gt`, ...) samples have, and where they are read.
 
     Args:
-        source: As for `VideoDataset`.
-        split: As for `VideoDataset`.
+        readers: The result of `open_readers`.
         keys: The requested keys; None for those that all datasets have.
         flow: The form of the flow, "picture" or "vectors".
         with_backward: Whether to add backward flow.
@@ -104,7 +102,6 @@ def open_with_keys(
         UsageError: For an invalid argument.
         DataError: If a dataset lacks a key, or its manifest is outdated.
     """
-    readers = open_readers(source, split)
     if with_backward or arguments.may_read_vectors(keys, flow):
         # Only stores have flow vectors, so switch from image files to their store.
         for reader in readers:

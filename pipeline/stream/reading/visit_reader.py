@@ -230,8 +230,10 @@ class VisitReader:
         if self._spec.has_times:
             tensors[TIME] = self._read_times(samples).view_as(batch["valid"])
         sizes = batch.pop("size")
+        videos = [(s.reader_index, name[1]) for s, name in zip(samples, names, strict=True)]
         return {
             **tensors,
+            **self._spec.attributes.build_batch(videos),
             **batch,
             "video": [f"{dataset}/{video}" for dataset, video, _ in names],
             "frame": [frame for _, _, frame in names],

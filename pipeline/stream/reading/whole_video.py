@@ -86,9 +86,14 @@ def read_video(
         without_margin = slice(start - start_with_margin, stop - start_with_margin)
         clip["frame_names"][0] += chunk["frame_names"][0][without_margin]
         for key, value in chunk.items():
-            if isinstance(value, Tensor):
+            if _is_per_frame(value):
                 clip[key][0, start:stop] = value[0, without_margin]
     return clip
+
+
+def _is_per_frame(value: object) -> bool:
+    """Return whether an entry of a batch is (B, T, ...); an attribute of the video is (B,)."""
+    return isinstance(value, Tensor) and value.ndim > 1
 
 
 def _check_memory(name: str, frame_count: int, frame_bytes: int) -> None:
@@ -112,6 +117,6 @@ def _allocate_clip(chunk: Batch, frame_count: int) -> Batch:
         if isinstance(value, Tensor) and value.ndim == 5:
             channels, height, width = value.shape[2:]
             clip[key] = value.new_empty(1, frame_count, height, width, channels).movedim(-1, 2)
-        elif isinstance(value, Tensor):
+        elif _is_per_frame(value):
             clip[key] = value.new_empty(1, frame_count)
     return clip

@@ -1,6 +1,6 @@
 """Apply the user's transform to each sample of a batch (`TransformRunner.run_all`).
 
-The transform gets only the image-like keys, such as `img`, `flow` and `gt`. If it drops or reorders
+The transform gets the image-like keys, such as `img`, and the attributes. If it drops or reorders
 frames of a clip, the per-frame entries `valid`, `has_KEY` and `frame_index` must follow. To find
 out which frames remain, they are *traced*: the transform runs again with the same random numbers,
 on masks that encode these entries. `flow_valid` and `time` follow too; see `FrameTracer`. The first
@@ -18,7 +18,8 @@ import logging
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import nullcontext
 from functools import partial
-from typing import Any
+from numbers import Number
+from typing import Any, Self
 
 import numpy as np
 import torch
@@ -64,6 +65,7 @@ class TransformRunner:
         turn_flow: Whether flips and rotations recolour flow images. None means no, with a warning.
         normalize_flow: Whether `Normalize` applies to flow images. None means no, with a warning.
         maps: The descriptions of the optional arrays in a sample, such as `object_ids`, by key.
+        attribute_keys: The keys of a sample that are attributes of its video.
     """
 
     def __init__(
@@ -73,7 +75,13 @@ class TransformRunner:
         turn_flow: bool | None = None,
         normalize_flow: bool | None = None,
         maps: Mapping[str, Array] = {},
+        attribute_keys: Sequence[str] = (),
     ) -> None:
+        self._attribute_keys = attribute_keys
+        self._attributes: Mapping[str, Any] = {}
+        """In the copy of `_bind_sample`: those that the transform gets."""
+        self._returned_attributes: dict[str, Any] = {}
+        """Those that its first call has returned. The further calls only trace frames."""
         self._maps = maps
         self._has_clips = clips
         self._turn_flow = turn_flow
@@ -128,7 +136,7 @@ class TransformRunner:
             transform,
             sample,
             self._choose_types(sample),
-            self._create_state(),
+            self._bind_sample(batch, 0)._create_state(),
             checks_colours=self._turn_flow is None or bool(self._turn_flow),
         )
         if problem := findings.describe(has_frame_index=has_frame_index):
@@ -147,9 +155,14 @@ class TransformRunner:
         images = {key: value[0] for key, value in select_images(clip).items()}
         valid = clip["valid"][0]
         frames = {**images, "valid": valid, "video": clip["video"] * len(valid)}
+        frames |= {key: [clip[key][0]] * len(valid) for key in self._attribute_keys}
         seeds = [(int(torch.randint(2**62, ())),)] * len(valid)
         (result,) = runner.run_all(transform, [frames], dtype, seeds)
-        tensors = {key: value[None] for key, value in result.items() if key != "video"}
+        tensors = {
+            key: value[:1] if key in self._attribute_keys else value[None]
+            for key, value in result.items()
+            if key != "video"
+        }
         return {key: value for key, value in clip.items() if key not in images} | tensors
 
     def run_all(
@@ -181,11 +194,14 @@ class TransformRunner:
         batch_size = len(batch["video"])
         images = select_images(batch)
         out: Batch = {key: value for key, value in batch.items() if key not in images}
+        attributes = []
         for position in range(batch_size):
             if seeds is not None:
                 seed_generators(next(seeds))
             sample = {key: value[position] for key, value in images.items()}
-            transformed = self._transform_sample(transform, sample, batch, position)
+            runner = self._bind_sample(batch, position)
+            transformed = runner._transform_sample(transform, sample, batch, position)
+            attributes.append(runner._returned_attributes)
             if position == 0:
                 keys = transformed.keys()
             if transformed.keys() != keys:
@@ -210,7 +226,18 @@ class TransformRunner:
                 _copy_into(tensor, out[key][position], scale=is_image)
         if "frame_names" in batch:
             out["frame_names"] = list_kept_names(batch, out["frame_index"])
+        for key in self._attribute_keys:
+            out[key] = _collate_attribute(key, [values[key] for values in attributes])
         return out
+
+    def _bind_sample(self, batch: Batch, position: int) -> Self:
+        """Return a runner that passes the attributes of one sample; threads share this one."""
+        if not self._attribute_keys:
+            return self
+        runner = copy.copy(self)
+        runner._attributes = {key: batch[key][position] for key in self._attribute_keys}
+        runner._returned_attributes = {}
+        return runner
 
     def _transform_sample(
         self, transform: Transform, sample: dict[str, Tensor], batch: Batch, position: int
@@ -411,6 +438,8 @@ class TransformRunner:
         types = self._choose_types(sample)
         state = self._create_state()
         result = typed_call.call_with_types(transform, sample, types, state)
+        if not self._returned_attributes:
+            self._returned_attributes.update(state.attributes)
         if state.kept_colours and self._turn_flow is None:
             self._warn_of_colours()
         if state.has_guessed_white:
@@ -428,7 +457,7 @@ class TransformRunner:
         return tensor_types.choose_types(sample, clips=self._has_clips) | by_role
 
     def _create_state(self) -> TransformState:
-        return TransformState(bool(self._turn_flow), bool(self._normalize_flow))
+        return TransformState(bool(self._turn_flow), bool(self._normalize_flow), self._attributes)
 
     def _allocate_batch(self, batch_size: int, like: Tensor, dtype: torch.dtype) -> Tensor:
         """Return memory for `batch_size` tensors, channels-last for images."""
@@ -448,6 +477,16 @@ def select_images(batch: Batch) -> dict[str, Tensor]:
         for key, value in batch.items()
         if isinstance(value, Tensor) and value.ndim >= 4 and not key.startswith("ref_")
     }
+
+
+def _collate_attribute(key: str, values: Sequence[Any]) -> Any:
+    """Return the values that a transform has given an attribute: a tensor, or else their list."""
+    if not all(isinstance(value, Tensor | np.ndarray | Number) for value in values):
+        return list(values)
+    tensors = [torch.as_tensor(value) for value in values]
+    if len({tensor.shape for tensor in tensors}) > 1:
+        raise DataError(f"transform: gives {key} different shapes. Pad it to one length.")
+    return torch.stack(tensors)
 
 
 def _remove_types(sample: Mapping[str, Tensor]) -> dict[str, Tensor]:

@@ -5,10 +5,11 @@ context variable. `runner.py` provides the settings, and afterwards warns of wha
 noted.
 """
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from contextvars import ContextVar
-from dataclasses import dataclass
+from dataclasses import dataclass, field
+from typing import Any
 
 from torch import Tensor
 
@@ -21,6 +22,8 @@ class TransformState:
     """Whether flips and rotations adapt the colours of flow images, and `Tensor.flip` all flow."""
     normalize: bool = False
     """Whether `Normalize` applies to flow images."""
+    attributes: Mapping[str, Any] = field(default_factory=dict)
+    """The attributes of the sample. After the call, they are as the transform has returned them."""
 
     # The kernels set the following fields.
     kept_colours: bool = False

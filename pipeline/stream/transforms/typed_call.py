@@ -13,6 +13,7 @@ from typing import Any
 import torch
 from torch import Tensor, nn
 from torchvision import transforms as v1
+from torchvision import tv_tensors
 from torchvision.transforms import v2
 
 from vsodpipe.errors import UsageError
@@ -59,6 +60,10 @@ def call_with_types(
         state: The settings for flow. The flow kernels also note in it what they have done.
     """
     typed_sample = {key: value.as_subclass(types[key]) for key, value in sample.items()}
+    typed_sample |= {
+        key: value.clone().as_subclass(_Attribute) if isinstance(value, Tensor) else value
+        for key, value in state.attributes.items()
+    }
     with use_state(state):
         result = _wrap_steps(transform, _KeyTypes(types))(typed_sample)
     if not isinstance(result, dict):
@@ -66,7 +71,18 @@ def call_with_types(
             f"transform: expected it to return a dict, got {type(result).__name__}. "
             "Return the modified input; for tuples, pass VideoDataset(as_tuple=...)."
         )
-    return {key: torch.as_tensor(value) for key, value in result.items()}
+    state.attributes = {
+        key: _remove_type(result.get(key, value)) for key, value in state.attributes.items()
+    }
+    return {k: torch.as_tensor(value) for k, value in result.items() if k not in state.attributes}
+
+
+class _Attribute(tv_tensors.TVTensor):
+    """A number of a sample. torchvision could take a plain tensor for the image."""
+
+
+def _remove_type(value: Any) -> Any:
+    return value.as_subclass(Tensor) if isinstance(value, Tensor) else value
 
 
 class _KeyTypes:

@@ -130,7 +130,7 @@ BAD_VALUES = [
     ("img", lambda v: "cat.mp4", "key img: expected all frames in .*vp.read_frames"),
     ("img", lambda v: (v["img"][n] for n in range(7)), "frame 6: cannot be read .IndexError"),
     ("img", lambda v: iter([]), "got 0. An iterator can be read only once"),
-    ("caption", lambda v: "a cat", "key 'caption': .* in a table beside it"),
+    ("caption", lambda v: "a cat", "key 'caption': .* under the key attributes"),
     ("img", lambda v: [], "key img: expected 1 to"),
     ("gt", lambda v: {3: np.full(SIZE, 255, np.uint8)}, "key gt, frame 3: expected bool.* 255"),
     ("gt", lambda v: {3: np.full(SIZE, 0.5)}, "key gt, frame 3: expected bool"),

@@ -18,6 +18,7 @@ import numpy as np
 
 from vsodpipe.arrays import SOFT_MASKS, VECTOR_ARRAYS, Array, get_array, get_file_array, sort_names
 from vsodpipe.datasets import array_files, given_flow
+from vsodpipe.datasets.attributes.matching import VideoPlace
 from vsodpipe.datasets.masks.mask_options import MaskReading
 from vsodpipe.errors import DataError
 from vsodpipe.flows.records.record import FlowAtCuts
@@ -32,10 +33,12 @@ from vsodpipe.pack.source import (
     ListContext,
     Listing,
     Provenance,
+    SourceAttributes,
     SourceSample,
     VideoOutline,
 )
 from vsodpipe.pack.sources.dataset.file_rows import plan_file_rows
+from vsodpipe.pack.sources.inherited_attributes import inherit_attributes
 from vsodpipe.pack.sources.kept_out import keep_out
 from vsodpipe.pack.writer.rows import ReadContext, RowReader
 from vsodpipe.provenance import flow_at_cuts, flow_status
@@ -413,6 +416,17 @@ class FileSource:
             record=Record("vsodpipe pack", settings, collect_input_hashes(listing.videos), details),
             skipped=listing.skipped or None,
         )
+
+    def collect_attributes(
+        self, videos: Sequence[FileVideo], reporter: Reporter
+    ) -> SourceAttributes:
+        """Return the attributes that the dataset or store has."""
+        recordings = {video.name: video.recording or "" for video in self.listed.videos}
+        places = [VideoPlace(v.name, "", recordings.get(v.name, "")) for v in videos]
+        listed_names = [video.name for video in videos if video.name in recordings]
+        files = [] if self.listed.is_stored else self.listed.attribute_files
+        read = self.listed.read_attributes
+        return inherit_attributes(places, listed_names, files, read, reporter)
 
     def report_videos(self, videos: Sequence[FileVideo], reporter: Reporter) -> None:
         """Report nothing: `manifest` or the planner has said how the masks are read."""

@@ -17,6 +17,9 @@ from typing import NamedTuple
 
 from vsodpipe import record_files
 from vsodpipe.arrays import get_array
+from vsodpipe.datasets.attributes import matching, table_file
+from vsodpipe.datasets.attributes.matching import VideoPlace
+from vsodpipe.datasets.attributes.table import AttributeTable
 from vsodpipe.datasets.discovery import locations
 from vsodpipe.datasets.discovery.found import FoundVideo, warn_of_conversion
 from vsodpipe.datasets.left_out import report_losses
@@ -34,6 +37,7 @@ from vsodpipe.pack.source import (
     ListContext,
     Listing,
     Provenance,
+    SourceAttributes,
     SourceSample,
     VideoOutline,
 )
@@ -57,6 +61,7 @@ from vsodpipe.pack.sources.decoded.recordings import (
     has_other_content,
     locate_recordings,
 )
+from vsodpipe.pack.sources.inherited_attributes import inherit_attributes
 from vsodpipe.pack.sources.kept_out import keep_out
 from vsodpipe.pack.writer.rows import ReadContext, RowReader
 from vsodpipe.provenance.records import source_list
@@ -103,6 +108,8 @@ class DecodedSource:
     """Videos of a dataset that could not even be listed, by name."""
     default_url: str | None = None
     """The URL of the store if it has its default name; None with `--out`."""
+    attribute_file: str | None = None
+    """The `attributes.csv` of the dataset that the videos are in."""
     is_cheap: bool = field(default=False, init=False)
 
     @property
@@ -404,6 +411,22 @@ class DecodedSource:
                 )
             },
         )
+
+    def collect_attributes(
+        self, videos: Sequence[ScannedVideo], reporter: Reporter
+    ) -> SourceAttributes:
+        """Return where the videos came from, and the attributes of their dataset."""
+        places = [
+            VideoPlace(v.name, v.url, v.segment.recording if v.segment else "") for v in videos
+        ]
+        if not (file := self.attribute_file):
+            return SourceAttributes(places)
+
+        def read() -> AttributeTable:
+            return matching.match_table(table_file.read_table(file), places).rows.table
+
+        names = [video.name for video in videos if video.url in self._by_url]
+        return inherit_attributes(places, names, [file], read, reporter)
 
     def report_videos(self, videos: Sequence[ScannedVideo], reporter: Reporter) -> None:
         """Tell the user how the masks were read, and how they were paired with the frames."""

@@ -13,12 +13,21 @@ from dataclasses import dataclass, field, replace
 
 import numpy as np
 
+from vsodpipe.datasets import segments
+from vsodpipe.datasets.attributes import table_file
 from vsodpipe.datasets.discovery import locations
 from vsodpipe.datasets.segments import SegmentRow, is_for_one_recording
 from vsodpipe.errors import DataError, counted, few
 from vsodpipe.io import video as video_files
 from vsodpipe.io.files import shorten_location
-from vsodpipe.pack.source import BadVideo, ListContext, Listing, SourceSample, VideoOutline
+from vsodpipe.pack.source import (
+    BadVideo,
+    ListContext,
+    Listing,
+    SourceAttributes,
+    SourceSample,
+    VideoOutline,
+)
 from vsodpipe.pack.sources.decoded import listing, outlines, recordings, scan, segment_scan
 from vsodpipe.pack.sources.decoded.decoded_source import CollectedVideos
 from vsodpipe.pack.sources.decoded.row_assignment import AssignedRow, OpenTable, RowAssigner
@@ -50,11 +59,25 @@ class SegmentedSource(WatchedSource):
     """Returns whether the user has named the recording at a URL, rather than a remembered table."""
     _new_tables: list[SegmentTable] = field(default_factory=list, init=False, compare=False)
     """What `describe` records in place of `tables`."""
+    _assigned: list[AssignedRow] = field(default_factory=list, init=False, compare=False)
 
     def list_videos(self, context: ListContext[ScannedVideo]) -> Listing[ScannedVideo]:
         listing = super().list_videos(context)
         has_same_tables = self._new_tables == self._complete_old_tables(context.stored)
         return replace(listing, is_stored=listing.is_stored and has_same_tables)
+
+    def collect_attributes(
+        self, videos: Sequence[ScannedVideo], reporter: Reporter
+    ) -> SourceAttributes:
+        """Add the further columns of the tables to the attributes of the recordings."""
+        stored = {(video.name, video.segment) for video in videos}
+        rows = [e.row for e in self._assigned if (e.row.name, e.row.segment) in stored]
+        parts = []
+        for table in self.opened:
+            columns, positions = segments.read_further_columns(table.file, reporter.say)
+            by_video = {row.name: positions[row.place] for row in rows if row.place in positions}
+            parts.append(table_file.select_rows(columns, by_video))
+        return replace(super().collect_attributes(videos, reporter), segments=parts)
 
     def _list_tables(self) -> Sequence[SegmentTable]:
         return self._new_tables
@@ -64,6 +87,7 @@ class SegmentedSource(WatchedSource):
         table_by_url = {url: table.file for table in tables for url in table.recordings or ()}
         assigner = self._make_assigner(table_by_url, context.stored, context.removed_earlier)
         assigned = assigner.assign_rows(self.opened)
+        self._assigned[:] = assigned
         for note in assigner.notes:
             context.reporter.say(f"note: {note}")
         single_files = {t.record.file for t in self.opened if is_for_one_recording(t.rows)}

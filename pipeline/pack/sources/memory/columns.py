@@ -23,11 +23,13 @@ from numpy.typing import NDArray
 from vsodpipe import arrays
 from vsodpipe.arrays import Array
 from vsodpipe.datasets import given_flow
+from vsodpipe.datasets.attributes.table import Value
 from vsodpipe.datasets.masks.objects import MAX_ID
 from vsodpipe.errors import DataError, UsageError, VsodpipeError
 from vsodpipe.io.files import summarise_error
 from vsodpipe.io.image_arrays import RANGE_TOLERANCE, loses_contrast, to_array, to_rgb
 from vsodpipe.io.images import natural_key
+from vsodpipe.pack.sources.memory import attributes
 from vsodpipe.store.schema import TIME
 from vsodpipe.store.settings import Size
 
@@ -80,8 +82,8 @@ def parse_key(video: str, key: object) -> Array:
         raise UsageError(
             f"video {video}, key {key!r}: expected one of {', '.join(BUILT_IN_KEYS)}, {TIME}, "
             f"or a map of your own as in 'edge:mask', with one of the roles "
-            f"{', '.join(arrays.OWN_ROLES)}. A store has no captions or actions: keep them in a "
-            f"table beside it, and look them up by the key {TIME}, in seconds."
+            f"{', '.join(arrays.OWN_ROLES)}. Labels and captions of a whole video go into a "
+            f"dict under the key {attributes.KEY}."
         )
     return arrays.get_array(arrays.name_own_map(name, role))
 
@@ -155,6 +157,13 @@ class Column:
                 f"{times[frame]:g}."
             )
         return times
+
+    def read_attributes(self) -> dict[str, Value | None] | None:
+        """Return the key `attributes` of the column's video; None without it. Raises DataError."""
+        with _user_code_lock:
+            if attributes.KEY not in (video := self.videos[self.video]).keys():
+                return None
+            return attributes.convert_dict(self.video, video[attributes.KEY])
 
     def describe(self, frame: int | None = None) -> str:
         """Return the start of an error message about the column, or about one of its frames."""

@@ -15,12 +15,14 @@ import numpy as np
 from numpy.typing import NDArray
 
 from vsodpipe.datasets import given_flow
+from vsodpipe.datasets.attributes.table import Value
 from vsodpipe.datasets.discovery.recognition import clean_name
 from vsodpipe.datasets.left_out import ArrayCount
 from vsodpipe.errors import DataError, UsageError
 from vsodpipe.flows import Image, shot_ends, shots
 from vsodpipe.io import images
 from vsodpipe.io.video.thumbnails import Change
+from vsodpipe.pack.sources.memory import attributes
 from vsodpipe.pack.sources.memory.chunks import VideoChunks
 from vsodpipe.pack.sources.memory.columns import (
     USED_ITERATOR,
@@ -73,6 +75,8 @@ class MemoryVideo:
     """Where the store has the masks of a video without `columns`."""
     chunks: VideoChunks | None = field(default=None, compare=False)
     """In place of `columns`: its frames, which are encoded already."""
+    attributes: Mapping[str, Value | None] | None = field(default=None, compare=False)
+    """None leaves those of the store as they are."""
     counts: Sequence[ArrayCount] = field(default=(), compare=False)
     may_have_void: bool = field(default=False, compare=False)
     """Whether it has the object `VOID_ID`, and no key `ignore`."""
@@ -140,7 +144,7 @@ def collect_columns(
     keys.sort(key=lambda key: key != "ignore")
     columns: dict[str, Column] = {}
     for key in keys:
-        if key == TIME:  # it has no pixels; see `Column.read_times`
+        if key in (TIME, attributes.KEY):  # they have no pixels
             continue
         array = parse_key(name, key)
         if array.key == TIME and TIME in keys:
@@ -185,6 +189,7 @@ def scan_video(
         DataError: If a frame cannot be read, or has a wrong shape or wrong values.
     """
     image_column = columns["img"]
+    given_attributes = image_column.read_attributes()
     stride = settings.require_stride()
     scanned_images, size, length, numbers, cuts = _scan_images(
         image_column, settings, max_frames, sink
@@ -247,6 +252,7 @@ def scan_video(
         present={array: column.checksums != ABSENT for array, column in by_array.items()},
         facts=facts,
         columns=by_array,
+        attributes=given_attributes,
         counts=counts,
         may_have_void=any(void_ids),
         has_lost_contrast=bool(image_column.flat_frames),

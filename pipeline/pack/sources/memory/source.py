@@ -15,6 +15,7 @@ import numpy as np
 
 from vsodpipe.arrays import get_array, sort_names
 from vsodpipe.datasets import given_flow
+from vsodpipe.datasets.attributes.matching import VideoPlace
 from vsodpipe.datasets.discovery.recognition import clean_name
 from vsodpipe.datasets.left_out import report_losses
 from vsodpipe.datasets.uneven_steps import note_uneven_steps
@@ -29,11 +30,13 @@ from vsodpipe.pack.source import (
     ListContext,
     Listing,
     Provenance,
+    SourceAttributes,
     SourceSample,
     VideoOutline,
 )
 from vsodpipe.pack.sources.kept_out import keep_out
 from vsodpipe.pack.sources.memory import scan
+from vsodpipe.pack.sources.memory.attributes import join_dicts
 from vsodpipe.pack.sources.memory.chunks import VideoChunks
 from vsodpipe.pack.sources.memory.columns import Block, Column, Videos, list_video_names
 from vsodpipe.pack.sources.memory.rows import StoredMaskIDs, plan_rows
@@ -231,6 +234,14 @@ class MemorySource:
             ),
             skipped=listing.skipped,
         )
+
+    def collect_attributes(
+        self, videos: Sequence[MemoryVideo], reporter: Reporter
+    ) -> SourceAttributes:
+        """Return the dicts under the key `attributes`. Raises DataError for mixed types."""
+        given = {video.name: video.attributes for video in videos if video.attributes is not None}
+        places = [VideoPlace(video.name) for video in videos]
+        return SourceAttributes(places, [join_dicts(given)] if given else [])
 
     def report_videos(self, videos: Sequence[MemoryVideo], reporter: Reporter) -> None:
         """Tell of uneven steps, labels that a stride skips, lost contrast and a possible void."""

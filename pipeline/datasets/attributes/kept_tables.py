@@ -1,0 +1,202 @@
+"""The tables of `--attributes` that a store or dataset remembers, and what an update reads of them.
+
+Each update reads all remembered tables again. A table speaks only for the videos that have a row
+in it, so other videos keep their attributes, also if the table is gone. A newly named table
+replaces the remembered ones with which it shares a cell.
+"""
+
+import hashlib
+import os
+from collections.abc import Iterable, Mapping, Sequence
+from typing import NamedTuple
+
+from pydantic import BaseModel
+
+from vsodpipe.datasets.attributes import matching, table_file
+from vsodpipe.datasets.attributes.matching import VideoPlace
+from vsodpipe.datasets.attributes.table import AttributeRows, AttributeTable
+from vsodpipe.datasets.attributes.table_file import TableFile
+from vsodpipe.errors import counted
+from vsodpipe.io.files import read_bytes, shorten_location
+from vsodpipe.redaction import redact
+from vsodpipe.runtime.progress import Reporter
+
+
+class KeptTable(BaseModel):
+    """A remembered table."""
+
+    file: str
+    """Its absolute path, or its URL without secrets."""
+    content: str
+    """A hash of the file; empty for a URL."""
+    columns: list[str]
+
+    def is_edited(self) -> bool:
+        return os.path.isfile(self.file) and hash_table(self.file) != self.content
+
+
+class ReadTable(NamedTuple):
+    """A table after an update has read it."""
+
+    record: KeptTable
+    rows: AttributeRows | None
+    """None if the file is gone."""
+    earlier_columns: Sequence[str] = ()
+    source: TableFile | None = None
+    unused_positions: frozenset[int] = frozenset()
+
+
+def hash_table(file: str) -> str:
+    if "://" in file:
+        return ""
+    return hashlib.sha256(read_bytes(file, limit=table_file.MAX_BYTES)).hexdigest()[:16]
+
+
+def record_table(file: str, columns: Iterable[str]) -> KeptTable:
+    return KeptTable(file=locate_table(file), content=hash_table(file), columns=list(columns))
+
+
+def locate_table(file: str) -> str:
+    """Return a URL without secrets, or an absolute path. A link may get another target later."""
+    folder, name = os.path.split(file)
+    return redact(file) if "://" in file else os.path.join(os.path.realpath(folder), name)
+
+
+class TableReader:
+    """Reads the tables of one command. The constructor raises DataError for a bad `named` one."""
+
+    def __init__(self, named: str | None, reporter: Reporter) -> None:
+        self._reporter = reporter
+        self._named = named and locate_table(named)
+        self._files: dict[str, tuple[TableFile, str]] = {}
+        self.has_several_targets = False
+        """Whether the command writes several stores, of which the table need not fit each."""
+        if named:
+            self._read_file(named)
+
+    @property
+    def has_named_table(self) -> bool:
+        return bool(self._named)
+
+    def _read_file(self, file: str) -> tuple[TableFile, str]:
+        key = locate_table(file)
+        if key not in self._files:
+            content = hash_table(file)
+            table = table_file.read_table(shorten_location(file), self._reporter.say)
+            self._files[key] = table, content
+        return self._files[key]
+
+    def read_tables(
+        self, place: str, kept: Sequence[KeptTable], videos: Sequence[VideoPlace]
+    ) -> list[ReadTable]:
+        """Return the tables that the store or dataset `place` is to remember, with their rows."""
+        tables = [self._read_kept(place, t, videos) for t in kept if t.file != self._named]
+        if not self._named:
+            return tables
+        earlier_columns = [name for t in kept if t.file == self._named for name in t.columns]
+        named = self._match_file(self._named, earlier_columns, videos)
+        staying = []
+        for table in tables:
+            if not _is_replaced(table, named):
+                staying.append(table)
+                continue
+            old, new = map(shorten_location, (table.record.file, self._named))
+            self._reporter.say(
+                f"note: {place} reads {new} in place of {old}, whose other values stay"
+            )
+        return [*staying, named]
+
+    def _read_kept(self, place: str, table: KeptTable, videos: Sequence[VideoPlace]) -> ReadTable:
+        file = shorten_location(table.file)
+        # A URL may need a signature, and one in a foreign store may lead anywhere.
+        if "://" in file or not os.path.isfile(file):
+            reason = "is only read when it is named" if "://" in file else "is gone"
+            self._reporter.say(f"note: {file} {reason}, so its attributes stay as they are")
+            return ReadTable(table, None)
+        self._reporter.say(f"note: {place} keeps --attributes {file}")
+        return self._match_file(table.file, table.columns, videos)
+
+    def _match_file(
+        self, file: str, earlier_columns: Sequence[str], videos: Sequence[VideoPlace]
+    ) -> ReadTable:
+        table, content = self._read_file(file)
+        rows, unused_positions = matching.match_table(table, videos)
+        record = KeptTable(file=file, content=content, columns=list(table.columns))
+        return ReadTable(record, rows, earlier_columns, table, frozenset(unused_positions))
+
+    def check_named_table(self, tables: Iterable[ReadTable], videos: Sequence[str]) -> None:
+        """Raise DataError if the named table has a row for none of the videos."""
+        named = [table for table in tables if table.record.file == self._named]
+        is_matched = any(table.rows and table.rows.videos for table in named)
+        if self._named and not is_matched and not self.has_several_targets:
+            raise matching.make_no_match_error(self._files[self._named][0], videos)
+
+
+def _is_replaced(old: ReadTable, new: ReadTable) -> bool:
+    assert new.rows is not None
+    if old.rows is None:
+        return set(old.record.columns) <= set(new.record.columns)
+    shares_column = not set(old.record.columns).isdisjoint(new.record.columns)
+    return shares_column and not set(old.rows.videos).isdisjoint(new.rows.videos)
+
+
+def warn_of_unmatched(
+    tables_by_dataset: Sequence[tuple[Sequence[ReadTable], Sequence[str], AttributeTable]],
+    reporter: Reporter,
+) -> None:
+    """Count in one warning the rows without a video, and the videos without a row.
+
+    Each entry has the tables of a dataset, its videos, and its attributes after the update.
+    """
+    unused: dict[str, tuple[TableFile, set[int]]] = {}
+    lone_videos = []
+    kept_count = 0
+    for tables, videos, result in tables_by_dataset:
+        for table in (table for table in tables if table.source):
+            assert table.source is not None
+            entry = (table.source, set(table.unused_positions))
+            unused.setdefault(table.record.file, entry)[1].intersection_update(entry[1])
+        if not any(table.rows for table in tables):
+            continue
+        # Tables with the same columns complement each other.
+        videos_by_column: dict[str, set[str]] = {}
+        for table in tables:
+            for name in table.record.columns:
+                given = table.rows.videos if table.rows else result.columns.get(name, ())
+                videos_by_column.setdefault(name, set()).update(given)
+        read_columns = {name for table in tables if table.rows for name in table.record.columns}
+        for video in videos:
+            if lacking := [name for name in read_columns if video not in videos_by_column[name]]:
+                lone_videos.append(video)
+                kept_count += any(video in result.columns.get(name, ()) for name in lacking)
+    if warning := matching.describe_unmatched(list(unused.values()), lone_videos, kept_count):
+        reporter.warn(warning)
+
+
+def report_changes(
+    place: str, old: AttributeTable, new: AttributeTable, reporter: Reporter
+) -> None:
+    """Say which attributes there are now, and warn of a column whose type has changed."""
+    if old == new:
+        return
+    changed_videos = {
+        video
+        for name in {*old.kinds, *new.kinds}
+        for video in _list_differences(old.columns.get(name, {}), new.columns.get(name, {}))
+    }
+    columns = f"the attributes {new.describe_columns()}" if new else "no attributes"
+    lost = [name for name in old.kinds if name not in new.kinds]
+    without = f", and no longer {', '.join(lost)}" if lost and new else ""
+    reporter.say(
+        f"{place}: has {columns}{without}; new values for {counted(len(changed_videos), 'video')}"
+    )
+    for name, kind in new.kinds.items():
+        if old.columns.get(name) and old.kinds[name] != kind:
+            reporter.warn(
+                f"{place}: the attribute {name} was {old.kinds[name]}, and is {kind} now. If that "
+                "is not intended, correct its cells."
+            )
+
+
+def _list_differences(old: Mapping[str, object], new: Mapping[str, object]) -> list[str]:
+    return [video for video in {*old, *new} if old.get(video) != new.get(video)]

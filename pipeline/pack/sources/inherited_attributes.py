@@ -1,0 +1,34 @@
+"""The attributes that a store takes over from the dataset or store that it is packed from."""
+
+from collections.abc import Callable, Sequence
+
+from vsodpipe.datasets.attributes import kept_tables
+from vsodpipe.datasets.attributes.matching import VideoPlace
+from vsodpipe.datasets.attributes.table import AttributeRows, AttributeTable
+from vsodpipe.errors import DataError
+from vsodpipe.pack.source import SourceAttributes
+from vsodpipe.runtime.progress import Reporter
+
+
+def inherit_attributes(
+    places: Sequence[VideoPlace],
+    videos: Sequence[str],
+    files: Sequence[str],
+    read: Callable[[], AttributeTable],
+    reporter: Reporter,
+) -> SourceAttributes:
+    """Return what `read` gives for the `videos` of a source. A dataset has it in `files`.
+
+    A source without attributes deletes none. Nor does a file that is no table of attributes stop
+    the command, since the folder may have had a file of this name for another purpose.
+    """
+    try:
+        table = read().select_videos(videos)
+    except DataError as error:
+        if not files:
+            raise
+        reporter.warn(f"{error} Until then, the store gets no attributes from that file.")
+        return SourceAttributes(places)
+    inherited = [AttributeRows(table, videos)] if table else []
+    records = [kept_tables.record_table(file, table.kinds) for file in files]
+    return SourceAttributes(places, inherited, files=records)

@@ -1,0 +1,52 @@
+"""The dicts that the videos of `write_store` have under the key `attributes`."""
+
+from collections.abc import Mapping
+from typing import Any
+
+from vsodpipe.datasets.attributes import cells, names, table_file
+from vsodpipe.datasets.attributes.table import KINDS, AttributeRows, Value
+from vsodpipe.errors import DataError
+
+KEY = "attributes"
+
+
+def convert_dict(video: str, given: Any) -> dict[str, Value | None]:
+    """Return the attributes of a video as plain values. Raises DataError."""
+    prefix = f"video {video}, key {KEY}"
+    if not callable(getattr(given, "keys", None)):
+        raise DataError(
+            f"{prefix}: expected a dict, as in {{'label': 3}}, got {type(given).__name__}."
+        )
+    values: dict[str, Value | None] = {}
+    for name in given.keys():
+        cleaned = names.clean_title(str(name))
+        if not isinstance(name, str) or name != cleaned or not name:
+            raise DataError(
+                f"{prefix}: expected names of letters, digits and _, got {name!r}. Rename it, as "
+                f"to {cleaned or 'label'!r}."
+            )
+        if conflict := names.find_conflict(name, values):
+            raise DataError(
+                f"{prefix}: {name} {conflict}. Rename it, as to {names.propose_name(name)!r}."
+            )
+        try:
+            values[name] = cells.convert_object(given[name])
+        except ValueError as error:
+            raise DataError(f"{prefix}: {name} {error}.") from error
+    return values
+
+
+def join_dicts(dicts: Mapping[str, Mapping[str, Value | None]]) -> AttributeRows:
+    """Return the attributes of several videos as columns. Raises DataError for mixed types."""
+    videos = list(dicts)
+    columns = {}
+    for name in dict.fromkeys(name for values in dicts.values() for name in values):
+        values = [dicts[video].get(name) for video in videos]
+        column = cells.unify_values(values)
+        if isinstance(column, int):
+            raise DataError(
+                f"video {videos[column]}, key {KEY}: {name} is {KINDS[type(values[column])]}, "
+                "unlike in the videos before. Give all its values one type, and None for none."
+            )
+        columns[name] = column
+    return table_file.select_rows(columns, {video: n for n, video in enumerate(videos)})

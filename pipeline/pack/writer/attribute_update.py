@@ -1,0 +1,123 @@
+"""The attributes that a store has after an update.
+
+They begin as those of the store. Each of these then overrides the ones before it: the dataset,
+store or arrays that the videos come from, the tables of `--attributes`, and tables of segments.
+"""
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from typing import Any
+
+from vsodpipe.arrays import get_array
+from vsodpipe.datasets.attributes import kept_tables
+from vsodpipe.datasets.attributes.kept_tables import ReadTable, TableReader
+from vsodpipe.datasets.attributes.table import AttributeTable
+from vsodpipe.errors import DataError
+from vsodpipe.pack.source import SourceAttributes
+from vsodpipe.pack.writer.request import PackRequest
+from vsodpipe.provenance.records import attribute_sources
+from vsodpipe.provenance.records.attribute_sources import AttributeSources
+from vsodpipe.runtime.progress import Reporter
+from vsodpipe.runtime.python_call import spell_options
+from vsodpipe.store import video_attributes
+from vsodpipe.store.reader import Store
+
+
+@dataclass(frozen=True)
+class AttributeUpdate:
+    """The attributes of a store's videos before and after an update."""
+
+    old: AttributeTable
+    new: AttributeTable
+    sources: AttributeSources
+    is_stored: bool
+    """Whether nothing has to be written for them."""
+
+    def encode(self, videos: Sequence[str]) -> tuple[dict[str, Any], video_attributes.Arrays]:
+        """Return the entries for the root of the store, and the arrays of the group."""
+        arrays = video_attributes.build_arrays(self.new, videos)
+        return video_attributes.describe_arrays(self.new, arrays) | self.sources.dump(), arrays
+
+
+def plan_attributes(
+    request: PackRequest[Any],
+    root: Mapping[str, Any],
+    given: SourceAttributes,
+    arrays: Sequence[str],
+    reporter: Reporter,
+) -> AttributeUpdate:
+    """Return the attributes of the videos of `given`. `root` describes the existing store.
+
+    Raises DataError for a table that cannot be read, or does not fit the videos.
+    """
+    url = request.url.rstrip("/")
+    videos = [place.name for place in given.places]
+    stored = _read_stored(url, root, request.force, reporter)
+    earlier = attribute_sources.read_sources(url, root)
+    reader = request.tables or TableReader(None, reporter)
+    tables = reader.read_tables(url, earlier.tables, given.places)
+    reader.check_named_table(tables, videos)
+    new = _merge_sources(stored.select_videos(videos), earlier, given, tables)
+    new.check_names(url, [get_array(name).key for name in arrays])
+    kept_tables.warn_of_unmatched([(tables, videos, new)], reporter)
+
+    def list_columns(old_names: Sequence[str], *parts: AttributeTable) -> list[str]:
+        names = {*old_names, *(name for part in parts for name in part.kinds)}
+        return [name for name in new.kinds if name in names]
+
+    sources = AttributeSources(
+        tables=[table.record for table in tables],
+        dataset_files=earlier.dataset_files if given.files is None else given.files,
+        inherited=list_columns(earlier.inherited, *(rows.table for rows in given.inherited)),
+        of_segments=list_columns(earlier.of_segments, *(rows.table for rows in given.segments)),
+    )
+    return AttributeUpdate(stored, new, sources, (stored, earlier) == (new, sources))
+
+
+def _read_stored(
+    url: str, root: Mapping[str, Any], force: bool, reporter: Reporter
+) -> AttributeTable:
+    if not video_attributes.list_paths(root):
+        return AttributeTable()
+    try:
+        return Store(url, allow_damage=True).read_attribute_table()
+    except DataError as error:
+        if not force:
+            raise DataError(
+                f"{error} To rebuild the store without its old attributes, add "
+                f"{spell_options(force=True)}."
+            ) from error
+    reporter.warn(f"{url}: its attributes are damaged, so it gets only those of its sources.")
+    return AttributeTable()
+
+
+def _merge_sources(
+    stored: AttributeTable,
+    earlier: AttributeSources,
+    given: SourceAttributes,
+    tables: Sequence[ReadTable],
+) -> AttributeTable:
+    # What a source that is not read now has overridden stays overridden.
+    unread_columns = [name for t in tables if t.rows is None for name in t.record.columns]
+    of_unread_tables = stored.select_columns(unread_columns)
+    read_segments = {video for rows in given.segments for video in rows.videos}
+    unread_segments = {place.name for place in given.places if place.recording} - read_segments
+    of_unread_segments = stored.select_columns(earlier.of_segments).select_videos(unread_segments)
+
+    table = stored.select_columns(None)
+    for rows in given.inherited:
+        table.erase(earlier.inherited, rows.videos)
+    for read in (read for read in tables if read.rows):
+        assert read.rows is not None
+        table.erase(read.earlier_columns, read.rows.videos)
+    table.erase(earlier.of_segments, read_segments)
+
+    for rows in given.inherited:
+        rows.write_into(table)
+    table.update(of_unread_tables.drop_empty_columns())
+    for read in tables:
+        if read.rows:
+            read.rows.write_into(table)
+    for part in (of_unread_segments.drop_empty_columns(), *(rows.table for rows in given.segments)):
+        table.update(part)
+    return table.sort_columns(stored.kinds)

@@ -1,0 +1,61 @@
+"""Detecting that attributes are older than their table, or a selection older than its attributes.
+
+Attributes change no frame. So only the code that reads them warns of an edited table, and only a
+manifest that has selected or split by an attribute is outdated with it.
+"""
+
+from collections.abc import Callable, Collection, Iterable
+from pathlib import Path
+
+from vsodpipe.datasets.attributes.kept_tables import KeptTable
+from vsodpipe.datasets.attributes.table import AttributeTable
+from vsodpipe.datasets.importing import import_record
+from vsodpipe.errors import few
+from vsodpipe.io.files import shorten_location
+from vsodpipe.provenance.records import attribute_sources
+from vsodpipe.resolve.dataset import Dataset
+from vsodpipe.store.reader import Store
+
+Warn = Callable[[str], None]
+
+
+def read_attributes(
+    data: Dataset | Store, names: Collection[str] | None, warn: Warn
+) -> AttributeTable:
+    """Return some attributes, by default all, and warn if their table was edited since."""
+    store = data if isinstance(data, Store) else data.store if data.is_stored else None
+    if store is None:
+        assert isinstance(data, Dataset)
+        for file in (file for file in data.attribute_files if "://" not in file):
+            folder = Path(file).parent
+            _warn_of_edits(str(folder), import_record.read_tables(folder), names, "import", warn)
+        return data.read_attributes(names)
+    store = store.open_current()
+    if "://" not in store.url:
+        sources = attribute_sources.read_sources(store.url, store.attributes)
+        _warn_of_edits(store.url, (*sources.tables, *sources.dataset_files), names, "pack", warn)
+    return store.read_attribute_table(names)
+
+
+def _warn_of_edits(
+    place: str, tables: Iterable[KeptTable], names: Collection[str] | None, command: str, warn: Warn
+) -> None:
+    for table in tables:
+        is_used = names is None or not set(names).isdisjoint(table.columns)
+        if is_used and table.is_edited():
+            warn(
+                f"{shorten_location(place)}: has the attributes that {shorten_location(table.file)}"
+                f" had before it was edited. To update them, repeat its vsodpipe {command}."
+            )
+
+
+def explain_outdated_selection(dataset: Dataset) -> str | None:
+    """Return why a manifest that has used attributes may select other videos now, if it may."""
+    arguments = dataset.source.manifest.arguments
+    key = dataset.split.original_name
+    hashes = (arguments.attributes or {}).get(key) if arguments else None
+    if not hashes:
+        return None
+    table = dataset.read_attributes(hashes)
+    changed = [name for name, content in hashes.items() if table.hash_column(name) != content]
+    return f"was selected by {few(changed)}, which has new values in {key}" if changed else None

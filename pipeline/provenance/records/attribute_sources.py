@@ -1,0 +1,42 @@
+"""What a store remembers of the sources of its attributes."""
+
+import os
+from collections.abc import Mapping
+from typing import Any
+
+from pydantic import BaseModel, ValidationError
+
+from vsodpipe.datasets.attributes.kept_tables import KeptTable
+from vsodpipe.provenance.records.relocation import Relocator
+
+RECORD_KEY = "attribute_sources"
+"""The attribute of the root of a store."""
+
+
+class AttributeSources(BaseModel):
+    """The sources, each with the columns that came from it."""
+
+    tables: list[KeptTable] = []
+    """Those of `--attributes`, from oldest to newest."""
+    dataset_files: list[KeptTable] = []
+    """The `attributes.csv` of the dataset that the store was packed from."""
+    inherited: list[str] = []
+    """The columns of that file, of a copied store, or of the dicts of `write_store`."""
+    of_segments: list[str] = []
+
+    def dump(self) -> dict[str, Any]:
+        """Return the entry for the root; none if there are no sources."""
+        values = self.model_dump(exclude_defaults=True)
+        return {RECORD_KEY: values} if values else {}
+
+
+def read_sources(url: str, attributes: Mapping[str, Any]) -> AttributeSources:
+    """Return the sources of the store at `url`, with their current paths."""
+    try:
+        sources = AttributeSources.model_validate(attributes.get(RECORD_KEY, {}))
+    except ValidationError:
+        return AttributeSources()
+    locate = Relocator(url).locate
+    for table in (*sources.tables, *sources.dataset_files):
+        table.file = locate(table.file) if os.path.isabs(table.file) else table.file
+    return sources
