@@ -16,6 +16,7 @@ from torch import Tensor
 
 from vsodpipe.errors import UsageError
 from vsodpipe.flows.interface import DIRECTIONS, Image
+from vsodpipe.io.image_arrays import round_range
 
 RANGE_MARGIN = 0.25
 """Share of their range by which values may leave it, as after bicubic resizing or added noise."""
@@ -149,9 +150,10 @@ def check_range(floats: Sequence[Tensor], value_range: Range) -> None:
         if fitting and high - low >= MIN_FILLED_RANGE * (fitting[0][1] - fitting[0][0]):
             raise UsageError(f"{found} Create the FlowEstimator with value_range={fitting[0]}.")
         remedy = "Undo a normalisation by mean and std with frames * std + mean, or create"
+        black, white = round_range(low, high)
         raise UsageError(
             f"{found} {remedy if low < 0 else 'Create'} the FlowEstimator with "
-            f"value_range={_round_range(low, high)}."
+            f"value_range=({black:.12g}, {white:.12g})."
         )
     if fitting and _is_narrow(low, high, value_range):
         warnings.warn(
@@ -159,14 +161,6 @@ def check_range(floats: Sequence[Tensor], value_range: Range) -> None:
             f"value_range={fitting[0]}.",
             stacklevel=5,
         )
-
-
-def _round_range(low: float, high: float) -> str:
-    """Return a range of round numbers that holds these values, as `(0, 7.1)`."""
-    if low == high:
-        low, high = min(low, 0), max(high, 0)
-    step = 10 ** (math.floor(math.log10(high - low or 1)) - 1)
-    return f"({math.floor(low / step) * step:g}, {math.ceil(high / step) * step:g})"
 
 
 def _is_within(low: float, high: float, value_range: Range) -> bool:

@@ -7,9 +7,9 @@ from collections import Counter, defaultdict
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import replace
 
-from vsodpipe.datasets.attributes.names import name_flag
-from vsodpipe.datasets.attributes.table import Value, format_value
 from vsodpipe.errors import DataError, UsageError, counted, few
+from vsodpipe.io.attribute_names import name_flag
+from vsodpipe.io.attribute_table import Value, format_value
 from vsodpipe.manifest.schema import Source, Split
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.stats import selection, where

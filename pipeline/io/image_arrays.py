@@ -3,6 +3,7 @@
 This module lies outside `images/`, so that importing it does not load OpenCV.
 """
 
+import math
 from typing import Any
 
 import numpy as np
@@ -60,13 +61,35 @@ def to_rgb(image: Any) -> NDArray[np.uint8]:
         low, high = float(array.min()), float(array.max())
         if not (low >= -RANGE_TOLERANCE and high <= 1 + RANGE_TOLERANCE):
             raise DataError(
-                f"image: expected floats in 0..1, got {low:.3g} to {high:.3g}. Undo the "
-                "normalisation, or convert 0..255 to uint8."
+                f"image: expected floats in 0..1, got {low:.3g} to {high:.3g}. "
+                + propose_scaling(low, high)
             )
         array = np.rint(array.clip(0, 1) * 255).astype(np.uint8)
     if array.dtype != np.uint8:
         raise DataError(f"image: expected uint8 or floats in 0..1, got {array.dtype}.")
     return np.ascontiguousarray(np.broadcast_to(array, (*array.shape[:2], 3)))
+
+
+def propose_scaling(low: float, high: float) -> str:
+    """Return how to bring frames into 0..1, given the extremes of one of them."""
+    if not math.isfinite(high - low):
+        return "Replace the values that are not finite."
+    if low >= 0 and 255 / 2 < high <= 255:
+        return "For values in 0..255, divide by 255."
+    black, white = round_range(low, high)
+    shifted = f"(frames {'-' if black > 0 else '+'} {abs(black):.12g})" if black else "frames"
+    scaling = f"scale all frames alike, as with {shifted} / {white - black:.6g}."
+    return (
+        f"Undo a normalisation by mean and std, or {scaling}" if low < 0 else scaling.capitalize()
+    )
+
+
+def round_range(low: float, high: float) -> tuple[float, float]:
+    """Return a range of round numbers that holds these values, as 0 to 7.1."""
+    if low == high:
+        low, high = min(low, 0), max(high, 0)
+    step = 10.0 ** (math.floor(math.log10(high - low or 1)) - 1)
+    return math.floor(low / step) * step, math.ceil(high / step) * step
 
 
 def loses_contrast(original: NDArray[Any], converted: Image) -> bool:

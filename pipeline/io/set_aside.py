@@ -7,10 +7,11 @@ The files keep their paths in `.set-aside/files-N_NAME` beside the result. `io.r
 which files these are. Each warning ends with the command that restores its files.
 """
 
+import glob
 import os
 import shutil
 import threading
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from enum import Enum
 from functools import cached_property
 from itertools import count
@@ -61,6 +62,8 @@ class FileKeeper:
         self._names: dict[Reason, list[str]] = {}
         self._staying_files: list[Path] = []
         self._mask_condition = Reason.PREVIOUS
+        self._replaced_videos: set[str] = set()
+        self._surplus_frames: list[tuple[Path, str]] = []
         self._lock = threading.Lock()
 
     @cached_property
@@ -97,6 +100,14 @@ class FileKeeper:
         if files and reason in _RESTORING and self._mask_condition is not Reason.OLD_FRAME:
             self._mask_condition = reason
 
+    def note_other_frames(self, video_dir: Path) -> None:
+        """Remember a video whose earlier masks may not fit the frames that it has now."""
+        self._replaced_videos.add(video_dir.name)
+
+    def note_surplus_frames(self, video_dir: Path, stems: Iterable[str]) -> None:
+        """Remember frames that the restored, renumbered frames of a video would repeat."""
+        self._surplus_frames += ((video_dir, stem) for stem in stems)
+
     def note_staying(self, files: Sequence[Path]) -> None:
         """Remember files of the user that stay in the result, in order to name them."""
         self._staying_files += files
@@ -132,8 +143,10 @@ class FileKeeper:
             )
             if reason is Reason.PREVIOUS:
                 event = f"{self._describe_masks(names)}. The previous versions are in {folder}."
-                reason = self._mask_condition
+                reason = self._find_mask_condition(names)
             else:
+                if reason is Reason.EDITED and (surplus := self._list_surplus_files()):
+                    command += f" && {shell('del' if errors.IS_WINDOWS else 'rm', *surplus)}"
                 event = (
                     f"sets aside {counted(len(names), 'file')} {reason.value} ({few(names, 3)}) "
                     f"in {folder}. Delete that if you do not need them."
@@ -145,6 +158,21 @@ class FileKeeper:
                 f"note: {result} keeps {counted(len(staying), 'file')} that you have edited or "
                 f"added: {few(staying, 3)}"
             )
+
+    def _list_surplus_files(self) -> list[Path]:
+        patterns = ((folder, f"*/{glob.escape(stem)}.*") for folder, stem in self._surplus_frames)
+        return sorted(shorten_path(f) for folder, pattern in patterns for f in folder.glob(pattern))
+
+    def _find_mask_condition(self, names: Sequence[str]) -> Reason:
+        """Return what has to hold before masks such as `cat/GT/00001.png` are restored."""
+        frames = {(path.parts[0], path.stem) for path in map(Path, names) if len(path.parts) == 3}
+        if any(video in self._replaced_videos for video, _ in frames):
+            return Reason.OLD_FRAME
+        folders = (self._result / video / "RGB" for video in {video for video, _ in frames})
+        stems = {f.parent.name: {file.stem for file in f.iterdir()} for f in folders if f.is_dir()}
+        lacks_frame = any(stem not in stems.get(video, (stem,)) for video, stem in frames)
+        is_unconditional = self._mask_condition is Reason.PREVIOUS
+        return Reason.WITHOUT_FRAME if lacks_frame and is_unconditional else self._mask_condition
 
     def _describe_masks(self, names: Sequence[str]) -> str:
         """Return `changes 2 masks (...) and drops 1 mask (...)`; object IDs count as their mask."""

@@ -32,6 +32,8 @@ MAX_POSITION = 20_000_000
 
 Frames = Mapping[str, Collection[object]]
 """The name of each video -> its frames."""
+Splits = defaultdict[str, set[str | None]]
+"""The name of each video -> the splits that have a video of this name."""
 
 
 class ManifestKeeper:
@@ -80,8 +82,13 @@ class ManifestKeeper:
         self._names_by_change[change].append(str(shorten_path(file)))
 
     def _describe_change(self, file: Path, successor: Path) -> str:
-        read_frames = _read_manifest_frames if file.suffix == ".json" else _read_rows
-        old, new = read_frames(file), read_frames(successor)
+        old_splits: Splits = defaultdict(set)
+        new_splits: Splits = defaultdict(set)
+        if file.suffix == ".json":
+            old = _read_manifest_frames(file, old_splits)
+            new = _read_manifest_frames(successor, new_splits)
+        else:
+            old, new = _read_rows(file), _read_rows(successor)
         if not old:
             return "replaced"
         added, dropped = _count_surplus(new, old), _count_surplus(old, new)
@@ -91,6 +98,8 @@ class ManifestKeeper:
             for verb, counts in (("added", added), ("removed", dropped))
             if counts
         ]
+        if moved := [v for v, splits in new_splits.items() if old_splits.get(v, splits) != splits]:
+            changes.append(f"{counted(len(moved), 'video')} in another split ({few(moved)})")
         return ", ".join(changes) or "the same frames, with other files or settings"
 
 
@@ -110,8 +119,11 @@ def _name_video(image: PurePosixPath) -> str:
     return frame_names.parse_video_name(image.stem) or image.parent.parent.name
 
 
-def _read_manifest_frames(file: Path) -> Frames:
-    """Return the frames of a manifest of any version; none if an edit has left no valid JSON."""
+def _read_manifest_frames(file: Path, splits: Splits) -> Frames:
+    """Return the frames of a manifest of any version; none if an edit has left no valid JSON.
+
+    The splits of its videos are added to `splits`.
+    """
     frames: dict[str, list[object]] = defaultdict(list)
 
     def collect_video(entry: dict[str, Any]) -> object:
@@ -120,6 +132,9 @@ def _read_manifest_frames(file: Path) -> Frames:
             frames[entry["name"]] += entry["frames"]
         elif "ranges" in entry:
             frames[entry["name"]] += ranges.parse_positions(entry["ranges"], MAX_POSITION)
+        elif "videos" in entry:
+            for video in entry["videos"]:
+                splits[video].add(entry.get("split"))
         return entry.get("name")
 
     with suppress(ValueError, KeyError, TypeError, AttributeError, RecursionError):

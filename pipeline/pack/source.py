@@ -11,7 +11,7 @@ from typing import Any, Generic, Protocol, TypedDict, TypeVar
 
 from vsodpipe.datasets.attributes.kept_tables import KeptTable
 from vsodpipe.datasets.attributes.matching import VideoPlace
-from vsodpipe.datasets.attributes.table import AttributeRows
+from vsodpipe.io.attribute_table import AttributeRows
 from vsodpipe.io.derived import Record
 from vsodpipe.pack.transaction.journal import PackJournal
 from vsodpipe.pack.writer.rows import ReadContext, RowReader

@@ -8,9 +8,9 @@ from collections.abc import Callable, Collection, Iterable
 from pathlib import Path
 
 from vsodpipe.datasets.attributes.kept_tables import KeptTable
-from vsodpipe.datasets.attributes.table import AttributeTable
 from vsodpipe.datasets.importing import import_record
 from vsodpipe.errors import few
+from vsodpipe.io.attribute_table import AttributeTable
 from vsodpipe.io.files import shorten_location
 from vsodpipe.provenance.records import attribute_sources
 from vsodpipe.resolve.dataset import Dataset

@@ -15,8 +15,8 @@ from typing import Any
 import numpy as np
 from pydantic import BaseModel, ValidationError, field_validator
 
-from vsodpipe.datasets.attributes import names
-from vsodpipe.datasets.attributes.table import AttributeTable, Kind, Value
+from vsodpipe.io import attribute_names
+from vsodpipe.io.attribute_table import AttributeTable, Kind, Value
 from vsodpipe.store import schema, shards
 
 GROUP = "video_attributes"
@@ -70,7 +70,10 @@ def build_arrays(table: AttributeTable, videos: Sequence[str]) -> Arrays:
         values = table.list_values(name, videos)
         arrays[name] = kind, [FILL_VALUES[kind] if value is None else value for value in values]
         if None in values:
-            arrays[names.name_flag(name)] = "bool", [value is not None for value in values]
+            arrays[attribute_names.name_flag(name)] = (
+                "bool",
+                [value is not None for value in values],
+            )
     return arrays
 
 
@@ -116,7 +119,7 @@ def read_table(
     kinds = {n: kind for n, kind in description.types.items() if wanted is None or n in wanted}
     if not kinds:
         return AttributeTable()
-    flags = [flag for flag in map(names.name_flag, kinds) if flag in description.crc32c]
+    flags = [flag for flag in map(attribute_names.name_flag, kinds) if flag in description.crc32c]
     array_kinds: dict[str, Kind] = {VIDEO: "text", **kinds, **dict.fromkeys(flags, "bool")}
     arrays = {}
     for (name, kind), data in zip(array_kinds.items(), read_arrays(array_kinds), strict=True):
@@ -131,7 +134,7 @@ def read_table(
             raise shards.corruption_error(where, f"expected {description.videos} values")
     table = AttributeTable(kinds)
     for name in kinds:
-        has_value = arrays.get(names.name_flag(name), [True] * description.videos)
+        has_value = arrays.get(attribute_names.name_flag(name), [True] * description.videos)
         rows = zip(arrays[VIDEO], arrays[name], has_value, strict=True)
         table.columns[name] = {video: value for video, value, is_there in rows if is_there}
     return table

@@ -11,9 +11,9 @@ import torch
 from numpy.typing import NDArray
 
 from vsodpipe.arrays import is_own_key
-from vsodpipe.datasets.attributes import names
-from vsodpipe.datasets.attributes.table import AttributeTable, Kind, unify_kinds
 from vsodpipe.errors import UsageError, counted, few, names_of, unknown
+from vsodpipe.io import attribute_names
+from vsodpipe.io.attribute_table import AttributeTable, Kind, unify_kinds
 from vsodpipe.provenance import attribute_changes
 from vsodpipe.store.video_attributes import DTYPES, FILL_VALUES
 from vsodpipe.stream import arguments
@@ -33,7 +33,7 @@ class SampleAttributes:
     @property
     def keys(self) -> tuple[str, ...]:
         """Each attribute with its `has_NAME`."""
-        return tuple(key for name in self.kinds for key in (name, names.name_flag(name)))
+        return tuple(key for name in self.kinds for key in (name, attribute_names.name_flag(name)))
 
     def list_values(self, name: str, videos: Sequence[tuple[int, str]]) -> list[Any]:
         """Return the value of each (reader, video); None where it has none."""
@@ -50,7 +50,9 @@ class SampleAttributes:
             batch[name] = [FILL_VALUES[kind] if value is None else value for value in values]
             if kind != "text":
                 batch[name] = torch.tensor(batch[name], dtype=getattr(torch, DTYPES[kind]))
-            batch[names.name_flag(name)] = torch.tensor([value is not None for value in values])
+            batch[attribute_names.name_flag(name)] = torch.tensor(
+                [value is not None for value in values]
+            )
         return batch
 
     def warn_of_gaps(self, readers: Sequence[Reader], held_out: Container[tuple[str, str]]) -> None:
@@ -66,7 +68,7 @@ class SampleAttributes:
                 _warn_once(
                     f"{name}: is missing for {counted(len(videos), 'video')} ({few(videos, 3)}), "
                     f"whose samples have {FILL_VALUES[kind]!r} in its place, and False in "
-                    f"{names.name_flag(name)}."
+                    f"{attribute_names.name_flag(name)}."
                 )
 
 
@@ -83,19 +85,26 @@ def choose_attributes(
     candidates = [
         key
         for key in filter(arguments.may_be_attribute, given)
-        if not any(key.removeprefix(names.FLAG_PREFIX) in reader.maps for reader in readers)
+        if not any(
+            key.removeprefix(attribute_names.FLAG_PREFIX) in reader.maps for reader in readers
+        )
     ]
     attributes = read_attributes(readers, candidates)
     for key in (key for key in candidates if key not in attributes.keys):
         known = read_attributes(readers, None).kinds
-        if known or (keys is None and not is_own_key(key.removeprefix(names.FLAG_PREFIX))):
+        if known or (
+            keys is None and not is_own_key(key.removeprefix(attribute_names.FLAG_PREFIX))
+        ):
             maps = (name for reader in readers for name in reader.maps)
             raise unknown("key", key, dict.fromkeys((*known, *arguments.KEYS, *maps)))
     others = [key for key in given if key not in attributes.keys]
     if keys is None:
         return attributes, arguments.list_read_keys(others)
     for name in filter(arguments.may_be_attribute, tuple_names or ()):
-        if name not in attributes.keys and name.removeprefix(names.FLAG_PREFIX) not in given:
+        if (
+            name not in attributes.keys
+            and name.removeprefix(attribute_names.FLAG_PREFIX) not in given
+        ):
             raise UsageError(f"as_tuple: {name} is not among keys. Add it, or remove keys.")
     return attributes, others or ["img"] * bool(given)
 
@@ -107,7 +116,9 @@ def read_attributes(readers: Sequence[Reader], keys: Sequence[str] | None) -> Sa
     """
     if keys is not None and not keys:
         return SampleAttributes()
-    wanted = keys and [n for key in keys for n in (key, key.removeprefix(names.FLAG_PREFIX))]
+    wanted = keys and [
+        n for key in keys for n in (key, key.removeprefix(attribute_names.FLAG_PREFIX))
+    ]
     tables = [
         attribute_changes.read_attributes(
             reader.store if isinstance(reader, StoreReader) else reader.origin, wanted, _warn_once

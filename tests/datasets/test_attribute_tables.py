@@ -5,10 +5,11 @@ from pathlib import Path
 
 import pytest
 
-from vsodpipe.datasets.attributes import cells, dataset_file, matching, names, table_file
+from vsodpipe.datasets.attributes import cells, dataset_file, matching, table_file
 from vsodpipe.datasets.attributes.matching import VideoPlace
-from vsodpipe.datasets.attributes.table import AttributeTable
 from vsodpipe.errors import DataError
+from vsodpipe.io import attribute_names
+from vsodpipe.io.attribute_table import AttributeTable
 from vsodpipe.stats.columns import COLUMNS
 from vsodpipe.stream import arguments
 
@@ -111,8 +112,12 @@ def test_a_bad_table_is_refused(text, words):
 
 def test_no_attribute_hides_a_key_or_a_column():
     keys = (*arguments.TENSOR_KEYS, *arguments.DESCRIBING_KEYS, *arguments.FRAME_KEYS, *COLUMNS)
-    assert all(names.find_conflict(key, ()) for key in (*keys, "has_ignore", "time", "p10"))
-    assert not any(names.find_conflict(key, ()) for key in ("label", "has_audio", "class"))
+    assert all(
+        attribute_names.find_conflict(key, ()) for key in (*keys, "has_ignore", "time", "p10")
+    )
+    assert not any(
+        attribute_names.find_conflict(key, ()) for key in ("label", "has_audio", "class")
+    )
 
 
 def test_a_row_means_the_video_at_its_path():

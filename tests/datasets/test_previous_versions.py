@@ -9,10 +9,12 @@ from pathlib import Path
 import cv2
 import numpy as np
 import pytest
-from sequences.shell import TRAIN, refuse, succeed
+from sequences.shell import TRAIN, refuse, run_command, succeed
 
 import vsodpipe as vp
 from helpers.videos import SIZE, render_shot, write_file
+from vsodpipe.datasets.importing import frame_times, source_record
+from vsodpipe.io.fingerprints import compute_digests
 from vsodpipe.store.reader import Store
 
 IMPORT = "import --own lab_train clips --masks masks"
@@ -145,15 +147,16 @@ def test_an_import_names_what_it_brings_back(as_images):
     record("a", 0, as_images=as_images), record("b", 1, as_images=as_images)
     succeed(IMPORT)
     shutil.rmtree(DATASET / "b")
-    (DATASET / "a/RGB/00001.jpg").unlink(), (DATASET / "a/GT/00002.png").unlink()
+    for name in ("RGB/00001.jpg", "RGB/00003.jpg", "GT/00002.png"):
+        (DATASET / "a" / name).unlink()
     text = succeed(IMPORT).text
-    assert "1 frame that it lacked: a/00001" in text and "lacked: a/GT/00002." in text
+    assert "2 frames that it lacked: a/00001, a/00003" in text and "lacked: a/GT/00002." in text
     selection, removal = (
         re.search(f": vsodpipe ({c} .*)", text)[1] for c in ("manifest", "import")
     )
     succeed(selection)
     videos = json.loads(Path("manifests/lab_train-selected.json").read_text())["datasets"][0]
-    assert [len(video["frames"]) for video in videos["videos"]] == [3, 4]
+    assert [len(video["frames"]) for video in videos["videos"]] == [2, 4]
     succeed(removal)
     assert "lacked" not in succeed(IMPORT).text and not (DATASET / "b").exists()
 
@@ -194,8 +197,75 @@ def test_times_and_masks_follow_renumbered_frames(is_old):
     succeed("pack lab_train --size 16 --out lab.zarr")
     times = Store("lab.zarr").get_table("time", 0)
     assert times is None if is_old else times.tolist() == pytest.approx([0, 0.1, 0.4, 0.5, 0.6])
+    renumbered = read_folder(DATASET)
+    text = succeed(IMPORT).text
+    assert read_folder(DATASET) == before and "that it lacked: a/00002, a/00003." in text
+    for command in re.findall("restores? them: (.*)", text):
+        subprocess.run(command, shell=True, check=True)
+    assert read_folder(DATASET) == renumbered
+
+
+def test_equal_frames_keep_their_own_times():
+    files = [f"frames/{number}.png" for number in range(3)]
+    for file, value in zip(files, (0, 0, 9), strict=True):
+        save(file, np.full(SIZE, value, np.uint8))
+    still, moved = (
+        digest[: frame_times.DIGEST_CHARACTERS] for digest in compute_digests(files[1:])
+    )
+    digests = {"0": still, "1": "deleted", "2": still, "3": moved}
+    times = {stem: int(stem) / 10 for stem in digests}
+    assert frame_times.identify_frames(files, times, digests) == ["0", "2", "3"]
+
+
+def test_masks_of_other_frames_are_restored_only_under_a_condition():
+    record("a", 0, value=1)
     succeed(IMPORT)
-    assert read_folder(DATASET) == before
+    assert "Once the dataset has their frames" in succeed(f"{IMPORT} --force --stride 2").text
+    record("a", 1, value=1)
+    assert "Only if the new frames show the same" in succeed(f"{IMPORT} --force --stride 2").text
+
+
+def test_previous_void_pixels_are_kept():
+    record("a", 0)
+    for row in (0, 1):
+        mask = draw(0)
+        mask[row] = 7
+        save("masks/a/00001.png", mask)
+        text = succeed(f"{IMPORT} --void 7").text
+    (previous,) = Path("datasets/.set-aside").glob("*/a/IGNORED_PIXELS/00001.png")
+    assert cv2.imread(str(previous))[0].all() and text.count("restore") == 1
+
+
+def test_an_edit_of_equal_length_and_a_changed_split_are_told():
+    for seed, name in enumerate("abcd"):
+        record(name, seed, with_masks=False)
+    succeed("pack clips --size 16 --out lab.zarr")
+    succeed("manifest lab.zarr --name s --hold-out \"video == 'a'\"")
+    text = succeed("manifest lab.zarr --name s --hold-out \"video == 'b'\"").text
+    assert "2 videos in another split (a, b)" in text
+
+
+def test_a_copy_of_the_project_recognises_a_renamed_video(tmp_path, monkeypatch):
+    Path("first").mkdir(), monkeypatch.chdir("first")
+    record("a", 0, value=1), record("b", 1, value=1)
+    succeed(IMPORT)
+    shutil.copytree(tmp_path / "first", tmp_path / "copy", symlinks=True)
+    monkeypatch.chdir(tmp_path / "copy")
+    rename("a", "monday", as_images=False)
+    Path("masks/a").rename("masks/monday")
+    assert "1 video moved or renamed, and not stored again: a" in succeed(IMPORT).text
+
+
+def test_a_folder_that_shares_one_image_is_not_the_renamed_video():
+    record("a", 0, as_images=True, with_masks=False)
+    succeed("import --own lab_train clips"), succeed(FLOW)
+    rename("a", "other", as_images=True)
+    (sample,) = source_record.read_samples(DATASET)
+    for file in Path("clips/other").iterdir():
+        if file.name != sample.name:
+            save(file, render_shot(5, 1)[0])
+    result = run_command("import --own lab_train clips".split())
+    assert "moved or renamed" not in result.text and (DATASET / "other").is_dir()
 
 
 def test_an_edited_frame_keeps_its_time():

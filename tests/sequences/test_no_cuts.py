@@ -11,8 +11,10 @@ import pytest
 import vsodpipe as vp
 from helpers.videos import read_store, render_shot, write_file
 from sequences.shell import TRAIN, refuse, run_command, succeed
+from vsodpipe.datasets import catalogue
 from vsodpipe.flows import shots
 from vsodpipe.flows.engines.dis import Dis, pairwise
+from vsodpipe.flows.records import record
 from vsodpipe.store.reader import Store
 
 PACK = "pack clips --out lab.zarr"
@@ -65,6 +67,16 @@ def test_the_same_pack_repairs_a_pair_and_computes_nothing_else(monkeypatch):
     assert count_pairs(monkeypatch, PACK) == 2
     assert read_store("lab.zarr") == read_store("fresh.zarr") and not list_cuts()["pair"]
     assert succeed(PACK).value["kept"]
+
+
+def test_the_cut_that_an_earlier_version_recorded_for_a_pair_is_ignored(monkeypatch):
+    save_frames("datasets/lab_train/a/RGB", JUMP[2:4])
+    with monkeypatch.context() as patch:
+        patch.setattr(shots, "find_cuts", lambda *_: [1])
+        succeed("flow lab_train --engine dis")
+    assert json.loads(Path("datasets/lab_train/a/FLOW/flow.json").read_text())["made"]["cuts"]
+    succeed("manifest")
+    assert not any(read_manifest_cuts())
 
 
 def test_a_pair_keeps_its_supplied_flow():
@@ -126,6 +138,7 @@ def test_flow_changes_only_its_records_and_passes_the_setting_on():
     assert list_cuts() == {"a": []}
     save_frames("datasets/lab_train/b/RGB", JUMP[::-1])
     assert "seem to be cuts" not in succeed("flow lab_train --video b").text
+    assert record.read_cuts(catalogue.find("lab_train", Path("datasets")).videos[1]).has_no_cuts
     succeed("manifest"), succeed("manifest lab_train --where 'not cut' --name some")
     assert read_manifest_cuts() == read_manifest_cuts("some") == [[], []]
     succeed("pack lab_train --direction both --size 16 --out both.zarr")

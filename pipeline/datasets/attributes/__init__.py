@@ -1,7 +1,6 @@
 """Attributes: the numbers, truth values and texts that belong to whole videos, such as labels.
 
-`table` has the values in memory, and `names` the rules for their names. `table_file` reads a table
-of the user, `matching` finds the video of each row, and `kept_tables` decides which tables an
-update reads. `dataset_file` is the `attributes.csv` of a dataset; for stores, see
-`store.video_attributes`.
+`table_file` reads a table of the user, `matching` finds the video of each row, and `kept_tables`
+decides which tables an update reads. `dataset_file` is the `attributes.csv` of a dataset. The
+values in memory are an `io.attribute_table`; for stores, see `store.video_attributes`.
 """

@@ -10,9 +10,9 @@ from pathlib import Path, PurePosixPath
 from vsodpipe import record_files
 from vsodpipe.datasets.attributes import cells, matching, table_file
 from vsodpipe.datasets.attributes.matching import VideoPlace
-from vsodpipe.datasets.attributes.table import AttributeTable, Value, format_value
 from vsodpipe.errors import RefusedError
 from vsodpipe.io import remote
+from vsodpipe.io.attribute_table import AttributeTable, Value, format_value
 from vsodpipe.io.files import shorten_location, write_bytes
 
 _MAX_DATASETS = 20

@@ -14,9 +14,9 @@ from pydantic import BaseModel
 
 from vsodpipe.datasets.attributes import matching, table_file
 from vsodpipe.datasets.attributes.matching import VideoPlace
-from vsodpipe.datasets.attributes.table import AttributeRows, AttributeTable
 from vsodpipe.datasets.attributes.table_file import TableFile
 from vsodpipe.errors import counted
+from vsodpipe.io.attribute_table import AttributeRows, AttributeTable
 from vsodpipe.io.files import read_bytes, shorten_location
 from vsodpipe.redaction import redact
 from vsodpipe.runtime.progress import Reporter

@@ -6,12 +6,12 @@ from collections.abc import Iterable, Sequence
 from pathlib import PurePosixPath
 from typing import NamedTuple
 
-from vsodpipe.datasets.attributes.table import AttributeRows
 from vsodpipe.datasets.attributes.table_file import TableFile
 from vsodpipe.datasets.discovery.locations import is_video_file
 from vsodpipe.datasets.discovery.recognition import clean_name
 from vsodpipe.datasets.segment_recordings import RecordingFinder
 from vsodpipe.errors import DataError, counted, few
+from vsodpipe.io.attribute_table import AttributeRows
 from vsodpipe.io.images import IMAGE_SUFFIXES
 
 

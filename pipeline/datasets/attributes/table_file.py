@@ -10,13 +10,13 @@ from typing import Any
 
 from vsodpipe import record_files
 from vsodpipe.datasets import segment_columns, table_rows
-from vsodpipe.datasets.attributes import cells, names
+from vsodpipe.datasets.attributes import cells
 from vsodpipe.datasets.attributes.cells import TEXT_SUFFIX, Column
-from vsodpipe.datasets.attributes.table import MAX_COLUMNS, AttributeRows, AttributeTable
 from vsodpipe.datasets.discovery import video_lists
 from vsodpipe.datasets.discovery.locations import is_video_file
 from vsodpipe.errors import DataError, counted, few
-from vsodpipe.io import text
+from vsodpipe.io import attribute_names, text
+from vsodpipe.io.attribute_table import MAX_COLUMNS, AttributeRows, AttributeTable
 from vsodpipe.redaction import redact
 
 MAX_BYTES = 2**30
@@ -155,13 +155,14 @@ def _name_columns(
     renamed = []
     for position in sorted(set(range(len(titles))).difference(used)):
         title = titles[position].removesuffix(TEXT_SUFFIX)
-        if not (name := names.clean_title(title)):
+        if not (name := attribute_names.clean_title(title)):
             continue
         fault = None
         if len(positions) == MAX_COLUMNS:
             fault = f"has over {MAX_COLUMNS} columns, which is the limit. Leave some out"
-        elif conflict := names.find_conflict(name, positions):
-            fault = f"the column {name} {conflict}. Rename it, as to {names.propose_name(name)}"
+        elif conflict := attribute_names.find_conflict(name, positions):
+            new_name = attribute_names.propose_name(name)
+            fault = f"the column {name} {conflict}. Rename it, as to {new_name}"
         if fault and not is_optional:
             raise DataError(f"{file}: {fault}.")
         if fault:

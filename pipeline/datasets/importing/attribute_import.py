@@ -17,9 +17,9 @@ from vsodpipe.datasets import catalogue
 from vsodpipe.datasets.attributes import dataset_file, kept_tables
 from vsodpipe.datasets.attributes.kept_tables import ReadTable, TableReader
 from vsodpipe.datasets.attributes.matching import VideoPlace
-from vsodpipe.datasets.attributes.table import AttributeRows, AttributeTable, Value, format_value
 from vsodpipe.datasets.importing import import_record, renaming
 from vsodpipe.datasets.importing.import_record import ImportedTable
+from vsodpipe.io.attribute_table import AttributeRows, AttributeTable, Value, format_value
 from vsodpipe.io.files import shorten_path
 from vsodpipe.io.set_aside import FileKeeper, Reason
 from vsodpipe.runtime.progress import Reporter

@@ -132,6 +132,7 @@ def are_frames_renumbered(folder: Path, new_files: Mapping[str, Path]) -> bool:
 
 def drop_painted_labels(target: Path, keeper: FileKeeper) -> None:
     """Set aside the masks and maps that the user has painted for frames that are being replaced."""
+    keeper.note_other_frames(target)
     frames = _list_frame_names(target)
     for folder in filter(_has_labels, folders.list_entries(target)):
         files = {file.name: file for file in folders.list_images(folder) if file.stem in frames}

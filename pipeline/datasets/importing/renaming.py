@@ -104,13 +104,22 @@ def _identify_imported(dataset: Path) -> list[Identity]:
     if not import_record.is_imported(dataset):
         return []
     samples = {str(f.parent): digest for f, digest in source_record.read_samples(dataset).items()}
+    converted = source_record.read_converted_files(dataset)
+    # In a copy of the project, only these paths lead into the copy.
+    by_content = {(os.path.basename(file), digest): file for file, digest in converted.items()}
     names = update.list_videos(dataset)
     videos = []
     for name in names:
         folder = dataset / name / "RGB"
         if record := derived.read_record(folder / record_files.DECODED_FRAMES):
             for file, digest in record.inputs.items():
-                videos.append(Identity(name, _resolve_folder(Path(file)), digest))
+                path = _resolve_folder(Path(file))
+                if (
+                    path not in converted
+                    and (key := (os.path.basename(file), digest)) in by_content
+                ):
+                    path = _resolve_folder(Path(by_content[key]))
+                videos.append(Identity(name, path, digest))
         elif link := next(filter(Path.is_symlink, folder.iterdir()), None):
             path = os.path.dirname(os.path.realpath(link))
             videos.append(Identity(name, path, samples.get(path, path)))

@@ -4,8 +4,8 @@ from collections.abc import Callable, Sequence
 
 from vsodpipe.datasets.attributes import kept_tables
 from vsodpipe.datasets.attributes.matching import VideoPlace
-from vsodpipe.datasets.attributes.table import AttributeRows, AttributeTable
 from vsodpipe.errors import DataError
+from vsodpipe.io.attribute_table import AttributeRows, AttributeTable
 from vsodpipe.pack.source import SourceAttributes
 from vsodpipe.runtime.progress import Reporter
 

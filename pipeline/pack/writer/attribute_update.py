@@ -11,8 +11,8 @@ from typing import Any
 from vsodpipe.arrays import get_array
 from vsodpipe.datasets.attributes import kept_tables
 from vsodpipe.datasets.attributes.kept_tables import ReadTable, TableReader
-from vsodpipe.datasets.attributes.table import AttributeTable
 from vsodpipe.errors import DataError
+from vsodpipe.io.attribute_table import AttributeTable
 from vsodpipe.pack.source import SourceAttributes
 from vsodpipe.pack.writer.request import PackRequest
 from vsodpipe.provenance.records import attribute_sources

@@ -136,8 +136,8 @@ def test_a_disk_without_a_size_has_unknown_free_space(monkeypatch):
 
 
 @pytest.mark.parametrize("route", ["pack", "import"])
-@pytest.mark.parametrize("scale", [1, 2])
-def test_known_vectors_of_sparse_flow_keep_their_length(route, scale):
+@pytest.mark.parametrize(("scale", "stored"), [(1, 0.5), (2, 0.5), (2, 1), (1, 2)])
+def test_known_vectors_of_sparse_flow_keep_their_length(route, scale, stored):
     size = np.multiply(SIZE, scale)
     Path("clips/a").mkdir(parents=True), Path("truth/a").mkdir(parents=True)
     for number, frame in enumerate(FRAMES[:3]):
@@ -145,7 +145,7 @@ def test_known_vectors_of_sparse_flow_keep_their_length(route, scale):
         flow = np.full((*size, 2), (4 * scale, -2 * scale), np.float32)
         flow[np.random.default_rng(number).random(size) < 0.8] = np.nan
         np.save(f"truth/a/{number}.npy", flow)
-    pack = "--size 24x32 --flow both --out lab.zarr"
+    pack = f"--size {48 * stored:g}x{64 * stored:g} --flow both --out lab.zarr"
     if route == "pack":
         text = succeed(f"pack clips --map flow=truth {pack}").text
     else:
@@ -153,7 +153,7 @@ def test_known_vectors_of_sparse_flow_keep_their_length(route, scale):
         succeed(f"pack lab {pack}")
     assert re.findall(r"(\d+)% of its vectors are unknown", text) in (["79"], ["80"], ["81"])
     vectors = vp.VideoDataset("lab.zarr", flow="vectors")[1]["flow"].flatten(1).T
-    assert {*map(tuple, vectors.tolist())} == {(0, 0), (2, -1)}
+    assert {*map(tuple, vectors.tolist())} == {(0, 0), (4 * stored, -2 * stored)}
 
 
 @pytest.mark.parametrize(("high", "advice"), [(7.03, "0, 7.1"), (200, "0, 255"), (4000, "0, 4000")])
@@ -161,3 +161,15 @@ def test_floats_outside_the_range_get_their_own_range_proposed(high, advice):
     frames = torch.linspace(0, high, 2 * 3 * 32 * 32).view(2, 3, 32, 32)
     with pytest.raises(vp.VsodpipeError, match=rf"value_range=\({advice}\)"):
         vp.FlowEstimator("dis")(frames[:1], frames[1:])
+
+
+@pytest.mark.parametrize(("low", "high"), [(0, 7.03), (-2.1, 2.6), (1000.001, 1000.004)])
+def test_the_proposed_scaling_brings_floats_into_the_range(low, high):
+    frames = np.linspace(low, high, 32 * 32 * 3).reshape(1, 32, 32, 3).repeat(2, axis=0)
+    for call in (
+        lambda frames: list(vp.optical_flow(frames, engine="dis")),
+        lambda frames: vp.write_store("a.zarr", {"a": {"img": frames}}, size=16, quiet=True),
+    ):
+        with pytest.raises(vp.VsodpipeError, match="as with") as error:
+            call(frames)
+        call(eval(str(error.value).rpartition("as with ")[2].removesuffix("."), {"frames": frames}))

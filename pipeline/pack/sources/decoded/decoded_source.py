@@ -19,7 +19,6 @@ from vsodpipe import record_files
 from vsodpipe.arrays import get_array
 from vsodpipe.datasets.attributes import matching, table_file
 from vsodpipe.datasets.attributes.matching import VideoPlace
-from vsodpipe.datasets.attributes.table import AttributeTable
 from vsodpipe.datasets.discovery import locations
 from vsodpipe.datasets.discovery.found import FoundVideo, warn_of_conversion
 from vsodpipe.datasets.left_out import report_losses
@@ -29,6 +28,7 @@ from vsodpipe.errors import DataError
 from vsodpipe.flows import Engine
 from vsodpipe.io import images
 from vsodpipe.io import video as video_files
+from vsodpipe.io.attribute_table import AttributeTable
 from vsodpipe.io.derived import Record
 from vsodpipe.manifest import inheritance
 from vsodpipe.manifest.schema import Selection

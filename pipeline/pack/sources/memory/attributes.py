@@ -3,9 +3,10 @@
 from collections.abc import Mapping
 from typing import Any
 
-from vsodpipe.datasets.attributes import cells, names, table_file
-from vsodpipe.datasets.attributes.table import KINDS, AttributeRows, Value
+from vsodpipe.datasets.attributes import cells, table_file
 from vsodpipe.errors import DataError
+from vsodpipe.io import attribute_names
+from vsodpipe.io.attribute_table import KINDS, AttributeRows, Value
 
 KEY = "attributes"
 
@@ -19,15 +20,16 @@ def convert_dict(video: str, given: Any) -> dict[str, Value | None]:
         )
     values: dict[str, Value | None] = {}
     for name in given.keys():
-        cleaned = names.clean_title(str(name))
+        cleaned = attribute_names.clean_title(str(name))
         if not isinstance(name, str) or name != cleaned or not name:
             raise DataError(
                 f"{prefix}: expected names of letters, digits and _, got {name!r}. Rename it, as "
                 f"to {cleaned or 'label'!r}."
             )
-        if conflict := names.find_conflict(name, values):
+        if conflict := attribute_names.find_conflict(name, values):
             raise DataError(
-                f"{prefix}: {name} {conflict}. Rename it, as to {names.propose_name(name)!r}."
+                f"{prefix}: {name} {conflict}. Rename it, as to "
+                f"{attribute_names.propose_name(name)!r}."
             )
         try:
             values[name] = cells.convert_object(given[name])

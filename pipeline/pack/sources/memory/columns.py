@@ -23,11 +23,17 @@ from numpy.typing import NDArray
 from vsodpipe import arrays
 from vsodpipe.arrays import Array
 from vsodpipe.datasets import given_flow
-from vsodpipe.datasets.attributes.table import Value
 from vsodpipe.datasets.masks.objects import MAX_ID
 from vsodpipe.errors import DataError, UsageError, VsodpipeError
+from vsodpipe.io.attribute_table import Value
 from vsodpipe.io.files import summarise_error
-from vsodpipe.io.image_arrays import RANGE_TOLERANCE, loses_contrast, to_array, to_rgb
+from vsodpipe.io.image_arrays import (
+    RANGE_TOLERANCE,
+    loses_contrast,
+    propose_scaling,
+    to_array,
+    to_rgb,
+)
 from vsodpipe.io.images import natural_key
 from vsodpipe.pack.sources.memory import attributes
 from vsodpipe.store.schema import TIME
@@ -366,11 +372,14 @@ class Column:
             return frame.astype(np.float32 if self.array.is_vectors else role.dtype, copy=False)
         expected_shape = ", ".join(map(str, (*(size or ("H", "W")), *channels)))
         actual = f"{frame.dtype} {frame.shape}"
+        remedy = self._propose_layout(frame)
         if has_shape and frame.dtype.kind in "iuf":
             actual += f" with values from {frame.min():g} to {frame.max():g}"
+            if role.name == "image" and frame.dtype.kind == "f":
+                remedy = f" {propose_scaling(float(frame.min()), float(frame.max()))}"
         raise DataError(
             f"{self.describe(number)}: expected {_EXPECTED[role.name]} of shape "
-            f"({expected_shape}), got {actual}.{self._propose_layout(frame)}"
+            f"({expected_shape}), got {actual}.{remedy}"
         )
 
     def _propose_layout(self, frame: NDArray[Any]) -> str:

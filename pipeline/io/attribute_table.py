@@ -6,8 +6,8 @@ from collections.abc import Collection, Iterable, Sequence
 from dataclasses import dataclass, field
 from typing import Literal, NamedTuple, Self
 
-from vsodpipe.datasets.attributes import names
 from vsodpipe.errors import DataError, counted, few
+from vsodpipe.io import attribute_names
 
 Value = bool | int | float | str
 Kind = Literal["bool", "integer", "float", "text"]
@@ -90,11 +90,15 @@ class AttributeTable:
             )
         seen: list[str] = []
         for name in self.kinds:
-            is_map = name.removeprefix(names.FLAG_PREFIX) in map_keys
-            if conflict := "is the key of a map" if is_map else names.find_conflict(name, seen):
+            is_map = name.removeprefix(attribute_names.FLAG_PREFIX) in map_keys
+            if (
+                conflict := "is the key of a map"
+                if is_map
+                else attribute_names.find_conflict(name, seen)
+            ):
                 raise DataError(
                     f"{place}: the attribute {name} {conflict}. Rename it, as to "
-                    f"{names.propose_name(name)}."
+                    f"{attribute_names.propose_name(name)}."
                 )
             seen.append(name)
 
