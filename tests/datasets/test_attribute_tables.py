@@ -86,6 +86,8 @@ def test_assumptions_are_said():
     ]
     assert "'Patient ID' as Patient_ID" in notes[0]
     assert "takes 1,5 as 1.5" in notes[1] and "x takes NA as empty" in notes[1]
+    read("video,x,id\ncat,#DIV/0!,007\ndog,3,12\n", say=notes.append)
+    assert notes[2].endswith("t.csv: x is text because of '#DIV/0!'")
 
 
 @pytest.mark.parametrize(
@@ -101,6 +103,7 @@ def test_assumptions_are_said():
         ("video,a\ncat,a big, fat cat\n", "line 2: has more cells"),
         (f"video,a\ncat,{'x' * 100_001}\n", "the limit is 100000"),
         ('{"video": "cat", "a": 1}\n{"video": "dog", "a": "1"}', "line 2: a has another type"),
+        ('[{"video": "cat", "a": 1}]', "line 1: expected one JSON object"),
         ('{"video": "cat", "a": 1}\n[]', "line 2: expected one JSON object"),
     ],
     ids=lambda value: value[:30],

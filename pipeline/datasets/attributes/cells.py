@@ -1,5 +1,6 @@
 """From the cells of a column to values of one kind."""
 
+from vsodpipe.io.text import shown
 import json
 import math
 import re
@@ -44,12 +45,21 @@ def parse_cells(
     markers = {cell for cell in distinct if cell.lower() in _MISSING_NUMBERS}
     values = None if is_text else _parse_distinct(distinct - markers, has_decimal_commas)
     if not values:
-        return Column("text", [cell or None for cell in cells])
+        remark = "" if is_text else _explain_text(cells)
+        return Column("text", [cell or None for cell in cells], remark)
     remarks = [f"takes {min(markers)} as empty"] if markers else []
     if example := min((cell for cell in values if "," in cell), default=None):
         remarks.append(f"takes {example} as {values[example]}")
     kind = KINDS[type(next(iter(values.values())))]
     return Column(kind, list(map(values.get, cells)), " and ".join(remarks))
+
+
+def _explain_text(cells: Sequence[str]) -> str:
+    """Return which cell makes text of a column that has mostly numbers; else nothing."""
+    filled = [cell for cell in cells if cell and cell.lower() not in _MISSING_NUMBERS]
+    others = [cell for cell in filled if not _FLOAT.fullmatch(cell)]
+    is_odd = 0 < 2 * len(others) <= len(filled) and not all(map(str.isdecimal, others))
+    return f"is text because of {shown(others[0], 30)}" if is_odd else ""
 
 
 def _parse_distinct(cells: set[str], has_decimal_commas: bool) -> dict[str, Value] | None:

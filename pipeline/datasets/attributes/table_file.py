@@ -57,7 +57,7 @@ def read_table(file: str, say: Say = lambda _: None) -> TableFile:
     """Return the rows of a file or URL. `say` receives what was assumed. Raises DataError."""
     content = text.read_text(file, MAX_BYTES)
     file = redact(file)
-    if content.lstrip().startswith("{"):
+    if re.match(r"\s*(\[\s*)?\{", content):
         table = _parse_json_lines(file, content, say)
     else:
         table = _parse_separated(file, content, say)
