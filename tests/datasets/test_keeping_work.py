@@ -11,6 +11,7 @@ import cv2
 import h5py
 import numpy as np
 import pytest
+from PIL import Image
 from sequences.shell import refuse, succeed
 
 from helpers.videos import SIZE, read_store, render_shot, write_file, write_masks
@@ -309,6 +310,20 @@ def test_a_store_of_videos_sets_aside_a_deleted_label(option, deleted):
     assert read_store("lab.zarr") != first and "sets aside" in text
     restore(text)
     assert read_store("lab.zarr") == first
+
+
+def test_object_ids_that_are_set_aside_from_a_resized_store_are_not_interpolated():
+    record("a", 0), record("b", 1)
+    ids = np.zeros(SIZE, np.uint8)
+    ids[8:40, 8:30], ids[8:40, 30:50] = 1, 9
+    for file in Path("masks").glob("*/*.png"):
+        cv2.imwrite(str(file), ids)
+    pack = "pack clips --size 16 --out lab.zarr --masks masks"
+    succeed(pack)
+    Path("masks/a/00001.png").unlink()
+    succeed(pack)
+    (file,) = Path(".set-aside").glob("*/a/GT/00001.png")
+    assert np.unique(Image.open(file)).tolist() == [0, 1, 9]
 
 
 @pytest.mark.parametrize("options", ["", "--masks-as black", "--class 255", "--segments rows.csv"])

@@ -21,3 +21,10 @@ def test_original_files_are_preferred_to_the_resized_frames_of_a_store(monkeypat
     run.clips.readers = [Mock(StoreReader, dataset=training.name, store="store")]
     assert not leaks.report_leaks(run, may_defer=False)
     search.assert_called_once_with([training if has_files else "store"], [validation])
+
+
+def test_the_other_val_and_test_data_of_the_manifest_are_searched_too(monkeypatch):
+    datasets = [Mock(split=Mock(split=name)) for name in ("train", "val", "test", "train")]
+    monkeypatch.setattr(leaks, "list_datasets", lambda _: datasets)
+    run = Mock(data=Mock(training=datasets[:1], validation=[]))
+    assert leaks._list_evaluated(run) == datasets[1:3]
