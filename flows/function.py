@@ -16,8 +16,10 @@ from typing import Any
 import numpy as np
 
 from vsodpipe.errors import DataError, UsageError
+from vsodpipe.flows.compute import engine_code
 from vsodpipe.flows.interface import Engine, Flow, Image, MemoryPlan, check_clip, crop_flow, silent
 from vsodpipe.flows.pipeline import PendingPair, StagedEngine, Stages, pair_frames
+from vsodpipe.io.precision import IMPORTS
 from vsodpipe.runtime import own_code
 
 DEFAULT_FUNCTION = "flow"
@@ -86,7 +88,9 @@ def load_factory(file: Path, name: str | None) -> Callable[..., Engine]:
     `name` is the FUNCTION of FILE.py:FUNCTION. Without it, the file's own factory `create` is used,
     or else its function `flow`. Raises UsageError if the function is missing.
     """
-    module = own_code.import_file(file)
+    engine_code.check_imported_files(str(file.absolute()))
+    with engine_code.record_imports(str(file.absolute())):
+        module = own_code.import_file(file)
     if name is None and callable(create := getattr(module, "create", None)):
         return create
     function = getattr(module, name or DEFAULT_FUNCTION, None)
@@ -97,6 +101,9 @@ def load_factory(file: Path, name: str | None) -> Callable[..., Engine]:
         )
 
     def create_engine(name: str) -> Engine:
-        return FunctionEngine(function, file.stem, file.read_bytes())
+        engine = FunctionEngine(function, file.stem, file.read_bytes())
+        if imports := own_code.list_own_imports(file):
+            engine.fingerprint[IMPORTS] = engine_code.hash_files(imports)
+        return engine
 
     return create_engine

@@ -1,4 +1,4 @@
-"""Making a worker that outlasts its jobs run the present code of an engine, or refuse.
+"""Making a process that outlasts its jobs run the present code of an engine, or refuse.
 
 The user's engine file and the modules beside it are run again for each job, since they may load
 weights or have been edited. Python cannot reload an installed package, so its change is refused.
@@ -7,7 +7,7 @@ weights or have been edited. Python cannot reload an installed package, so its c
 import hashlib
 import os
 import sys
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
 from pathlib import Path
 
@@ -15,13 +15,16 @@ from vsodpipe.errors import VsodpipeError
 from vsodpipe.runtime import own_code
 
 _file_stamps: dict[str, dict[str, tuple[int, int] | None]] = {}
-"""Engine name -> the size and time of each module that its creation has imported."""
+"""Engine name or file -> the size and time of each module that its creation has imported."""
 
 
 def hash_own_code(name: str) -> str:
     """Return a hash of an engine's file and the user's modules that it imports; else empty."""
+    return hash_files(_list_own_files(name))
+
+
+def hash_files(files: Sequence[Path]) -> str:
     digest = hashlib.sha256()
-    files = _list_own_files(name)
     for file in files:
         digest.update(hashlib.sha256(file.read_bytes()).digest())
     return digest.hexdigest()[:16] if files else ""
@@ -39,11 +42,10 @@ def prepare_job(name: str, client_hash: str) -> None:
 
     `client_hash` is the client's result of `hash_own_code`.
     """
-    for file, stamp in _file_stamps.get(name, {}).items():
-        if _read_stamp(file) not in (stamp, None):
-            raise VsodpipeError(
-                f"cluster: {file} has changed since a worker imported it. Restart the workers."
-            )
+    if file := _find_changed_import(name):
+        raise VsodpipeError(
+            f"cluster: {file} has changed since a worker imported it. Restart the workers."
+        )
     if files := _list_own_files(name):
         if client_hash and hash_own_code(name) != client_hash:
             raise VsodpipeError(
@@ -51,6 +53,23 @@ def prepare_job(name: str, client_hash: str) -> None:
                 "and a worker. Copy or mount the same files there, and run again."
             )
         own_code.forget_files(files)
+
+
+def check_imported_files(name: str) -> None:
+    """Raise VsodpipeError if this process has old code of a package that the engine imports."""
+    if file := _find_changed_import(name):
+        raise VsodpipeError(f"{file}: has changed since the engine imported it. Restart Python.")
+
+
+def _find_changed_import(name: str) -> str | None:
+    stamps = _file_stamps.get(_make_key(name), {}).items()
+    return next((file for file, stamp in stamps if _read_stamp(file) not in (stamp, None)), None)
+
+
+def _make_key(name: str) -> str:
+    """Return the same key for all functions of an engine's file."""
+    parsed = own_code.parse_file_spec(name)
+    return name if parsed is None else str(parsed[0].resolve())
 
 
 @contextmanager
@@ -61,7 +80,7 @@ def record_imports(name: str) -> Iterator[None]:
         yield
     finally:
         own_files = set(map(str, _list_own_files(name)))
-        stamps = _file_stamps.setdefault(name, {})
+        stamps = _file_stamps.setdefault(_make_key(name), {})
         for module in set(sys.modules) - earlier_modules:
             file = getattr(sys.modules.get(module), "__dict__", {}).get("__file__")
             if isinstance(file, str) and not own_code.is_own_module(module):

@@ -4,11 +4,12 @@ Outside such a task, messages are shown where they arise.
 """
 
 import logging
+import warnings
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from contextvars import ContextVar
 from dataclasses import dataclass, field
-from typing import Literal
+from typing import Any, Literal
 
 Kind = Literal["log", "warning", "note"]
 """A warning of a logger, one of a `Reporter`, or a line that `--quiet` hides."""
@@ -62,9 +63,22 @@ class _LogForwarder(logging.Handler):
 _FORWARDER = _LogForwarder(logging.WARNING)
 
 
+@dataclass(frozen=True)
+class _WarningForwarder:
+    """Stands in for `warnings.showwarning`, which is `show`."""
+
+    show: Callable[..., None]
+
+    def __call__(self, message: Warning | str, category: type[Warning], *place: Any) -> None:
+        if not send_message("log", f"{category.__name__}: {message}"):
+            self.show(message, category, *place)
+
+
 @contextmanager
 def open_outbox(outbox: Outbox) -> Iterator[None]:
-    """Send the messages of the block to `outbox`, including what the package logs."""
+    """Send the messages of the block to `outbox`, with the package's log and Python's warnings."""
+    if not isinstance(warnings.showwarning, _WarningForwarder):
+        warnings.showwarning = _WarningForwarder(warnings.showwarning)  # type: ignore[assignment]
     logging.getLogger("vsodpipe").addHandler(_FORWARDER)
     token = current_outbox.set(outbox)
     try:

@@ -61,6 +61,23 @@ def test_the_error_names_the_video_and_its_own_frame(wrap, stride):
     assert "engine.py, line 6" in str(caught.value)
 
 
+def test_the_frame_of_an_error_counts_from_the_start_and_not_from_a_cut():
+    frames = np.concatenate([np.full((5, 16, 16, 3), 250, np.uint8), render(103)])
+    with pytest.raises(EngineError, match="video b, frame 9: "):
+        write_store({"b": {"img": frames}})
+
+
+def test_a_stored_video_stays_if_the_engine_fails_on_its_replacement(vsodpipe, monkeypatch):
+    write_folders("clips", "ac")
+    words = ("pack", "clips/a", "clips/c", *SKIP, "--out", "s.zarr")
+    assert vsodpipe(*words)[0] == 0
+    before = read_store("s.zarr")
+    for number, frame in enumerate(render(LEVELS["b"])):
+        cv2.imwrite(f"clips/a/RGB/{number:05d}.png", frame)
+    code, _, err = vsodpipe(*words)
+    assert code == 0 and "skipped" in err and read_store("s.zarr") == before
+
+
 @pytest.mark.parametrize(
     "fault", ["return np.full((16, 16, 2), np.nan)", "return np.zeros(3)"], ids=["nan", "shape"]
 )

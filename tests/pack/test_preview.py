@@ -135,3 +135,12 @@ def test_a_dry_run_of_arrays_checks_the_limit(monkeypatch):
     monkeypatch.setattr(settings, "MAX_STORE_FRAMES", 2)
     with pytest.raises(UsageError, match="3 frames: a store holds 2"):
         vp.write_store("s.zarr", {"a": {"img": np.zeros((3, 8, 8, 3), np.uint8)}}, dry_run=True)
+
+
+def test_the_copied_bytes_are_those_of_the_frames_that_move():
+    videos = {
+        name: {"img": np.zeros((count, *SIZE, 3), np.uint8)} for name, count in (("a", 4), ("b", 8))
+    }
+    vp.write_store("s.zarr", videos, size="native", quiet=True)
+    preview = vp.commands.pack("s.zarr", remove="a", dry_run=True, quiet=True)
+    assert preview["copied_bytes"] == pytest.approx(videos["b"]["img"].nbytes, rel=0.05)

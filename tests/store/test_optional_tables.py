@@ -119,3 +119,14 @@ def test_an_hdf5_file_opens_without_the_table_that_it_announces(vsodpipe, truste
     assert len(vp.Store("s.h5")) == 3 and "table time is ignored" in caplog.text
     write({"slow": SLOW}, "s.h5", format="hdf5")
     assert vp.Store("s.h5").read("slow", 1, "time") == 0.5
+
+
+def test_only_the_status_of_flow_is_tied_to_the_flow():
+    def fingerprint(flow_checksum):
+        tables = dict.fromkeys(("time", "flow_status", "video_offset", "source_frame"), np.ones(1))
+        tables["stored_crc32c"] = np.array([[5, flow_checksum]])
+        attributes = {"videos": ["a"], "arrays": ["img", "flow"]}
+        return optional_tables.fingerprint_tables(attributes, tables)
+
+    old, new = fingerprint(1), fingerprint(2)
+    assert old["time"] == new["time"] and old["flow_status"] != new["flow_status"]

@@ -2,11 +2,13 @@
 
 import logging
 import sys
+import warnings
 from pathlib import Path
 
 import numpy as np
 import pytest
 
+from helpers import write_video
 from helpers.cluster import start_scheduler
 from vsodpipe import flows
 from vsodpipe.errors import VsodpipeError
@@ -72,11 +74,54 @@ def test_a_changed_package_needs_new_workers(project, monkeypatch):
     del sys.modules["lab_package"]  # which only the client has imported so far
     try:
         assert measure_speed(spec) == measure_speed(start_job())
+        spec = start_job()
         package.write_text("VERSION = 2")
-        with pytest.raises(VsodpipeError, match="lab_package.py has changed .* Restart"):
-            measure_speed(start_job())
+        with pytest.raises(VsodpipeError, match="lab_package.py has changed .* Restart the work"):
+            measure_speed(spec)
     finally:
         del sys.modules["lab_package"]
+
+
+def test_a_notebook_refuses_a_changed_package_too(project, monkeypatch):
+    package = Path("site-packages/lab_package.py").absolute()
+    package.parent.mkdir()
+    package.write_text("")
+    monkeypatch.syspath_prepend(package.parent)
+    Path("engine.py").write_text(f"import lab_package\n{ENGINE}")
+    try:
+        flows.create("engine.py"), flows.create("engine.py")
+        package.write_text("VERSION = 2")
+        with pytest.raises(VsodpipeError, match="lab_package.py: has changed .* Restart Python"):
+            flows.create("engine.py:flow")
+    finally:
+        del sys.modules["lab_package"]
+
+
+@pytest.mark.parametrize("command", ["pack clips --size 8 --out s.zarr", "flow clips"])
+@pytest.mark.parametrize("is_old", [False, True])
+def test_flow_of_an_edited_module_is_not_mixed(project, vsodpipe, monkeypatch, command, is_old):
+    def add_video(name):
+        write_video(Path("datasets/clips", name), ord(name), 2)
+        return vsodpipe(*command.split(), "--engine", "engine.py")
+
+    with monkeypatch.context() as patch:
+        if is_old:  # whose record has no imports
+            patch.setattr("vsodpipe.flows.function.IMPORTS", "engine")
+            patch.setattr(engine_code, "hash_files", lambda _: "engine")
+        assert add_video("a")[0] == 0
+    assert add_video("b")[0] == 0
+    Path("lab_model.py").write_text("SPEED = 3.0")
+    code, _, err = add_video("c")
+    assert code == 2 and "--force" in err
+
+
+def test_the_warnings_of_an_engine_reach_the_client(monkeypatch):
+    shown = []
+    monkeypatch.setattr(warnings, "showwarning", lambda message, *_: shown.append(str(message)))
+    with task_messages.open_outbox(outbox := task_messages.Outbox("job", lambda _: None)):
+        warnings.showwarning(UserWarning("slow"), UserWarning, "engine.py", 1, None, None)
+    warnings.showwarning(UserWarning("outside"), UserWarning, "engine.py", 1, None, None)
+    assert (outbox.messages, shown) == ([("log", "UserWarning: slow")], ["outside"])
 
 
 def test_a_built_in_engine_is_created_again_for_each_job(monkeypatch):

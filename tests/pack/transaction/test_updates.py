@@ -219,6 +219,39 @@ def test_write_store_adds_labels_without_touching_frames_or_flow(vsodpipe, monke
         assert have_same_files(Path("s.zarr"), Path(f"{number}/s.zarr"))
 
 
+def test_grey_levels_stay_if_only_the_frames_of_their_shard_change(vsodpipe):
+    ramp = np.indices((48, 64))[1].astype(np.uint8) * 4
+    for seed in (2, 4):
+        for kind, images in {"RGB": render_shot(seed, 2), "GT": [ramp, ramp]}.items():
+            Path("datasets/soft/a", kind).mkdir(parents=True, exist_ok=True)
+            for number, image in enumerate(images):
+                cv2.imwrite(f"datasets/soft/a/{kind}/{number:05d}.png", image)
+        code, _, err = vsodpipe("pack", "soft", "--size", "native", "--masks-as", "white")
+        assert code == 0, err
+        assert np.array_equal(Store("datasets/soft.zarr").read("a", 1, "gt.soft"), ramp)
+
+
+def test_an_iterator_repairs_a_damaged_shard(vsodpipe):
+    shot = render_shot(1, 3, (32, 40))
+    write_store("s.zarr", {"a": {"img": shot}}, size="native", quiet=True)
+    shard = Path("s.zarr/img/c/0/0/0/0")
+    shard.write_bytes(b"\xff" * 9 + shard.read_bytes()[9:])
+    assert vsodpipe("store", "s.zarr", "--check")[0] != 0
+    write_store("s.zarr", {"a": {"img": iter(shot)}}, size="native", quiet=True)
+    assert np.array_equal(Store("s.zarr").read_clip("a", slice(None), "img"), shot)
+
+
+def test_masks_of_a_video_that_is_gone_are_not_passed_over_in_silence(vsodpipe):
+    for seed, name in enumerate("ab"):
+        write_file(f"clips/{name}.mp4", render_shot(seed, 2)), write_masks(f"masks/{name}", [0])
+    words = ("pack", "clips", "--masks", "masks", "--size", 16, "--out", "s.zarr")
+    assert vsodpipe(*words)[0] == 0
+    Path("clips/b.mp4").unlink()
+    assert "old masks" not in vsodpipe(*words)[2]
+    cv2.imwrite("masks/b/00000.png", np.full((48, 64), 255, np.uint8))
+    assert "keeps the old masks or maps of b" in vsodpipe(*words)[2]
+
+
 @pytest.mark.slow
 @pytest.mark.parametrize("project", [("files", "bucket")], indirect=True, ids="-".join)
 def test_grey_levels_come_and_go_with_the_masks_alone(project, monkeypatch):

@@ -169,7 +169,7 @@ class Recorder:
             self._file.truncate(start)
             if not (isinstance(error, DataError | EngineError) and source.skip_bad):
                 raise
-            return BadVideo(name, str(error))
+            return BadVideo(name, f"{error} The frames that were read of it are not kept.")
         return replace(scanned, columns={}, chunks=encoder.chunks)
 
     @contextmanager
