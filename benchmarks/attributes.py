@@ -1,11 +1,13 @@
 """What attributes cost in a store of many videos: python benchmarks/attributes.py [VIDEOS]."""
 
+import random
 import shutil
 import statistics
 import sys
 import tempfile
 import time
 from collections.abc import Callable
+from functools import partial
 from pathlib import Path
 
 from large_store import write_large_store
@@ -13,7 +15,8 @@ from large_store import write_large_store
 import vsodpipe as vp
 from vsodpipe.provenance import changes
 
-REPEATS = 3
+ROUNDS = 5
+"""Rounds after the first one, which does not count."""
 
 
 def measure_seconds(action: Callable[[], object]) -> float:
@@ -39,11 +42,12 @@ def main(videos: int) -> None:
             "label and caption among the keys": (captioned, ("img", "label", "caption")),
         }
         times: dict[str, list[float]] = {name: [] for name in cases}
-        for _ in range(REPEATS):
-            for name, (store, keys) in cases.items():
-                times[name].append(measure_seconds(lambda: vp.VideoDataset(store, keys=keys)))  # noqa: B023
+        for _ in range(1 + ROUNDS):
+            for name in random.sample(list(cases), len(cases)):
+                store, keys = cases[name]
+                times[name].append(measure_seconds(partial(vp.VideoDataset, store, keys=keys)))
         for name, values in times.items():
-            print(f"VideoDataset, {name}: {statistics.median(values):.2f} s of CPU")
+            print(f"VideoDataset, {name}: {statistics.median(values[1:]):.2f} s of CPU")
 
 
 if __name__ == "__main__":
