@@ -111,6 +111,8 @@ class FurtherColumns(NamedTuple):
     columns: dict[str, Column]
     positions: dict[str, int]
     """The `place` of each row -> its position in the columns."""
+    conflict: str
+    """A warning of rows that repeat a segment with other values; empty if there are none."""
 
 
 def read_further_columns(file: str, say: Callable[[str], None]) -> FurtherColumns:
@@ -126,7 +128,19 @@ def read_further_columns(file: str, say: Callable[[str], None]) -> FurtherColumn
         is_optional=True,
     )
     positions = {_name_place(file, line): position for position, (line, _) in enumerate(lines)}
-    return FurtherColumns(columns, positions)
+    first_positions: dict[tuple[str, Segment], int] = {}
+    conflicts = []
+    for position, (line, cells) in enumerate(lines if columns else ()):
+        row = _parse_row(_name_place(file, line), cells, used)
+        first = first_positions.setdefault((row.name, row.segment), position)
+        is_kept = row.segment.start != row.segment.end
+        if is_kept and any(c.values[first] != c.values[position] for c in columns.values()):
+            conflicts.append(row)
+    conflict = ""
+    if conflicts:
+        reason = "with the frames of an earlier one, but other attributes"
+        conflict = f"{_list_lines(file, conflicts, reason)}. To keep both, give each a name."
+    return FurtherColumns(columns, positions, conflict)
 
 
 def _name_place(file: str, line: int) -> str:

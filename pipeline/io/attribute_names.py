@@ -12,7 +12,7 @@ FLAG_PREFIX = "has_"
 """`has_NAME` says whether a video has a value for the attribute NAME."""
 
 _SAMPLE_KEYS = (
-    *("video", "frame", "size", "valid", "time", "key", "flipped", "frame_index", "frame_names"),
+    *("video", "frame", "size", "valid", "time", "flipped", "frame_index", "frame_names"),
     *("flow_valid", "flow_backward_valid", "flow_vectors", "flow_backward_vectors"),
 )
 _FRAME_COLUMNS = (

@@ -7,6 +7,7 @@ for each missing range of frames, and `check_unchanged` before the commit.
 
 from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, field
+from pathlib import Path
 from typing import Any, Generic, Protocol, TypedDict, TypeVar
 
 from vsodpipe.datasets.attributes.kept_tables import KeptTable
@@ -189,6 +190,8 @@ class SourceAttributes:
     """Those of each table of segments that was read."""
     files: list[KeptTable] | None = None
     """The files of a dataset that `inherited` was read from; None if no dataset was read."""
+    dataset_folders: Sequence[Path] = ()
+    """Where the dataset of the videos may be, which knows the paths that it has imported."""
 
 
 class PackSource(Protocol[V]):

@@ -129,13 +129,19 @@ def read_attributes(readers: Sequence[Reader], keys: Sequence[str] | None) -> Sa
     return SampleAttributes({n: kinds[n] for n in wanted or kinds if n in kinds}, tables)
 
 
-def list_attributes(readers: Sequence[Reader], rows: NDArray[np.int64]) -> dict[str, list[Any]]:
-    """Return the name and all attributes of the video in each row of (reader, video)."""
+def list_attributes(
+    readers: Sequence[Reader], rows: NDArray[np.int64], of_samples: SampleAttributes
+) -> dict[str, list[Any]]:
+    """Return the name and all attributes of the video in each row of (reader, video).
+
+    The attributes `of_samples` keep the values that they had when the dataset was created.
+    """
     attributes = read_attributes(readers, None)
     videos = [(index, name) for index, reader in enumerate(readers) for name in reader.videos]
     starts = np.cumsum([0, *(len(reader.videos) for reader in readers)])
     positions = (starts[rows[:, 0]] + rows[:, 1]).tolist()
     columns = {name: attributes.list_values(name, videos) for name in attributes.kinds}
+    columns |= {name: of_samples.list_values(name, videos) for name in of_samples.kinds}
     columns = {"video": [f"{readers[index].dataset}/{name}" for index, name in videos], **columns}
     return {name: list(map(values.__getitem__, positions)) for name, values in columns.items()}
 

@@ -417,7 +417,8 @@ class VideoDataset(Dataset[Any]):
         rows = np.concatenate(
             [np.tile(p, (int(w), 1)) for p, w in zip(parts, weights, strict=True)]
         )
-        return list_attributes(self._spec.attribute_readers or self.readers, rows)
+        readers = self._spec.attribute_readers or self.readers
+        return list_attributes(readers, rows, self._spec.attributes)
 
     def _read_video(self, name: str, frames: whole_video.FrameChoice) -> Any:
         """Read and transform frames of the video `name`, and return them as one sample."""

@@ -21,6 +21,7 @@ def describe(number):
         "fold": number % 4,
         "class": ("cat", "fox")[number % 2] if number else None,
         "is_wild": number > 12,
+        "day": 20240100 + number,
     }
 
 
@@ -51,6 +52,7 @@ def list_numbers(name="part"):
     [
         ("class == 'cat' and fold == 2", [2, 6, 10, 14]),
         ("class != 'fox' and patient == '000'", [8]),
+        ("day == 20240104", [4]),
         ("not has_class or is_wild", [0, 13, 14, 15]),
         ("is_wild == true and 1 < fold <= p100", [14, 15]),
         ("video == 'ax' or frame > fold and patient == '000'", [0, 1, 8]),
@@ -122,6 +124,8 @@ def test_only_a_manifest_that_used_a_corrected_attribute_is_outdated(caplog):
     assert f"has the patient 00{in_val % 8}" in refuse("manifest --check part --quick").text
     succeed("manifest lab.zarr --name part --hold-out 0.4 --by patient")
     assert list_warnings("part") == []
+    write_store(numbers=[1], describe=lambda n: describe(n) | {"fold": 2})
+    assert "was selected by fold" in list_warnings("folds")[0]
 
 
 def test_eval_gives_the_metrics_of_each_value():
@@ -137,5 +141,8 @@ def test_eval_gives_the_metrics_of_each_value():
     found = {name: (row["videos"], round(64 * row["mae"], 3)) for name, row in rows.items()}
     assert found == {"class=cat": (7, 8), "class=fox": (8, 8), "no class": (1, 0)}
     (method,) = succeed(f"{command} fold").value["methods"].values()
-    assert round(64 * method["datasets"]["lab"]["attributes"]["fold=3"]["mae"], 3) == 9
+    rows = method["datasets"]["lab"]["attributes"]
+    assert {name: round(64 * row["mae"], 3) for name, row in rows.items()} == {
+        f"fold={fold}": 6 + fold for fold in range(4)
+    }
     assert "Did you mean fold" in refuse(f"{command} fodl").error

@@ -88,6 +88,8 @@ def test_assumptions_are_said():
     assert "takes 1,5 as 1.5" in notes[1] and "x takes NA as empty" in notes[1]
     read("video,x,id\ncat,#DIV/0!,007\ndog,3,12\n", say=notes.append)
     assert notes[2].endswith("t.csv: x is text because of '#DIV/0!'")
+    read("video,id\ncat,1.1\ndog,1.10\n", say=notes.append)
+    assert notes[3].endswith("id takes 1.1 and 1.10 as one number")
 
 
 @pytest.mark.parametrize(
@@ -99,7 +101,7 @@ def test_assumptions_are_said():
         ("video,motion\ncat,1\n", "motion is a word of --where"),
         ("video,a,has_a\ncat,1,2\n", "has_a is taken by the column a"),
         ("video,a,A\ncat,1,2\n", "A is taken by the column a"),
-        ("video,a\ncat,1\ndog,3\ncat.mp4,2\n", "line 4: differs from line 2"),
+        ("video,a,b\ncat,1,5\ndog,3,5\ncat.mp4,2,5\n", "line 4: differs from line 2"),
         ("video,a\ncat,a big, fat cat\n", "line 2: has more cells"),
         (f"video,a\ncat,{'x' * 100_001}\n", "the limit is 100000"),
         ('{"video": "cat", "a": 1}\n{"video": "dog", "a": "1"}', "line 2: a has another type"),
@@ -119,7 +121,7 @@ def test_no_attribute_hides_a_key_or_a_column():
         attribute_names.find_conflict(key, ()) for key in (*keys, "has_ignore", "time", "p10")
     )
     assert not any(
-        attribute_names.find_conflict(key, ()) for key in ("label", "has_audio", "class")
+        attribute_names.find_conflict(key, ()) for key in ("label", "has_audio", "class", "key")
     )
 
 

@@ -238,6 +238,42 @@ def test_segments_override_their_recording(monkeypatch):
     write("parts.csv", parts.replace("a,1", "a,").replace("b,,", "b,2,"))
     succeed(PACK)
     assert [row["label"] for row in read("lab.zarr").values()] == [3, 2]
+    write("fixes.csv", "video,label\nb,9\n")
+    succeed(f"{PACK} --attributes fixes.csv")
+    assert read("lab.zarr")["b"]["label"] == 9
+
+
+def test_a_table_of_segments_empties_cells_and_tells_of_a_second_label():
+    write(
+        "parts.csv", "video,start_frame,end_frame,verb\ncat,0,2,walk\ncat,0,2,talk\ncat,1,3,sit\n"
+    )
+    assert "but other attributes: line 3" in succeed(f"{PACK} --segments parts.csv").text
+    write("parts.csv", "video,start_frame,end_frame,verb\ncat,0,2,\ncat,1,3,sit\n")
+    succeed(PACK)
+    assert read("lab.zarr") == {"cat_0-2": {}, "cat_1-3": {"verb": "sit"}}
+
+
+def test_a_name_that_two_folders_share_means_the_video_beside_the_table():
+    write_file("two/cat.mp4", render_shot(1, 3))
+    write("first.csv", "video,label\ncat,1\n"), write("second.csv", "video,label\ncat,2\n")
+    succeed(f"{PACK} --attributes first.csv")
+    second = "pack two --out lab.zarr --attributes"
+    assert "Write its folder too" in refuse(f"{second} second.csv").error
+    Path("second.csv").rename("two/labels.csv")
+    succeed(f"{second} two/labels.csv"), succeed(f"{PACK} --attributes first.csv")
+    assert read("lab.zarr") == {"cat": {"label": 1}, "fox": {}, "two-cat": {"label": 2}}
+
+
+def test_a_store_of_a_dataset_takes_no_row_of_another_folder():
+    succeed(IMPORT)
+    write("all.csv", "file_name,label\ntest/cat.mp4,1\ntest/fox.mp4,2\nclips/fox.mp4,3\n")
+    succeed("pack mine --size 16 --attributes all.csv")
+    succeed("pack datasets/mine.zarr")
+    assert read("datasets/mine.zarr") == {"cat": {}, "fox": {"label": 3}}
+    shutil.rmtree("datasets/mine")
+    write("test.csv", "file_name,other\ntest/cat.mp4,1\n"), Path("all.csv").unlink()
+    text = succeed("pack datasets/mine.zarr --attributes test.csv").text
+    assert "only the file names of test/cat.mp4 count" in text
 
 
 def test_write_store_takes_dicts():

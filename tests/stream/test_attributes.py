@@ -13,11 +13,11 @@ from helpers.videos import render_shot
 from vsodpipe.errors import DataError, UsageError
 
 DICTS = {
-    "a": {"label": 3, "score": 0.1, "caption": "a cat", "Has_Sound": True},
+    "a": {"label": 0, "key": "k", "score": 0.1, "caption": "a cat", "Has_Sound": True},
     "b": {"label": 7, "caption": "a fox runs"},
     "c": {},
 }
-KEYS = ("img", "label", "score", "caption")
+KEYS = ("img", "label", "score", "caption", "key")
 
 
 def write_store(url, dicts):
@@ -38,10 +38,11 @@ def store(tmp_path_factory):
 def test_a_batch_has_one_value_for_each_clip(store, loader, caplog):
     clips = vp.VideoDataset(store, keys=KEYS, frames_per_clip=2, step_between_clips=9)
     (batch,) = loader(pickle.loads(pickle.dumps(clips)), batch_size=3)
-    assert batch["label"].tolist() == [3, 7, -100] and batch["label"].dtype == torch.int64
+    assert batch["label"].tolist() == [0, 7, -100] and batch["label"].dtype == torch.int64
     assert batch["has_label"].tolist() == [True, True, False]
     assert batch["score"][0].item() == 0.1 and batch["score"][1:].isnan().all()
     assert batch["caption"] == ["a cat", "a fox runs", ""]
+    assert batch["key"] == ["k", "", ""] and batch["frame"] == ["00000"] * 3
     assert "Has_Sound" not in batch and clips.keys == KEYS
     assert clips.read("b")["label"].shape == ()
 
@@ -70,7 +71,7 @@ def test_a_transform_sees_and_changes_them(store, frames, caplog):
     }
     dataset = vp.VideoDataset(store, transform=transform, **options)
     (batch,) = vp.VideoLoader(dataset, batch_size=5)
-    assert batch["label"].tolist() == [4, 4, 8, 8, 8] and batch["flow"].shape[-2] == 32
+    assert batch["label"].tolist() == [1, 1, 8, 8, 8] and batch["flow"].shape[-2] == 32
     assert batch["caption"] == ["cat"] * 2 + ["runs"] * 3
     assert batch["count"].tolist() == [2, 2, 3, 3, 3]
     whole = dataset.read("b")
@@ -78,7 +79,7 @@ def test_a_transform_sees_and_changes_them(store, frames, caplog):
     assert "KeyError" not in caplog.text  # of the check on synthetic samples
 
     dataset.transform = lambda sample: {"flow": sample["flow"]}
-    assert dataset[0]["label"].item() == 3
+    assert dataset[0]["label"].item() == 0
 
 
 def test_all_attributes_are_given_for_each_index(store, tmp_path, monkeypatch):
@@ -88,7 +89,7 @@ def test_all_attributes_are_given_for_each_index(store, tmp_path, monkeypatch):
     mix = vp.VideoDataset("manifests/mix.json", keys=("img", "label"))
     columns = mix.read_attributes()
     assert columns["video"] == [sample["video"] for sample in mix]
-    assert columns["label"] == [3.0] * 2 + [7.0] * 3 + [None] * 4 + [0.5] * 4
+    assert columns["label"] == [0.0] * 2 + [7.0] * 3 + [None] * 4 + [0.5] * 4
     assert np.array_equal([s["label"] for s in mix], np.array(columns["label"], float), True)
     assert vp.Store(store).read_attributes()["score"] == [0.1, None, None]
 

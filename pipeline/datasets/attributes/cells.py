@@ -1,6 +1,5 @@
 """From the cells of a column to values of one kind."""
 
-from vsodpipe.io.text import shown
 import json
 import math
 import re
@@ -16,6 +15,7 @@ from vsodpipe.io.attribute_table import (
     convert_value,
     join_kinds,
 )
+from vsodpipe.io.text import shown
 
 TEXT_SUFFIX = ":text"
 """A title with this end says that the column is text, whatever its cells look like."""
@@ -50,6 +50,8 @@ def parse_cells(
     remarks = [f"takes {min(markers)} as empty"] if markers else []
     if example := min((cell for cell in values if "," in cell), default=None):
         remarks.append(f"takes {example} as {values[example]}")
+    if example := min((c for c in values if c + "0" in values and "." in c), default=None):
+        remarks.append(f"takes {example} and {example}0 as one number")
     kind = KINDS[type(next(iter(values.values())))]
     return Column(kind, list(map(values.get, cells)), " and ".join(remarks))
 

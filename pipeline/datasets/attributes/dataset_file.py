@@ -64,12 +64,12 @@ def read_file(file: str | Path, videos: Iterable[str] = ()) -> AttributeTable:
     Raises DataError.
     """
     table = table_file.read_table(shorten_location(os.fspath(file)))
-    rows, unused_positions = matching.match_table(table, list(map(VideoPlace, videos)))
+    rows, unused_positions, *_ = matching.match_table(table, list(map(VideoPlace, videos)))
     other_cells = filter(None, (table.videos[position] for position in unused_positions))
     other_names = set(map(matching.derive_name, other_cells)).difference(rows.videos)
     if not other_names:
         return rows.table
-    other_rows, _ = matching.match_table(table, list(map(VideoPlace, sorted(other_names))))
+    other_rows, *_ = matching.match_table(table, list(map(VideoPlace, sorted(other_names))))
     for name, column in other_rows.table.columns.items():
         rows.table.columns[name] = column | rows.table.columns[name]
     return rows.table

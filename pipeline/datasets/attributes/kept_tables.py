@@ -15,7 +15,7 @@ from pydantic import BaseModel
 from vsodpipe.datasets.attributes import matching, table_file
 from vsodpipe.datasets.attributes.matching import VideoPlace
 from vsodpipe.datasets.attributes.table_file import TableFile
-from vsodpipe.errors import counted
+from vsodpipe.errors import counted, few
 from vsodpipe.io.attribute_table import AttributeRows, AttributeTable
 from vsodpipe.io.files import read_bytes, shorten_location
 from vsodpipe.redaction import redact
@@ -44,6 +44,7 @@ class ReadTable(NamedTuple):
     earlier_columns: Sequence[str] = ()
     source: TableFile | None = None
     unused_positions: frozenset[int] = frozenset()
+    named_segments: frozenset[str] = frozenset()
 
 
 def hash_table(file: str) -> str:
@@ -120,9 +121,15 @@ class TableReader:
         self, file: str, earlier_columns: Sequence[str], videos: Sequence[VideoPlace]
     ) -> ReadTable:
         table, content = self._read_file(file)
-        rows, unused_positions = matching.match_table(table, videos)
+        match = matching.match_table(table, videos, is_new=not earlier_columns)
+        if match.doubtful_cells and not earlier_columns:
+            self._reporter.warn(
+                f"{table.file}: the folders of the videos are unknown, so only the file names of "
+                f"{few(match.doubtful_cells, 3)} count. Check that these rows mean these videos."
+            )
         record = KeptTable(file=file, content=content, columns=list(table.columns))
-        return ReadTable(record, rows, earlier_columns, table, frozenset(unused_positions))
+        unused, segments = frozenset(match.unused_positions), frozenset(match.named_segments)
+        return ReadTable(record, match.rows, earlier_columns, table, unused, segments)
 
     def check_named_table(self, tables: Iterable[ReadTable], videos: Sequence[str]) -> None:
         """Raise DataError if the named table has a row for none of the videos."""

@@ -2,7 +2,7 @@
 
 import os
 from collections import defaultdict
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from pathlib import PurePosixPath
 from typing import NamedTuple
 
@@ -13,6 +13,9 @@ from vsodpipe.datasets.segment_recordings import RecordingFinder
 from vsodpipe.errors import DataError, counted, few
 from vsodpipe.io.attribute_table import AttributeRows
 from vsodpipe.io.images import IMAGE_SUFFIXES
+
+Whole = tuple[str, str]
+"""The name and the URL of a video, or of the recording of a segment."""
 
 
 class VideoPlace(NamedTuple):
@@ -29,17 +32,24 @@ class TableMatch(NamedTuple):
     rows: AttributeRows
     unused_positions: set[int]
     """The rows without a video."""
+    named_segments: set[str]
+    """The segments that have a row of their own."""
+    doubtful_cells: list[str]
+    """Paths that were matched by their last part, as the video's folder is unknown."""
 
 
-def match_table(table: TableFile, places: Sequence[VideoPlace]) -> TableMatch:
+def match_table(
+    table: TableFile, places: Sequence[VideoPlace], *, is_new: bool = False
+) -> TableMatch:
     """Return the row of each video. A segment without a row has that of its recording.
 
+    A table that `is_new` may mean a later namesake by a video's name; an older one cannot.
     Raises DataError for a row that fits several videos, and for different rows of one video.
     """
     wholes = {(p.recording or p.name, p.url) for p in places}
     segment_names = {place.name for place in places if place.recording}
-    whole_by_cell = _match_cells(table, wholes, segment_names)
-    positions: dict[tuple[str, str] | str, int] = {}
+    whole_by_cell = _match_cells(table, wholes, segment_names, is_new)
+    positions: dict[Whole | str, int] = {}
     unused_positions = set()
     for position, cell in enumerate(table.videos):
         name = clean_name(cell)
@@ -58,12 +68,19 @@ def match_table(table: TableFile, places: Sequence[VideoPlace]) -> TableMatch:
         row = positions.get((place.recording or place.name, place.url)) if own is None else own
         if row is not None:
             position_by_video[place.name] = row
-    return TableMatch(table.select_rows(position_by_video), unused_positions)
+    doubtful_cells = [
+        cell
+        for cell, (name, url) in whole_by_cell.items()
+        if not url and "/" in _to_stem(cell) and "-" not in name
+    ]
+    named_segments = {key for key in positions if isinstance(key, str)}
+    rows = table.select_rows(position_by_video)
+    return TableMatch(rows, unused_positions, named_segments, doubtful_cells)
 
 
 def _match_cells(
-    table: TableFile, wholes: set[tuple[str, str]], segment_names: set[str]
-) -> dict[str, tuple[str, str]]:
+    table: TableFile, wholes: set[Whole], segment_names: set[str], is_new: bool
+) -> dict[str, Whole]:
     """Return (name, URL) of the whole video that each cell names, if there is one."""
     name_by_url = {url: name for name, url in wholes if url}
     by_name = defaultdict(list)
@@ -71,6 +88,7 @@ def _match_cells(
         by_name[whole[0]].append(whole)
     cells = [cell for cell in dict.fromkeys(table.videos) if cell]
     found = {cell: by_name[cell] for cell in cells if len(by_name.get(cell, ())) == 1}
+    found |= _match_namesakes(table.file, found, wholes, is_new)
     cells = [cell for cell in cells if cell not in found and cell not in segment_names]
     if name_by_url and cells:
         for cell, match in RecordingFinder(name_by_url).match_cells(table.file, cells).items():
@@ -100,6 +118,28 @@ def _match_cells(
                 f"{table.file}, line {line}: {cell} may be {urls}. Write its folder too."
             )
     return {cell: matches[0] for cell, matches in found.items()}
+
+
+def _match_namesakes(
+    file: str, by_name: Mapping[str, list[Whole]], wholes: Iterable[Whole], is_new: bool
+) -> dict[str, list[Whole]]:
+    """Return the videos for each name that another video's file has too, as `two-cat` has `cat`.
+
+    The only one in the table's folder is meant. Else the name is, if the others have their rows.
+    """
+    namesakes = defaultdict(list)
+    for name, url in sorted(wholes):
+        stem = clean_name(_strip_suffix(os.path.basename(url))) if url else name
+        if stem != name and stem in by_name:
+            namesakes[stem].append((name, url))
+    folder = os.path.join(os.path.dirname(os.path.realpath(file)), "")
+    found = {}
+    for cell, others in namesakes.items():
+        candidates = by_name[cell] + [other for other in others if other[0] not in by_name]
+        near = [whole for whole in candidates if os.path.realpath(whole[1]).startswith(folder)]
+        if len(near) == 1 or is_new:
+            found[cell] = near if len(near) == 1 else candidates
+    return found
 
 
 def derive_name(cell: str) -> str:

@@ -69,12 +69,16 @@ class RemainderSource:
         """Return `names` without those that their dataset has lost, and may so get anew."""
         if not names or locate_origin(self.store) is not None:
             return names
-        roots = [] if "://" in self.store.url else [Path(self.store.url).parent]
-        for root in (*roots, catalogue.data_root(None)):
+        for root in self._list_data_roots():
             with suppress(DataError, UsageError):  # the dataset is not there
                 present = {video.name for video in catalogue.find(self.dataset, root).videos}
                 return [name for name in names if name in present]
         return names
+
+    def _list_data_roots(self) -> list[Path]:
+        """Return the folders that may have the dataset of the store."""
+        roots = [] if "://" in self.store.url else [Path(self.store.url).parent]
+        return [*roots, catalogue.data_root(None)]
 
     def list_whole_video(self, video: FileVideo) -> Sequence[str] | None:
         """Return the names of all frames of the original video; None if only a part is known."""
@@ -118,9 +122,9 @@ class RemainderSource:
     ) -> SourceAttributes:
         """Return only the names of the videos, whose attributes stay as they are."""
         recordings = inheritance.read_part(self.store.attributes, self.store.url).recordings
-        return SourceAttributes(
-            [VideoPlace(v.name, "", recordings.get(v.name, "")) for v in videos]
-        )
+        places = [VideoPlace(v.name, "", recordings.get(v.name, "")) for v in videos]
+        folders = [root / self.dataset for root in self._list_data_roots()]
+        return SourceAttributes(places, dataset_folders=folders)
 
     def report_videos(self, videos: Sequence[FileVideo], reporter: Reporter) -> None:
         """Report nothing, since a removal reads no source files."""

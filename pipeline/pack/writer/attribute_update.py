@@ -1,7 +1,8 @@
 """The attributes that a store has after an update.
 
 They begin as those of the store. Each of these then overrides the ones before it: the dataset,
-store or arrays that the videos come from, the tables of `--attributes`, and tables of segments.
+store or arrays that the videos come from, the tables of `--attributes`, tables of segments, and
+those rows of `--attributes` that name a segment.
 """
 
 from collections.abc import Mapping, Sequence
@@ -11,6 +12,9 @@ from typing import Any
 from vsodpipe.arrays import get_array
 from vsodpipe.datasets.attributes import kept_tables
 from vsodpipe.datasets.attributes.kept_tables import ReadTable, TableReader
+from vsodpipe.datasets.attributes.matching import VideoPlace
+from vsodpipe.datasets.importing import renaming
+from vsodpipe.datasets.importing.import_record import is_imported
 from vsodpipe.errors import DataError
 from vsodpipe.io.attribute_table import AttributeTable
 from vsodpipe.pack.source import SourceAttributes
@@ -55,7 +59,8 @@ def plan_attributes(
     stored = _read_stored(url, root, request.force, reporter)
     earlier = attribute_sources.read_sources(url, root)
     reader = request.tables or TableReader(None, reporter)
-    tables = reader.read_tables(url, earlier.tables, given.places)
+    places = _locate_videos(given) if earlier.tables or reader.has_named_table else given.places
+    tables = reader.read_tables(url, earlier.tables, places)
     reader.check_named_table(tables, videos)
     new = _merge_sources(stored.select_videos(videos), earlier, given, tables)
     new.check_names(url, [get_array(name).key for name in arrays])
@@ -72,6 +77,13 @@ def plan_attributes(
         of_segments=list_columns(earlier.of_segments, *(rows.table for rows in given.segments)),
     )
     return AttributeUpdate(stored, new, sources, (stored, earlier) == (new, sources))
+
+
+def _locate_videos(given: SourceAttributes) -> Sequence[VideoPlace]:
+    """Return the videos with the paths from which their dataset has imported them."""
+    folder = next(filter(is_imported, given.dataset_folders), None)
+    urls = renaming.locate_sources(folder) if folder else {}
+    return [place._replace(url=urls.get(place.name, place.url)) for place in given.places]
 
 
 def _read_stored(
@@ -120,4 +132,7 @@ def _merge_sources(
             read.rows.write_into(table)
     for part in (of_unread_segments.drop_empty_columns(), *(rows.table for rows in given.segments)):
         table.update(part)
+    for read in tables:
+        if read.rows and read.named_segments:
+            table.update(read.rows.table.select_videos(read.named_segments))
     return table.sort_columns(stored.kinds)

@@ -10,8 +10,9 @@ import json
 import math
 from collections import Counter
 from collections.abc import Callable, Collection, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from functools import cached_property
+from pathlib import Path
 from typing import Any
 
 import numpy as np
@@ -426,7 +427,11 @@ class FileSource:
         listed_names = [video.name for video in videos if video.name in recordings]
         files = [] if self.listed.is_stored else self.listed.attribute_files
         read = self.listed.read_attributes
-        return inherit_attributes(places, listed_names, files, read, reporter)
+        given = inherit_attributes(places, listed_names, files, read, reporter)
+        if not self.listed.has_local_files:
+            return given
+        folder = Path(self.listed.root, self.listed.split.original_name)
+        return replace(given, dataset_folders=[folder])
 
     def report_videos(self, videos: Sequence[FileVideo], reporter: Reporter) -> None:
         """Report nothing: `manifest` or the planner has said how the masks are read."""

@@ -74,7 +74,9 @@ class SegmentedSource(WatchedSource):
         rows = [e.row for e in self._assigned if (e.row.name, e.row.segment) in stored]
         parts = []
         for table in self.opened:
-            columns, positions = segments.read_further_columns(table.file, reporter.say)
+            columns, positions, conflict = segments.read_further_columns(table.file, reporter.say)
+            if conflict:
+                reporter.warn(conflict)
             by_video = {row.name: positions[row.place] for row in rows if row.place in positions}
             parts.append(table_file.select_rows(columns, by_video))
         return replace(super().collect_attributes(videos, reporter), segments=parts)
