@@ -57,7 +57,8 @@ def optical_flow(
             each, that returns (H, W, 2).
         direction: forward (from frame t to t + gap), backward, or both, which yields pairs.
         gap: Distance between the two frames of a pair.
-        **options: Options of the engine, such as `device`, `weights` or `max_side`.
+        **options: Options of the engine, such as `weights` or `max_side`. RAFT computes on the CPU
+            unless `device` names a GPU, such as "cuda".
 
     Yields:
         The flow of each pair; with direction="both", a tuple of the forward and the backward flow.

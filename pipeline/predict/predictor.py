@@ -110,9 +110,10 @@ class Predictor(FramePredictor):
         if size is not None:
             data = replace(saved.stage.data, size=size)
             saved = replace(saved, stage=replace(saved.stage, data=data))
+        devices.move_network(built, resolved_device)
         super().__init__(
             model=saved.model,
-            network=built.to(resolved_device),
+            network=built,
             stage=saved.stage,
             device=resolved_device,
             batch=batch_size,

@@ -226,6 +226,17 @@ def explain_occupied_gpu(error: BaseException) -> str:
     return f"{problem}{format_notes(error)}. {cuda.propose_free_gpu()}, or use --device cpu."
 
 
+def move_network(network: torch.nn.Module, device: torch.device | str) -> None:
+    """Move a network in place. The error of a full GPU keeps its type, and gets a remedy."""
+    try:
+        network.to(device)
+    except RuntimeError as error:
+        if torch.device(device).type == "cuda" and explain_occupied_gpu(error):
+            remedy = "Pass another GPU as device, such as 'cuda:1', or device='cpu'."
+            error.args = (f"{error}\n{device} is full or busy; see nvidia-smi. {remedy}",)
+        raise
+
+
 def quote_ambiguous_error(error: BaseException) -> str:
     """Return the text of an error in parentheses if memory may not be its cause; else empty."""
     return f" (or cuDNN is broken: {error})" if _NO_ENGINE in str(error) else ""

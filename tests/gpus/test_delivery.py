@@ -1,5 +1,6 @@
 """When a GPU delivers its results: for a camera, before a corrupt frame, and during later work."""
 
+from dataclasses import replace
 from pathlib import Path
 
 import cv2
@@ -40,6 +41,7 @@ def test_a_camera_waits_for_no_batch(gpus):
     least = gpus.call(count_frames_before_first_map, "cpu", one_by_one, given="cpu")
     for device in ("cpu", "cuda:1"):
         assert gpus.call(count_frames_before_first_map, device, {}, given=device) == least
+    assert gpus.call(count_frames_before_first_map, device, {"max_side": 96}, given=device) == least
     assert gpus.call(count_frames_before_first_map, device, {"batch_size": 9}, given=device) > least
 
 
@@ -91,3 +93,23 @@ def count_copies_of_flow():
 def test_flow_copies_asynchronously_and_never_waits_for_a_whole_stream(gpus):
     counts = gpus.call(count_copies_of_flow, given="cuda:1")
     assert counts["uploads"] >= 7 and (counts["downloads"], counts["stream_waits"]) == (3, 0)
+
+
+class ClipNet(torch.nn.Module):
+    def forward(self, img):
+        return 8 * (img[:, :1] - img.mean((0, 1), keepdim=True))
+
+
+def predict_overlapping_clips(device):
+    predictor = vp.Predictor(
+        FlowImageNet(), device=device, size=(32, 48), engine="dis", batch_size=1
+    )
+    data = replace(predictor.stage.data, inputs=("img",), sample="clip", clip=3)
+    predictor.stage, predictor.network = replace(predictor.stage, data=data), ClipNet()
+    return list(predictor(make_frames(0, 8)))
+
+
+def test_maps_of_overlapping_clips_wait_for_the_queued_batch(gpus):
+    found, expected = (gpus.call(predict_overlapping_clips, d, given=d) for d in ("cuda:1", "cpu"))
+    assert len(expected) == 8
+    assert_same_arrays(found, expected, 1e-4)

@@ -304,3 +304,23 @@ def test_a_planted_fault_is_found(gpus, job, fault, message):
 def test_a_download_without_a_fault_passes_that_test(gpus, tmp_path):
     gpus.call(run_with_fault, "write_flow_files", "none", given="cuda:1")
     assert len(list((tmp_path / "on_gpu").rglob("*.flo"))) == 16
+
+
+def observe_tf32(precision):
+    observed, cudnn = set(), torch.backends.cudnn
+    is_recent = hasattr(cudnn, "conv")
+    convolve = torch.nn.Conv2d._conv_forward
+
+    def observe(*arguments):
+        observed.add(cudnn.conv.fp32_precision == "tf32" if is_recent else cudnn.allow_tf32)
+        return convolve(*arguments)
+
+    options = {"device": "cuda:1", "precision": precision, **RAFT}
+    with mock.patch.object(torch.nn.Conv2d, "_conv_forward", observe):
+        list(vp.optical_flow(make_frames(0, 2), "raft_small", **options))
+    return observed
+
+
+@pytest.mark.parametrize("precision", ["fp32", "tf32"])
+def test_the_precision_of_raft_sets_the_switch_of_tf32(gpus, precision):
+    assert gpus.call(observe_tf32, precision, given="cuda:1") == {precision == "tf32"}

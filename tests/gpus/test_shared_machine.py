@@ -1,11 +1,13 @@
 """A process uses only the GPU that it is given, and only the pinned memory that it needs."""
 
+import cv2
 import pytest
 import torch
 
 import vsodpipe as vp
 from gpus.project import MANIFEST, RAFT, RAFT_OPTIONS, fit_network, make_frames
 from vsodpipe.runtime import pinned_memory
+from vsodpipe.stream.batching.buffers import view_as_tensor
 
 pytestmark = pytest.mark.cuda
 
@@ -146,10 +148,52 @@ def test_torch_can_read_a_number_when_pinned_memory_is_used_up(gpus):
 def keep_results():
     options = {"engine": "raft_small", "device": "cuda:1", **RAFT}
     frames = make_frames(0, 3)
-    arrays = [*vp.optical_flow(frames, **options)]
+    unpadded = [cv2.resize(frame, (128, 128)) for frame in frames]
+    arrays = [*vp.optical_flow(frames, **options), *vp.optical_flow(unpadded, **options)]
     arrays += vp.Predictor("run", network="net.py:Net", **options)(frames)
     return [torch.from_numpy(array).is_pinned() for array in arrays]
 
 
 def test_flow_and_saliency_maps_hold_no_pinned_memory(gpus):
-    assert gpus.call(keep_results, given="cuda:1") == [False] * 5
+    assert gpus.call(keep_results, given="cuda:1") == [False] * 7
+
+
+def view_a_pinned_slice():
+    torch.zeros(1, device="cuda:1")
+    array = pinned_memory.allocate_tensor([6], torch.int32).numpy()
+    array[:] = range(6)
+    tensor = view_as_tensor(array[4:])
+    return tensor.tolist(), tensor.is_pinned()
+
+
+def test_a_slice_of_a_pinned_batch_has_its_own_values(gpus):
+    assert gpus.call(view_a_pinned_slice, given="cuda:1") == ([4, 5], True)
+
+
+def keeps_random_state():
+    torch.zeros(1, device="cuda:1")
+    torch.cuda.manual_seed_all(123)
+    before = torch.cuda.get_rng_state(1)
+    fit_network("Net", "new", "cuda:1")
+    return before.equal(torch.cuda.get_rng_state(1))
+
+
+def test_a_training_leaves_the_generator_of_the_gpu_as_it_was(gpus):
+    assert gpus.call(keeps_random_state, given="cuda:1")
+
+
+def list_errors_of_a_full_gpu():
+    errors = []
+    for call in (
+        lambda: vp.Predictor("run", network="net.py:Net", engine="dis"),
+        lambda: list(vp.optical_flow(make_frames(0, 2), "raft_small", device="cuda", **RAFT)),
+    ):
+        with pytest.raises(RuntimeError) as caught:
+            call()
+        errors.append(str(caught.value))
+    return errors
+
+
+def test_calls_from_python_name_the_remedy_for_a_full_gpu(gpus):
+    errors = gpus.call(list_errors_of_a_full_gpu, given="cuda:0", full=0)
+    assert all(error.endswith("or device='cpu'.") for error in errors)

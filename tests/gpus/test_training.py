@@ -117,3 +117,23 @@ def test_a_run_resumes_on_the_cpu_and_back(gpus, tmp_path, precision, capability
     losses, weights = gpus.call(finish_training, "cuda:1", precision, **on_gpu)
     assert losses == pytest.approx(read_losses(tmp_path / "run"), abs=tolerance)
     assert_same_arrays(weights, gpus.call(read_weights, "Net", "run", given="cpu"), tolerance)
+
+
+def list_scales_around_a_resume():
+    scales = []
+    update_weights = TrainState.optimizer_step
+
+    def observe_step(state):
+        scales.append(state.scaler.get_scale())
+        update_weights(state)
+        state.scaler.update(new_scale=8.0)
+
+    with mock.patch.object(TrainState, "optimizer_step", observe_step):
+        train_until_signal("cuda:1", "auto", 1)
+        train_until_signal("cuda:1", "auto", 1)
+    return scales
+
+
+def test_a_resumed_run_keeps_its_loss_scale(gpus):
+    first, second = gpus.call(list_scales_around_a_resume, given="cuda:1", capability=WITHOUT_BF16)
+    assert first != second == 8

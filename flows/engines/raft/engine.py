@@ -32,6 +32,7 @@ from vsodpipe.flows.pipeline import PendingPair, StagedEngine, Stages, end_clip_
 from vsodpipe.runtime.devices import (
     has_cpu_bf16,
     has_tf32,
+    move_network,
     pin_array,
     uses_tf32,
     warn_of_emulated_bf16,
@@ -120,7 +121,9 @@ class Raft(StagedEngine):
         is_cpu = torch.device(self.device).type == "cpu"
         # torch.compile cannot trace Winograd's convolutions
         use_winograd = is_cpu and dtype == torch.float32 and not compile
-        self._network = StreamingRaft(self._build_network().to(self.device), dtype, use_winograd)
+        network = self._build_network()
+        move_network(network, self.device)
+        self._network = StreamingRaft(network, dtype, use_winograd)
         if compile:
             self._network.compile()
         self._planner = self._make_planner(
