@@ -338,6 +338,7 @@ FLOW_SETTINGS = {
     "colour": "--engine dis --colour radius:3",
     "gap": "--engine dis --gap 2",
     "formats": "--engine dis --format png",
+    "cuts": "--engine dis --cuts none",
 }
 FURTHER_FOLDERS = ("direction", "occlusion")
 """These options of `flow` choose which folders are written, and are no settings of one."""
@@ -376,6 +377,7 @@ STORE_SETTINGS = {
     "occlusion": "--occlusion",
     "direction": "--direction both",
     "stride": "--stride 2",
+    "cuts": "--cuts none",
 }
 TESTED_ELSEWHERE = ("container", "fps")
 """The first is a part of the store's name. `pack/test_settings.py` has a video for the second."""
