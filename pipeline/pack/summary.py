@@ -11,7 +11,6 @@ from vsodpipe.pack.estimate import PackEstimate
 from vsodpipe.pack.preview import UpdatePreview
 from vsodpipe.pack.writer.layout import ShardLayout
 from vsodpipe.pack.writer.request import PackResult
-from vsodpipe.provenance.records.store_record import DecodeSettings
 from vsodpipe.runtime.progress import Reporter, format_duration
 from vsodpipe.store.settings import format_size
 
@@ -66,7 +65,7 @@ def summarize_result(result: PackResult, manifest: Path | None, reporter: Report
         headline += f"{counted(cut_count, 'cut')}; "
     headline += f"{result.bytes / 1e6:.0f} MB of {', '.join(result.attributes['arrays'])}"
     lines = [headline]
-    if cut_count and isinstance(layout.settings, DecodeSettings) and not layout.settings.cuts:
+    if cut_count and layout.settings.detects_cuts:
         names = [video.name for video in layout.videos if video.cuts]
         lines.append(f"no flow or clip crosses the cuts of {few(names)}. {shots.advise_no_cuts()}")
     lines += _describe_stretch(layout)

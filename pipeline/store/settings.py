@@ -57,6 +57,11 @@ class PackSettings:
         return ()
 
     @property
+    def detects_cuts(self) -> bool:
+        """Whether `pack` looks for cuts itself, rather than taking those of its source."""
+        return False
+
+    @property
     def flow_arrays(self) -> tuple[str, ...]:
         """The names of the arrays for forward flow: vectors, colour-coded images, or both."""
         if self.flow == "raw":  # --flow vectors

@@ -42,7 +42,6 @@ _SAMPLER_REMEDY = (
 )
 _PINNING_REMEDY = "Remove it: batches are pinned for every CUDA device, unless pin_memory=False."
 _USE_ZERO_FLOW = 'Pass without_flow="zero" to give still images a flow of 0'
-_ADD_ATTRIBUTES = "Labels and captions come from --attributes of import and pack."
 _USUAL_KEYS = (array.key for array in arrays.TABLE.values() if array.version == 1)
 """The arrays that the first version of the store format already had."""
 VECTOR_KEYS = {f"{key}_vectors": key for key in FLOW_KEYS}
@@ -333,7 +332,10 @@ def _check_key_names(keys: Sequence[str], readers: Sequence[Reader]) -> None:
         if key not in map_keys:
             error = unknown("key", key, dict.fromkeys((*built_in_keys, *map_keys)))
             if arrays.is_own_key(key):
-                raise UsageError(f"{error} {_ADD_ATTRIBUTES} Is it a map? {propose_map(key)}")
+                raise UsageError(
+                    f"{error} Labels and captions come from {name_option('attributes')} of import "
+                    f"and pack. Is it a map? {propose_map(key)}"
+                )
             raise error
 
 

@@ -70,6 +70,11 @@ class DecodeSettings(FrameSelection, PackSettings):
         """Whether the store gets flow vectors."""
         return "flow" in self.computed_arrays
 
+    @property
+    def detects_cuts(self) -> bool:
+        """See `PackSettings`."""
+        return self.cuts is None
+
     def as_record(self) -> dict[str, Any]:
         """Return the settings as JSON values for `packed_from.settings`."""
         record = super().as_record() | {"engine": self.engine, "occlusion": self.occlusion}
