@@ -66,11 +66,14 @@ def test_a_removed_video_leaves_nothing_and_stays_out(update: Callable[..., str]
 @pytest.mark.slow
 def test_a_video_that_has_left_its_source_is_named(update: Callable[..., str]) -> None:
     Path("files").mkdir()
-    for name in ("ant", "bee"):
+
+    def record(name: str, seed: int) -> None:
         writer = cv2.VideoWriter(f"files/{name}.avi", cv2.VideoWriter.fourcc(*"MJPG"), 10, (48, 32))
-        for image in synthetic.make_clip(1, 3, size=(32, 48)).img:
+        for image in synthetic.make_clip(seed, 3, size=(32, 48)).img:
             writer.write(image)
         writer.release()
+
+    record("ant", 1), record("bee", 2)
     update("files")
     update("clips/cat", "--masks", "painted")
     Path("files/bee.avi").unlink()
@@ -78,7 +81,8 @@ def test_a_video_that_has_left_its_source_is_named(update: Callable[..., str]) -
     assert repair.plan_repair(DATASET) is None
     assert [call.videos for call in import_record.read_calls(DATASET)] == [("ant",)]
     assert "painted" not in (DATASET / ".sources.json").read_text()
-    Path("files/ant.avi").rename("files/dog.avi")
+    Path("files/ant.avi").unlink()
+    record("dog", 3)
     for _ in range(2):
         said = update("files")
         assert "vsodpipe import --own toy --remove ant" in said and "2 videos, 6 frames" in said
