@@ -116,7 +116,7 @@ def test_ignored_masks_are_no_change(run):
     ("moves", "videos"),
     [
         ({"src/clips/dog": None, "src/sam/dog": None}, ["cat"]),
-        ({"src/clips/dog": "src/clips/pup", "src/sam/dog": "src/sam/pup"}, ["cat", "pup"]),
+        ({"src/clips/dog": "src/clips/pup", "src/sam/dog": "src/sam/pup"}, ["cat", "dog"]),
         ({"src/sam/dog": None}, ["cat", "dog"]),
         ({"src/sam": "src/painted"}, ["cat", "dog"]),
         ({"src/clips": "src/shots"}, ["cat", "dog"]),
@@ -134,6 +134,8 @@ def test_deleted_and_renamed_folders_are_repaired(run, repair, moves, videos):
     repair()
     assert list(read_dataset()) == list(read_store("datasets/mine.zarr")) == videos
     assert list_labelled(IMPORT)[0] == [0, 1, 2, 3]
+    if "src/clips/pup" in moves.values():  # a renamed video keeps its name and its masks
+        assert list_labelled(IMPORT)[1] == [0, 1, 2, 3]
 
 
 def test_a_folder_with_the_same_names_is_not_taken_for_the_lost_one(run, vsodpipe):
