@@ -161,7 +161,9 @@ def test_a_guide(page, request, tmp_path, monkeypatch, caplog) -> None:
         demo = request.getfixturevalue("made") / "demo"
         shutil.copytree(demo, tmp_path, symlinks=True, dirs_exist_ok=True)
     read(page, tmp_path, monkeypatch)
-    logged = [record.message for record in caplog.records if record.levelname != "DEBUG"]
+    # On its first import, torch's flop counter warns that triton is missing, which the tests hide.
+    records = [record for record in caplog.records if record.name != "torch.utils.flop_counter"]
+    logged = [record.message for record in records if record.levelname != "DEBUG"]
     warnings = [message for message in logged if not message.startswith("note: ")]
     assert warnings == [], "its Python has to run without a warning"
 
