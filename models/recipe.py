@@ -24,6 +24,7 @@ from vsodpipe.models.recipe_toml import to_dict as to_dict
 from vsodpipe.models.recipe_toml import to_toml as to_toml
 from vsodpipe.models.recipe_toml import update as update
 from vsodpipe.runtime.python_call import spell_options
+from vsodpipe.score.metrics.table import get_metric
 
 FLOW_KEYS = arrays.VECTOR_ARRAYS
 """The keys of a sample with the flow to the next frame, and to the previous one."""
@@ -214,13 +215,15 @@ class Validate:
     (`held_out` training videos) or none."""
     held_out: float = 0.1
     """Fraction of the training videos held out for split train, at least one per dataset."""
-    metric: Literal["j", "f_boundary", "s", "f_adaptive", "mae"] = "j"
-    """Metric that selects the best checkpoint; higher is better, except for mae."""
+    metric: str = "j"
+    """Metric that selects the best checkpoint: any that `eval --metric` takes, such as jf, max_f,
+    dice or mae."""
     every: int = 1
     """Validate every N epochs, and after the last one."""
 
     def __post_init__(self) -> None:
         positive(self, "every")
+        get_metric(self.metric, "value of recipe key validate.metric:")
         if not 0 < self.held_out < 1:
             raise UsageError("recipe key held_out: expected a value between 0 and 1.")
 

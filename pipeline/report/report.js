@@ -311,13 +311,12 @@
         chart("Loss", x, { ...one(stage.loss, low), label: "loss" }, loss),
         chart("Learning rate", x, { ...one(stage.lr, 0), label: "rate" }, lr),
         stage.proxies && chart("Estimated scores during training", x, share("score"), proxies(stage.proxies), { hasLegend: true })),
-      stage.proxies?.step[0] === 0 && stage.proxies.j && h("p", { class: "note" }, `Step 0 shows the initial weights, with J ${number(stage.proxies.j[0])}.`),
+      stage.proxies?.step[0] === 0 && stage.proxies.j_mean && h("p", { class: "note" }, `Step 0 shows the initial weights, with J ${number(stage.proxies.j_mean[0])}.`),
       stage.proxies && h("p", { class: "note" }, "The estimated scores choose the best weights. They are means over all annotated frames of the validation videos, whatever the protocol, so they differ from those in the tables. Do not publish them."),
     ];
   });
-  const PROXIES = { j: "J", f_boundary: "F", s: "S", f_adaptive: "adp F", mae: "MAE" };
-  const proxies = (found) => Object.keys(PROXIES).filter((key) => found[key]).map((key, i) => ({
-    name: PROXIES[key], colour: `m${i}`, dots: found.step.length <= 60,
+  const proxies = (found) => Object.keys(data.metrics).filter((key) => found[key]).map((key, i) => ({
+    name: data.metrics[key].heading, colour: colour(i), dots: found.step.length <= 60,
     points: found.step.map((step, at) => [step, found[key][at]]),
   }));
 

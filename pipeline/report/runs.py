@@ -9,7 +9,6 @@ import json
 import math
 from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import fields
 from pathlib import Path
 from typing import Any, TypedDict
 
@@ -23,7 +22,7 @@ from vsodpipe.runtime.progress import escape_unprintable
 from vsodpipe.score import saved
 from vsodpipe.score.map_records import get_settings
 from vsodpipe.score.match_maps import Folder
-from vsodpipe.score.metrics.frame import FrameScores
+from vsodpipe.score.metrics.table import METRICS, add_old_keys, rename_old_keys
 
 MAX_CURVE_POINTS = 400
 """Maximum number of points in a training curve; each is the mean of several steps."""
@@ -42,7 +41,9 @@ class StageCurves(TypedDict):
     loss: list[float]
     lr: list[float]
     proxies: dict[str, Any] | None
-    """A curve per validation metric, with `step` and `every`; None without validation."""
+    """A curve per validation metric, with `step` and `every`; None without validation.
+
+    Clients of the HTTP API also find the curves under their old keys."""
 
 
 class RunDescription(TypedDict):
@@ -89,7 +90,8 @@ def read_curves(file: Path) -> list[StageCurves]:
     with suppress(DataError, ValueError, LookupError, TypeError, OverflowError):
         record = read_run_json(file.parent)
         first_validations = validations.setdefault(record["stages"][0], [])
-        _append_if_finite(first_validations, {"step": 0, **record["initial_metrics"]})
+        metrics = rename_old_keys(dict(record["initial_metrics"]))
+        _append_if_finite(first_validations, {"step": 0, **metrics})
     text = file.read_text(encoding="utf-8", errors="replace") if file.is_file() else ""
     for line in text.splitlines():
         try:
@@ -97,9 +99,9 @@ def read_curves(file: Path) -> list[StageCurves]:
             stage = str(row["stage"])
             steps = stages.setdefault(stage, [])
             if "proxy" in row:
-                _append_if_finite(
-                    validations.setdefault(stage, []), {"step": len(steps), **row["proxy"]}
-                )
+                metrics = rename_old_keys(dict(row["proxy"]))
+                validation = {"step": len(steps), **metrics}
+                _append_if_finite(validations.setdefault(stage, []), validation)
             else:
                 _append_if_finite(steps, {"loss": row["loss"], "lr": row["lr"]})
         except (ValueError, KeyError, TypeError, OverflowError, RecursionError):
@@ -114,8 +116,7 @@ def read_curves(file: Path) -> list[StageCurves]:
 def _build_curves(stage: str, steps: Sequence[Event], validations: Sequence[Event]) -> StageCurves:
     """Downsample the training `steps` and the `validations` of one stage to curves."""
     means = _average_rows(steps, ("loss", "lr"))
-    keys = (field.name for field in fields(FrameScores))
-    metrics = [key for key in keys if all(key in row for row in validations)]
+    metrics = [key for key in METRICS if all(key in row for row in validations)]
     validation_means = None
     if validations and metrics:
         validation_means = _average_rows(validations, ("step", *metrics))
@@ -128,7 +129,7 @@ def _build_curves(stage: str, steps: Sequence[Event], validations: Sequence[Even
         every=means["every"],
         loss=means["loss"],
         lr=means["lr"],
-        proxies=validation_means,
+        proxies=validation_means and add_old_keys(validation_means),
     )
 
 

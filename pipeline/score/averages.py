@@ -28,13 +28,18 @@ class Averages:
     values: Values
     curves: dict[str, NDArray[np.float64]]
 
-    def to_row(self, protocol: Protocol) -> MetricRow:
-        """Return the metrics that `protocol` defines, in the order of METRICS."""
+    def summarise_curves(self) -> Values:
+        """Return the values, and the maximum and the mean of the curves of F and E."""
         scores = dict(self.values)
         for name in ("f", "e"):
             if (curve := self.curves.get(f"{name}_curve")) is not None:
                 scores[f"max_{name}"] = float(curve.max())
                 scores.setdefault(f"mean_{name}", float(curve.mean()))
+        return scores
+
+    def to_row(self, protocol: Protocol) -> MetricRow:
+        """Return the metrics that `protocol` defines, in the order of METRICS."""
+        scores = self.summarise_curves()
         keys = [key for key, metric in METRICS.items() if protocol.defines(metric)]
         assert scores.keys() >= set(keys), f"metrics without `of_frame`: {set(keys) - set(scores)}"
         return {"frames": self.frames, **{key: scores[key] for key in keys}}
@@ -78,6 +83,11 @@ def average_videos(
         "videos": {video: averages.to_row(protocol) for video, averages in videos.items()},
         "curves": {name: curve.tolist() for name, curve in total.curves.items()},
     }
+
+
+def average_metrics(videos: Iterable[FrameTotals], protocol: Protocol) -> Values:
+    """Return the means over `videos` of the metrics that they have, which need not be all."""
+    return _average_groups(_average_frames(video, protocol) for video in videos).summarise_curves()
 
 
 def _average_frames(part: FrameTotals, protocol: Protocol, *, ordered: bool = True) -> Averages:

@@ -4,7 +4,7 @@ One frame per process is in memory at a time. Results come in the order of the f
 do not depend on the number of workers.
 """
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from concurrent.futures import ProcessPoolExecutor
 from concurrent.futures.process import BrokenProcessPool
 from dataclasses import dataclass, field, replace
@@ -30,7 +30,7 @@ from vsodpipe.runtime.signals import end_with_parent, ignore_interrupt
 from vsodpipe.score.metrics.boundary import binarise
 from vsodpipe.score.metrics.frame import ALL, OF_MASKS, a2s_scores, frame_scores
 from vsodpipe.score.metrics.objects import ObjectScores, measure_objects
-from vsodpipe.score.metrics.table import METRICS, ScoredFrame
+from vsodpipe.score.metrics.table import METRICS, Metric, ScoredFrame
 from vsodpipe.score.protocols import Protocol
 
 CURVES = ("f_curve", "e_curve", "precision", "recall")
@@ -106,6 +106,15 @@ class FrameTotals:
     """Frames with void pixels."""
     objects: list[ObjectScores] = field(default_factory=list)
     """By object, the metrics of each frame, in place of `values` and `curves`."""
+
+    @classmethod
+    def from_frame(cls, frame: ScoredFrame, metrics: Iterable[Metric]) -> Self:
+        """Return the curves of a frame, and its values of `metrics`."""
+        return cls(
+            {metric.key: [metric.of_frame(frame)] for metric in metrics if metric.of_frame},
+            {name: curve for name in CURVES if (curve := getattr(frame.scores, name)) is not None},
+            scored=1,
+        )
 
     def add(self, other: Self) -> None:
         """Add the metrics of the following frames."""
@@ -196,11 +205,8 @@ def evaluate_map(
         scores = replace(
             a2s_scores(prediction, gt, void=skipped), j=scores.j, f_boundary=scores.f_boundary
         )
-    frame = ScoredFrame(prediction, gt, scores)
-    return FrameTotals(
-        {key: [metric.of_frame(frame)] for key, metric in METRICS.items() if metric.of_frame},
-        {name: curve for name in CURVES if (curve := getattr(scores, name)) is not None},
-        scored=1,
+    return replace(
+        FrameTotals.from_frame(ScoredFrame(prediction, gt, scores), METRICS.values()),
         empty=int(empty),
         full=int(not empty),
         perfect=int(not empty and (scores.mae == 0 or scores.j == 1)),

@@ -13,7 +13,8 @@ from typing import Literal, cast, get_args
 from vsodpipe.datasets import card
 from vsodpipe.errors import UsageError, unknown
 from vsodpipe.io.text import read_toml
-from vsodpipe.score.metrics.table import METRICS, Metric
+from vsodpipe.score.metrics.table import METRICS as METRICS
+from vsodpipe.score.metrics.table import Metric, get_metric
 from vsodpipe.score.results import ProtocolFacts
 
 Frames = Literal["trim", "all", "non-empty"]
@@ -103,18 +104,6 @@ def of(dataset: str, root: Path | None = None) -> Protocol:
     return get(name)
 
 
-def metric(name: str) -> Metric:
-    """Return the metric whose key or heading is `name`, such as `max_f` or `max F`.
-
-    Raises UsageError for an unknown one.
-    """
-    lowered = name.lower()
-    for key, entry in METRICS.items():
-        if lowered in (key, entry.heading.lower()):
-            return entry
-    raise unknown("metric", name, METRICS)
-
-
 def class_of(video: str) -> str:
     """Return the class of a YouTube-Objects `video`: the part before the first underscore."""
     name = video.partition("_")[0]
@@ -130,3 +119,6 @@ def frames_rule(text: str) -> Frames:
     if text not in get_args(Frames):
         raise unknown("value of --frames:", text, get_args(Frames))
     return cast(Frames, text)
+
+
+metric = get_metric  # the name under which it was released

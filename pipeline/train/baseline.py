@@ -9,6 +9,7 @@ from collections.abc import Sequence
 from vsodpipe.errors import few, shell
 from vsodpipe.models import checkpoint
 from vsodpipe.models.provenance import INIT_STAGE, read_run_json
+from vsodpipe.score.metrics.table import add_old_keys, rename_old_keys
 from vsodpipe.train import run_folder, validate
 from vsodpipe.train.settings import StageRun
 from vsodpipe.train.state import TrainState
@@ -20,7 +21,7 @@ def validate_initial_weights(run: StageRun, state: TrainState) -> None:
     if run.data.validation and (job.init or checkpoint.locate_pretrained(run.stage)):
         metrics = validate.compute_metrics(job, state, run.data.validation, run.reporter.say)
         run.reporter.say(f"before training: {validate.format_metrics(metrics)}")
-        run_folder.record_initial_metrics(job, metrics)
+        run_folder.record_initial_metrics(job, add_old_keys(metrics))
         _warn_of_seen_videos(run)
 
 
@@ -43,16 +44,16 @@ def report_gain(stage_runs: Sequence[StageRun], index: int, state: TrainState) -
     run = stage_runs[index]
     if not run.job.ranks.is_main or state.best_metric is None:
         return
-    initial_metrics = read_run_json(run.job.run).get("initial_metrics")
+    key = validate.get_key(run.stage)
+    baseline = rename_old_keys(read_run_json(run.job.run).get("initial_metrics") or {}).get(key)
     videos = [_list_validation_videos(stage_run) for stage_run in stage_runs]
-    if not initial_metrics or videos[index] != videos[0] or videos[0] in videos[index + 1 :]:
+    if baseline is None or videos[index] != videos[0] or videos[0] in videos[index + 1 :]:
         return
-    metric = run.stage.validate.metric
     run.reporter.say(
-        f"stage {run.stage.name}: proxy {metric} {initial_metrics[metric]:.3f} before training, "
+        f"stage {run.stage.name}: proxy {key} {baseline:.3f} before training, "
         f"{state.best_metric:.3f} after the best epoch"
     )
-    if not validate.is_better(run.stage, {metric: state.best_metric}, initial_metrics[metric]):
+    if not validate.is_better(run.stage, state.best_metric, baseline):
         initial = run.job.init[0] if run.job.init else stage_runs[0].stage.pretrained
         run.reporter.warn(
             f"stage {run.stage.name}: no epoch beats the initial weights on the validation data. "

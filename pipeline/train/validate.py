@@ -12,6 +12,7 @@ import threading
 from collections.abc import Callable, Sequence
 from dataclasses import replace
 from functools import partial
+from typing import NamedTuple
 
 import numpy as np
 import torch
@@ -29,19 +30,31 @@ from vsodpipe.runtime.background import run_behind
 from vsodpipe.runtime.cores import THREAD_BYTES_PER_PIXEL, choose_threads
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.runtime.python_call import spell_options
-from vsodpipe.score.metrics.frame import FrameScores, frame_scores
+from vsodpipe.score import averages, protocols
+from vsodpipe.score.frames import FrameTotals
+from vsodpipe.score.metrics.frame import ALL, frame_scores
+from vsodpipe.score.metrics.table import METRICS, ScoredFrame, get_metric
 from vsodpipe.stream.loader import Clips
 from vsodpipe.stream.reading.readers import FileReader, Sample
 from vsodpipe.train import packing, step
 from vsodpipe.train.settings import Job, StageRun
 from vsodpipe.train.state import TrainState
 
-METRICS = ("j", "f_boundary", "s", "f_adaptive", "mae")
-"""Metrics, as fields of `FrameScores`."""
+MAIN_METRICS = ("j_mean", "f_mean", "s_measure", "adaptive_f", "mae")
+"""The keys of the metrics that every validation gives, besides those that the recipe chooses."""
+PROTOCOL = protocols.get("fbms")
+"""Validation follows this protocol on every dataset: all annotated frames, averaged by video."""
 MIN_QUEUED_MAPS = 8
 """Maps that may wait to be evaluated, however few threads there are."""
 PREVIEWS = 4
 """Number of samples whose predictions are logged as images every epoch."""
+
+
+class _ScoredVideo(NamedTuple):
+    totals: FrameTotals
+    """Those of its annotated frames."""
+    is_empty: bool
+    """Whether none of their maps has any foreground."""
 
 
 def prepare_vectors(job: Job, stage: Stage, dataset: Dataset, reporter: Reporter) -> None:
@@ -70,11 +83,14 @@ def compute_metrics(
     say: Callable[[str], None],
     warn: Callable[[str], None] | None = None,
 ) -> dict[str, float]:
-    """Return the mean metrics on `datasets`: over frames, then videos, then datasets.
+    """Return the metrics by key: the mean over `datasets` of their totals under `PROTOCOL`.
 
     Maps are 8-bit at mask size, as from `vsodpipe test`. The ranks share the videos. `warn` is
     told if no map has any foreground. Raises UsageError if there are no masks.
     """
+    # The initial weights are validated once, for all stages.
+    chosen = (get_key(stage) for stage in (state.stage, *job.stages))
+    keys = list(dict.fromkeys((*MAIN_METRICS, *chosen)))
     readers = [_open_reader(state.stage, dataset) for dataset in datasets]
     videos = [
         (reader, video_index) for reader in readers for video_index in range(len(reader.videos))
@@ -96,23 +112,29 @@ def compute_metrics(
             is_in_training=True,
         )
         for reader, video_index in videos[job.ranks.rank :: job.ranks.world]:
-            local_results.append((reader.dataset, _evaluate_video(predictor, reader, video_index)))
-    by_dataset: dict[str, list[dict[str, float]]] = {}
+            video = _evaluate_video(predictor, reader, video_index, keys)
+            local_results.append((reader.dataset, video))
+    by_dataset: dict[str, list[_ScoredVideo]] = {}
     for rank_results in job.ranks.gather(local_results):
-        for dataset, metrics in rank_results:
-            if metrics:
-                by_dataset.setdefault(dataset, []).append(metrics)
+        for dataset, video in rank_results:
+            if video.totals.scored:
+                by_dataset.setdefault(dataset, []).append(video)
     if not by_dataset:
         names = ", ".join(dataset.name for dataset in datasets)
         raise UsageError(
             f"recipe key validate.split: {names} has no masks. Choose another split, or none."
         )
-    if warn and all(row.get("is_empty") for rows in by_dataset.values() for row in rows):
+    if warn and all(video.is_empty for scored in by_dataset.values() for video in scored):
         warn(
             f"stage {state.stage.name}: all predictions on the validation data are empty. Check "
             "that the training masks show the objects, or train for more steps."
         )
-    return _average_rows([_average_rows(rows) for rows in by_dataset.values()])
+    totals = [
+        averages.average_metrics((video.totals for video in scored), PROTOCOL)
+        for scored in by_dataset.values()
+    ]
+    # A metric that is undefined is None, which becomes NaN.
+    return {key: float(np.array([total[key] for total in totals], float).mean()) for key in keys}
 
 
 def format_metrics(metrics: dict[str, float]) -> str:
@@ -120,34 +142,35 @@ def format_metrics(metrics: dict[str, float]) -> str:
     return "proxy " + ", ".join(f"{name} {value:.3f}" for name, value in metrics.items())
 
 
-def _average_rows(rows: Sequence[dict[str, float]]) -> dict[str, float]:
-    return {name: float(np.mean([row[name] for row in rows])) for name in METRICS}
+def get_key(stage: Stage) -> str:
+    """Return the key of the metric that selects the best checkpoint of `stage`."""
+    return get_metric(stage.validate.metric).key
 
 
-def is_better(stage: Stage, metrics: dict[str, float], best: float | None) -> bool:
-    """Return whether `metrics` are better than `best`, by the recipe's metric."""
-    value = metrics[stage.validate.metric]
+def is_better(stage: Stage, value: float, best: float | None) -> bool:
+    """Return whether a `value` of the recipe's metric is better than `best`."""
     if best is None or math.isnan(best):
         return True
-    return value < best if stage.validate.metric == "mae" else value > best
+    return value < best if get_metric(stage.validate.metric).less else value > best
 
 
 def _evaluate_video(
-    predictor: FramePredictor, reader: FileReader, video_index: int
-) -> dict[str, float]:
-    """Return the mean metrics over the annotated frames of a video; empty if there are none.
-
-    The further key `is_empty` says whether none of their maps has any foreground.
-    """
+    predictor: FramePredictor, reader: FileReader, video_index: int, keys: Sequence[str]
+) -> _ScoredVideo:
+    """Evaluate the annotated frames of a video for the metrics with `keys`."""
+    metrics = [METRICS[key] for key in keys]
+    # The weighted F is slow, and no main metric uses it.
+    wanted = ALL - {"f_weighted"} if set(keys) == set(MAIN_METRICS) else ALL
     has_mask = reader.annotated(video_index)
-    scores_by_frame: dict[int, FrameScores] = {}
+    totals_by_frame: dict[int, FrameTotals] = {}
     peaks: list[int] = []
 
     def evaluate_frame(frame: int, saliency: Saliency) -> None:
         gt = reader.read(video_index, frame, "gt").view(bool)
         # the final map: 8-bit, at the size of the mask
         prediction = predictor.finished(reader, video_index, frame, saliency)
-        scores_by_frame[frame] = frame_scores(prediction, gt, frozenset(METRICS))
+        scored = ScoredFrame(prediction, gt, frame_scores(prediction, gt, wanted))
+        totals_by_frame[frame] = FrameTotals.from_frame(scored, metrics)
         peaks.append(int(prediction.max()))
 
     threads = choose_threads(THREAD_BYTES_PER_PIXEL * math.prod(reader.size(video_index)))
@@ -156,11 +179,10 @@ def _evaluate_video(
             if has_mask[frame]:
                 submit(partial(evaluate_frame, frame, saliency))
     # The order of a sum changes its last bits, so it must not be that of the threads.
-    rows = [
-        {name: getattr(scores_by_frame[frame], name) for name in METRICS}
-        for frame in sorted(scores_by_frame)
-    ]
-    return {**_average_rows(rows), "is_empty": max(peaks) < 128} if rows else {}
+    totals = FrameTotals()
+    for frame in sorted(totals_by_frame):
+        totals.add(totals_by_frame[frame])
+    return _ScoredVideo(totals, is_empty=max(peaks, default=0) < 128)
 
 
 def open_plain_clips(run: StageRun) -> Clips:

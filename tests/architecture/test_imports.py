@@ -16,7 +16,8 @@ from helpers.package import nodes, sources
 WINGS = (
     *("environment", "redaction", "errors", "arrays", "record_files"),
     *("synthetic", "runtime", "io", "datasets", "flows", "raft"),
-    *("manifest", "models", "store", "resolve", "provenance", "stats", "curate", "score"),
+    *("manifest", "score.metrics", "models"),
+    *("store", "resolve", "provenance", "stats", "curate", "score"),
     *("stream", "predict", "pack", "train", "report", "run", "demo", "doctor", "cli", "commands"),
     *("service", "__main__"),
 )
@@ -121,14 +122,17 @@ def test_only_known_modules_compute_what_they_import() -> None:
 @pytest.mark.checkout
 def test_wings_import_only_those_before_them() -> None:
     modules = sources()
-    place = {wing: number for number, wing in enumerate(WINGS)}
+
+    def find_place(module: str) -> int:
+        parts = module.split(".")
+        inner = ".".join(parts[1:3])
+        return WINGS.index(inner if inner in WINGS else parts[1])
+
     for name, file in modules.items():
-        wing = name.split(".")[1] if "." in name else ""
-        if wing in ("", "cards"):
+        if name == "vsodpipe" or name.startswith("vsodpipe.cards"):
             continue
-        for other in imports(file, modules):
-            if other != "vsodpipe":
-                assert place[other.split(".")[1]] <= place[wing], f"{name} imports {other}"
+        for other in imports(file, modules) - {"vsodpipe"}:
+            assert find_place(other) <= find_place(name), f"{name} imports {other}"
 
 
 def build_import_graph(modules: dict[str, Path]) -> dict[str, set[str]]:

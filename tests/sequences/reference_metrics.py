@@ -23,7 +23,7 @@ Metrics = dict[str, float | np.ndarray]
 
 def measure_frame(saliency: np.ndarray, gt: np.ndarray, protocol: str) -> Metrics:
     """Return the metrics and curves of a saliency map, uint8 (H, W), against a bool mask."""
-    metrics = measure_mask(saliency >= 128, gt)
+    metrics = measure_mask(saliency >= 128, gt) | {"dice": measure_dice(saliency >= 128, gt)}
     if protocol == "a2s":  # its other metrics have definitions of their own, and tests of parity
         return metrics | {"mae": np.abs(saliency / 255 - gt).mean()}
     low, span = (int(saliency.min()), int(np.ptp(saliency))) if np.ptp(saliency) else (0, 255)
@@ -47,6 +47,11 @@ def measure_mask(mask: np.ndarray, gt: np.ndarray) -> Metrics:
     j = (mask & gt).sum() / (mask | gt).sum() if (mask | gt).any() else 1.0
     f = measure_boundary(mask, gt)
     return {"j_mean": j, "j_recall": j > 0.5, "f_mean": f, "f_recall": f > 0.5, "jf": (j + f) / 2}
+
+
+def measure_dice(mask: np.ndarray, gt: np.ndarray) -> float:
+    """Return the Dice coefficient of two bool masks."""
+    return 2 * (mask & gt).sum() / (mask.sum() + gt.sum()) if (mask | gt).any() else 1.0
 
 
 def measure_objects(pairs: list[tuple], objects: list[int], proposals: list[int]) -> list[Metrics]:

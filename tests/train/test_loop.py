@@ -210,7 +210,7 @@ def test_a_run_delivers_the_averaged_weights(source: Source, tmp_path: Path, dev
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("metric", ["j", "mae"])
+@pytest.mark.parametrize("metric", ["max_f", "mae"])
 def test_best_weights_by_the_recipes_rule(
     source: Source, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, metric: str, device: str
 ) -> None:
@@ -226,7 +226,7 @@ def test_best_weights_by_the_recipes_rule(
         "expected every second epoch and the last"
     )
     best = checkpoint.read(tmp_path / "r/checkpoints/best.pt", "plainnet")
-    assert best.training["epoch"] == {"j": 5, "mae": 3}[metric]
+    assert best.training["epoch"] == {"max_f": 5, "mae": 3}[metric]
     assert (
         "best.pt is chosen on TINY_test (this is test data, so its test scores will be biased)"
         in "\n".join(said)

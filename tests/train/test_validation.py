@@ -10,11 +10,13 @@ import torch
 
 from helpers import small_job
 from helpers.made_frames import Made
-from vsodpipe import models
+from vsodpipe import Scores, models
 from vsodpipe.errors import DataError
 from vsodpipe.manifest.extent import Extent
 from vsodpipe.models import checkpoint
 from vsodpipe.resolve.dataset import list_datasets
+from vsodpipe.score.frames import FrameTotals
+from vsodpipe.score.metrics.table import METRICS, Metric
 from vsodpipe.stream.loader import Clips
 from vsodpipe.train import job as train_job
 from vsodpipe.train import stage_data as train_data
@@ -90,24 +92,62 @@ def test_data_is_selected_by_its_split(source):
 
 
 def test_metrics_are_means_over_videos_then_datasets_of_all_ranks(source, tmp_path, monkeypatch):
-    def score(value):
-        return dict.fromkeys(validate.METRICS, value)
+    def score(*values):
+        totals = FrameTotals(dict.fromkeys(validate.MAIN_METRICS, values), scored=len(values))
+        return validate._ScoredVideo(totals, is_empty=False)
 
-    others = [("TINY_train", score(0.5)), ("TINY_test", score(0.25)), ("TINY_test", {})]
+    others = [("TINY_train", score(0, 1)), ("TINY_test", score(0.25)), ("TINY_test", score())]
     ranks = SimpleNamespace(rank=1, world=2, gather=lambda own: [others, own])
-    monkeypatch.setattr(validate, "_evaluate_video", lambda predictor, files, video: score(video))
+    monkeypatch.setattr(validate, "_evaluate_video", lambda _, files, video, keys: score(video))
     job = replace(small_job.job(source, tmp_path), ranks=ranks)
     both = list_datasets(source, ["TINY_train", "TINY_test"])
     state = make_state()
-    assert validate.compute_metrics(job, state, both, print) == score((0.75 + 0.25) / 2)
+    expected = dict.fromkeys(validate.MAIN_METRICS, (0.75 + 0.25) / 2)
+    assert validate.compute_metrics(job, state, both, print) == expected
     assert state.network.training
 
 
-@pytest.mark.parametrize("metric, worse, better", [("j", 0.4, 0.6), ("mae", 0.6, 0.4)])
-def test_only_a_better_metric_replaces_the_best(metric, worse, better):
+@pytest.mark.parametrize(
+    "metric, key, worse, better",
+    [
+        ("j", "j_mean", 0.4, 0.6),
+        ("f_boundary", "f_mean", 0.4, 0.6),
+        ("s", "s_measure", 0.4, 0.6),
+        ("f_adaptive", "adaptive_f", 0.4, 0.6),
+        ("max F", "max_f", 0.4, 0.6),
+        ("mae", "mae", 0.6, 0.4),
+        ("j_decay", "j_decay", 0.6, 0.4),
+    ],
+)
+def test_only_a_better_metric_replaces_the_best(metric, key, worse, better):
     (stage,) = small_job.stages(f"validate.metric={metric}")
+    assert validate.get_key(stage) == key
     for best, is_replaced in {None: 1, math.nan: 1, worse: 1, 0.5: 0, better: 0}.items():
-        assert validate.is_better(stage, {metric: 0.5}, best) == is_replaced
+        assert validate.is_better(stage, 0.5, best) == is_replaced
+
+
+def test_validation_gives_each_metric_of_the_table_as_eval_does(source, tmp_path, monkeypatch):
+    area = Metric("area", "area", of_frame=lambda frame: float(frame.prediction.mean()))
+    monkeypatch.setitem(METRICS, "area", area)
+    scores = Scores("fbms")
+    frames = {}
+
+    def draw_map(_, reader, video, frame, saliency):
+        gt = reader.read(video, frame, "gt")
+        noise = np.random.default_rng([video, frame]).integers(0, 135 + 10 * frame, gt.shape)
+        frames[video, frame] = (60 * gt + noise).astype(np.uint8), gt
+        return frames[video, frame][0]
+
+    monkeypatch.setattr(validate.FramePredictor, "finished", draw_map)
+    stages = [small_job.stages(f"validate.metric={key}")[0] for key in METRICS]
+    job = replace(small_job.job(source, tmp_path), stages=stages)
+    datasets = list_datasets(source, ["TINY_train"])
+    metrics = validate.compute_metrics(job, make_state(), datasets, print)
+    for (video, _), (saliency, gt) in sorted(frames.items()):
+        scores.update(saliency, gt, video=str(video))
+    total = scores.compute()
+    assert metrics == pytest.approx({key: total[key] for key in METRICS})
+    assert 0 < metrics["j_mean"] < metrics["dice"] < 1
 
 
 def test_previews_show_the_first_frame_of_each_video_with_mask_and_saliency():
@@ -133,4 +173,5 @@ def test_the_best_checkpoint_gives_the_metrics_that_chose_it(source, tmp_path, q
     best = checkpoint.read(job.last.with_name("best.pt"), job.model)
     state = create_state(checkpoint.build(best), best.stage, "cpu", Distributed())
     metrics = validate.compute_metrics(job, state, list_datasets(source, ["TINY_test"]), print)
-    assert metrics == best.training["proxy"]
+    old_keys = {"j": "j_mean", "f_boundary": "f_mean", "s": "s_measure", "f_adaptive": "adaptive_f"}
+    assert best.training["proxy"] == metrics | {old: metrics[key] for old, key in old_keys.items()}

@@ -1,20 +1,24 @@
-"""The table of the metrics that `eval`, `report` and `Scores` give.
+"""The table of the metrics that `eval`, `report`, `Scores` and validation give.
 
 A new metric is a row whose `of_frame` computes its value from `frame.prediction` and `frame.gt`.
-Every protocol that evaluates the foreground then averages it, and `--metric` shows it. Its test is
-a definition in `tests/sequences/reference_metrics.py`. `report` reuses saved results of the same
-version of vsodpipe, so run `eval` again after changing a formula.
+Every protocol that evaluates the foreground then averages it, `--metric` shows it, and the recipe
+key `validate.metric` takes it. Its test is a definition in `tests/sequences/reference_metrics.py`.
+`report` reuses saved results of the same version of vsodpipe, so run `eval` again after changing a
+formula.
 """
 
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field, replace
 from operator import attrgetter
-from typing import NamedTuple
+from typing import NamedTuple, TypeVar
 
 import numpy as np
 from numpy.typing import NDArray
 
+from vsodpipe.errors import unknown
 from vsodpipe.score.metrics.frame import FrameScores
+
+Value = TypeVar("Value")
 
 
 class ScoredFrame(NamedTuple):
@@ -52,6 +56,12 @@ def _round_weighted_f(frame: ScoredFrame) -> float:
     return round(frame.scores.f_weighted, 7)
 
 
+def _compute_dice(frame: ScoredFrame) -> float:
+    """Return the Dice coefficient, which follows from the IoU of the same two masks."""
+    assert frame.scores.j is not None
+    return 2 * frame.scores.j / (1 + frame.scores.j)
+
+
 _ROWS = (
     Metric("jf", "J&F", latex=r"$\mathcal{J}\&\mathcal{F}$"),
     Metric("j_mean", "J", latex=r"$\mathcal{J}$", of_frame=attrgetter("scores.j")),
@@ -79,6 +89,31 @@ _ROWS = (
     ),
     Metric("weighted_f", "wF", latex=r"$F_\beta^w$", of_frame=_round_weighted_f),
     Metric("mae", "MAE", less=True, latex=r"$\mathcal{M}$", of_frame=attrgetter("scores.mae")),
+    Metric("dice", "Dice", of_frame=_compute_dice),
 )
 METRICS: Mapping[str, Metric] = {metric.key: metric for metric in _ROWS}
 """All metrics by key, in the order of results."""
+OLD_KEYS = {"j": "j_mean", "f_boundary": "f_mean", "s": "s_measure", "f_adaptive": "adaptive_f"}
+"""The keys that validation had up to version 0.8, which recipes and users' programs still name."""
+
+
+def get_metric(name: str, kind: str = "metric") -> Metric:
+    """Return the metric whose key, old key or heading is `name`, such as `max_f` or `max F`.
+
+    Raises UsageError, which calls `name` an unknown `kind`.
+    """
+    lowered = OLD_KEYS.get(name.lower(), name.lower())
+    for key, metric in METRICS.items():
+        if lowered in (key, metric.heading.lower()):
+            return metric
+    raise unknown(kind, name, METRICS)
+
+
+def add_old_keys(values: Mapping[str, Value]) -> dict[str, Value]:
+    """Return `values` with each metric also under its old key, for programs that read that key."""
+    return {**values, **{old: values[key] for old, key in OLD_KEYS.items() if key in values}}
+
+
+def rename_old_keys(values: Mapping[str, Value]) -> dict[str, Value]:
+    """Return the `values` of a run's record with today's keys only."""
+    return {OLD_KEYS.get(key, key): value for key, value in values.items()}

@@ -58,7 +58,7 @@ const createCharts = () => {
   let steps = 0;
   for (const stage of curves.stages) {
     loss.push(...stage.loss.map((value, i) => [steps + Math.min(stage.steps, (i + 1) * stage.every), value]));
-    validation.push(...(stage.proxies?.j ?? []).map((value, i) => [steps + stage.proxies.step[i], value]));
+    validation.push(...(stage.proxies?.j_mean ?? []).map((value, i) => [steps + stage.proxies.step[i], value]));
     steps += stage.steps;
   }
   const training = findRunJobs(curves.run).find((job) => job.kind === "train" && isOpen(job));

@@ -1,6 +1,7 @@
 """The schedule fits a small dataset, and a fine-tuning says whether it has helped."""
 
 import json
+import re
 import shutil
 from dataclasses import replace
 from functools import cache
@@ -157,7 +158,7 @@ def test_a_short_run_names_the_setting_that_helps(source, tmp_path, monkeypatch,
 
 @pytest.mark.parametrize(
     ("metric", "start", "best", "has_helped"),
-    [("j", 0.5, 0.6, True), ("j", 0.6, 0.6, False), ("mae", 0.3, 0.4, False)],
+    [("j_mean", 0.5, 0.6, True), ("dice", 0.6, 0.6, False), ("mae", 0.3, 0.4, False)],
 )
 def test_a_resumed_run_ends_with_both_scores(
     source, tmp_path, monkeypatch, metric, start, best, has_helped
@@ -178,13 +179,30 @@ def test_a_resumed_run_ends_with_both_scores(
     assert (curves["proxies"]["step"], curves["proxies"][metric]) == ([0, 1, 2], [start, 0.6, 0.4])
 
 
+def test_a_run_with_the_keys_of_0_8_resumes(source, tmp_path, monkeypatch):
+    changes = ("validate.split=TINY_test", "validate.metric=f_boundary", "steps_per_epoch=1")
+    job = make_job(source, tmp_path, "epochs=2", *changes, bias=0)
+    scores = [{"f_mean": 0.3}, {"f_mean": 0.6}, KeyboardInterrupt, {"f_mean": 0.4}]
+    monkeypatch.setattr(validate, "compute_metrics", Mock(side_effect=scores))
+    with pytest.raises(KeyboardInterrupt):
+        train(job)
+    for file in (job.events, job.run / "run.json"):
+        old_text, count = re.subn(r'"f_mean": [0-9.]+,', "", file.read_text())
+        assert count == 1
+        file.write_text(old_text)
+    said, _ = train(job, resume=True)
+    assert said.endswith("f_mean 0.300 before training, 0.600 after the best epoch")
+    (curves,) = read_curves(job.events)
+    assert curves["proxies"]["f_mean"] == curves["proxies"]["f_boundary"] == [0.3, 0.6, 0.4]
+
+
 @pytest.mark.parametrize("bias", [-3, 3])
 def test_pretrained_weights_are_scored_and_empty_maps_named(source, tmp_path, monkeypatch, bias):
     job = make_job(source, tmp_path, "validate.split=TINY_test", "pretrained=first", bias=bias)
     monkeypatch.setattr(checkpoint, "SHIPPED", tmp_path)
     said, warned = train(replace(job, init=()))
-    assert "before training: proxy j" in said
-    assert ("before training: proxy j 0.000" in said) == ("are empty" in warned) == (bias < 0)
+    assert "before training: proxy j_mean" in said
+    assert ("before training: proxy j_mean 0.000" in said) == ("are empty" in warned) == (bias < 0)
 
 
 def test_the_first_validation_changes_no_training(source, tmp_path, monkeypatch):

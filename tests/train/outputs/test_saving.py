@@ -31,7 +31,7 @@ from vsodpipe.train.settings import Position
 @pytest.fixture
 def job(source, tmp_path, monkeypatch):
     """Two stages of two epochs of two steps. The first validation of each stage is its best."""
-    scores = [{"j": score} for score in (0.5, 0.4, 0.2, 0.1)]
+    scores = [{"j_mean": score} for score in (0.5, 0.4, 0.2, 0.1)]
     monkeypatch.setattr(validate, "compute_metrics", Mock(side_effect=scores))
     changes = ("epochs=2", "batch=4", "validate.split=TINY_test", "validate.metric=j")
     job = small_job.job(source, tmp_path / "run", *changes, "data.source=files")
