@@ -4,10 +4,11 @@
     for flow in engine.clip(frames):  # float32 (H, W, 2), one per pair of consecutive frames
         ...
 
-To add an engine, add a file to `engines/` with a literal tuple `ENGINES` of its names and a
-function `create(name, *, <its options>) -> Engine`. Other packages register theirs as entry points
-of the group `vsodpipe.engines`, which point to `create` or its module. Engines are imported only
-when used.
+To add an engine, add a file to `engines/` with a literal `ENGINES` of its names and a function
+`create(name, *, <its options>) -> Engine`. Other packages register theirs as entry points of the
+group `vsodpipe.engines`, which point to `create` or its module. Engines are imported only when
+used. Help texts, advice and the server know them through `names`, `describe_engines` and
+`uses_device`.
 
 A function of two frames works too: `create(function)`, or `create("my_engine.py")`.
 
@@ -21,7 +22,7 @@ from importlib import import_module
 from importlib.metadata import EntryPoint
 from inspect import signature
 from pathlib import Path
-from typing import Any
+from typing import Any, NamedTuple
 
 from vsodpipe.errors import unknown
 from vsodpipe.flows import engines
@@ -45,9 +46,42 @@ GROUP = "vsodpipe.engines"
 """Entry point group for engines of other packages."""
 
 
+class _EngineFile(NamedTuple):
+    """What a file in `engines/` declares, which is known without importing it."""
+
+    module: str
+    descriptions: dict[str, str]
+    """Its `ENGINES`: a few words on each, by name."""
+    uses_device: bool
+
+
 def names() -> tuple[str, ...]:
     """Return the sorted names of all flow engines, without importing them."""
     return tuple(sorted((*_find_builtin_engines(), *_find_plugins())))
+
+
+def describe_engines() -> dict[str, str]:
+    """Return a few words on each engine, in the order of `names`; they may be empty."""
+    descriptions = {name: file.descriptions[name] for name, file in _find_builtin_engines().items()}
+    for name, point in _find_plugins().items():
+        descriptions[name] = f"from {plugins.get_package_name(point)}"
+    return dict(sorted(descriptions.items()))
+
+
+def format_engines() -> str:
+    """Return all engines as text, such as `dis (fast on a CPU) or still`."""
+    described = describe_engines().items()
+    *others, last = (f"{name} ({words})" if words else name for name, words in described)
+    return f"{', '.join(others)} or {last}"
+
+
+def uses_device(name: str) -> bool:
+    """Return whether the engine `name`, one of `names`, has the option `device`.
+
+    The engine is imported for the answer, unless its file says `USES_DEVICE = True`.
+    """
+    file = _find_builtin_engines().get(name)
+    return (file is not None and file.uses_device) or "device" in options(name)
 
 
 def options(name: str | Callable[..., Any]) -> tuple[str, ...]:
@@ -64,7 +98,8 @@ def create(
     """Return a flow engine.
 
     Args:
-        name: raft_large, raft_small, dis, FILE.py, FILE.py:FUNCTION, or a function of two frames.
+        name: An engine that `vsodpipe flow --help` lists, FILE.py, FILE.py:FUNCTION, or a function
+            of two frames.
         max_side: Frames with a longer side (px) are downscaled for the engine, and their flow is
             upscaled to the original size.
         **chosen: Options of the engine, such as `weights` or `preset`; see docs/flow.md.
@@ -98,25 +133,28 @@ def create(
     return Resized(engine, max_side)
 
 
-def _find_builtin_engines() -> dict[str, str]:
-    """Map engine names to modules by parsing the `ENGINES` of every file, without importing it."""
-    modules: dict[str, str] = {}
+def _find_builtin_engines() -> dict[str, _EngineFile]:
+    """Map the names of the engines in `engines/` to their files."""
+    files: dict[str, _EngineFile] = {}
     for folder in map(Path, engines.__path__):
-        for file in (*sorted(folder.glob("*.py")), *sorted(folder.glob("*/engine.py"))):
-            module = ".".join(file.relative_to(folder).with_suffix("").parts)
-            modules |= dict.fromkeys(_parse_engine_names(file), module)
-    return modules
+        for path in (*sorted(folder.glob("*.py")), *sorted(folder.glob("*/engine.py"))):
+            file = _parse_engine_file(folder, path)
+            files |= dict.fromkeys(file.descriptions, file)
+    return files
 
 
 @cache
-def _parse_engine_names(file: Path) -> tuple[str, ...]:
-    """Return the `ENGINES` of a file."""
-    engine_names: list[str] = []
-    for node in ast.parse(file.read_text(encoding="utf-8"), file.name).body:
+def _parse_engine_file(folder: Path, path: Path) -> _EngineFile:
+    """Read `ENGINES` and `USES_DEVICE` from the file at `path` in `folder`."""
+    declared: dict[str, Any] = {"ENGINES": {}, "USES_DEVICE": False}
+    for node in ast.parse(path.read_text(encoding="utf-8"), path.name).body:
         match node:
-            case ast.Assign(targets=[ast.Name(id="ENGINES")], value=value):
-                engine_names += ast.literal_eval(value)
-    return tuple(engine_names)
+            case ast.Assign(targets=[ast.Name(id=constant)], value=value) if constant in declared:
+                declared[constant] = ast.literal_eval(value)
+    listed = declared["ENGINES"]
+    descriptions = listed if isinstance(listed, dict) else dict.fromkeys(listed, "")
+    module = ".".join(path.relative_to(folder).with_suffix("").parts)
+    return _EngineFile(module, descriptions, declared["USES_DEVICE"])
 
 
 def _find_plugins() -> dict[str, EntryPoint]:
@@ -130,12 +168,12 @@ def _find_factory(name: str | Callable[[Image, Image], Any]) -> Callable[..., En
         return lambda _: create_from_function(name)
     if file_and_function := own_code.parse_file_spec(name):
         return load_factory(*file_and_function)
-    modules = _find_builtin_engines()
-    if name in modules:
-        return import_module(f"{engines.__name__}.{modules[name]}").create
+    files = _find_builtin_engines()
+    if name in files:
+        return import_module(f"{engines.__name__}.{files[name].module}").create
     plugins_by_name = _find_plugins()
     if name not in plugins_by_name:
-        raise unknown("flow engine", name, (*modules, *plugins_by_name))
+        raise unknown("flow engine", name, (*files, *plugins_by_name))
     loaded = plugins.load_entry_point(plugins_by_name[name], "flow engine")
     factory = getattr(loaded, "create", loaded)
     if not callable(factory):

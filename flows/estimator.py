@@ -37,7 +37,7 @@ class FlowEstimator:
     is no `torch.nn.Module`, so a module that has it as an attribute gains no parameters.
 
     Args:
-        engine: raft_large, raft_small, dis, FILE.py, or a function of two frames, as for
+        engine: The name of an engine, FILE.py, or a function of two frames, as for
             `optical_flow`. Engines other than RAFT get the frames as uint8 arrays.
         value_range: The values of black and white in float frames; uint8 always has 0 and 255.
             The first call with floats refuses values far outside.

@@ -53,8 +53,8 @@ def optical_flow(
 
     Args:
         video: A video file, a folder of frames, or frames in memory, as `read_frames` takes them.
-        engine: raft_large, raft_small, dis, FILE.py, or a function of two frames, uint8 (H, W, 3)
-            each, that returns (H, W, 2).
+        engine: An engine that `vsodpipe flow --help` lists, such as dis; FILE.py; or a function of
+            two frames, uint8 (H, W, 3) each, that returns (H, W, 2).
         direction: forward (from frame t to t + gap), backward, or both, which yields pairs.
         gap: Distance between the two frames of a pair.
         **options: Options of the engine, such as `weights` or `max_side`. RAFT computes on the CPU

@@ -105,8 +105,8 @@ def flow(
 
     Args:
         names: Datasets, lists or folders of frames, video files, or quoted globs.
-        engine: raft_large, raft_small, dis (fast on a CPU), or your own: FILE.py (default: as in
-            the existing flow, else raft_large).
+        engine: Flow engine, or your own FILE.py (default: as in the existing flow, else
+            raft_large).
         weights: RAFT weights: a file, which also selects its network, or a name such as C_T_V1.
         updates: RAFT iterations per frame pair (default: 20).
         tolerance: Stop RAFT for a pair once an iteration moves its flow by less than this on
@@ -462,7 +462,7 @@ def pack(
         stage: With for_: the stage (default: the last that train runs here).
         out: Path or URL to write (default: DATA/NAME.zarr, where train finds it).
         remove: Remove a video from the store, which may be the SOURCE; or a list, * is any text.
-        engine: Compute flow while packing: raft_large, raft_small, dis, or your own FILE.py.
+        engine: Compute flow while packing, with an engine such as dis, or your own FILE.py.
         weights: RAFT weights: a file, which also selects its network, or a name such as C_T_V1.
         updates: RAFT iterations per frame pair (default: 20).
         tolerance: Stop RAFT for a pair once an iteration moves its flow by less than this on

@@ -10,7 +10,7 @@ from vsodpipe.errors import UsageError
 from vsodpipe.flows import Engine
 from vsodpipe.flows.compute.engine_code import hash_own_code
 from vsodpipe.flows.compute.workers import EngineSpec
-from vsodpipe.flows.timing.advice import RAFT_ENGINES
+from vsodpipe.flows.timing.advice import is_raft
 from vsodpipe.runtime import cluster as clusters
 from vsodpipe.runtime import own_code
 from vsodpipe.runtime.python_call import spell_options
@@ -72,7 +72,7 @@ def create_engine(
             engine.fingerprint["precision"] = settings["precision"]
         if engine.fingerprint["precision"] not in ("fp32", "tf32"):  # these two may be mixed
             worker_settings["precision"] = engine.fingerprint["precision"]
-        elif name in RAFT_ENGINES and "precision" not in settings and may_have_remote_gpus:
+        elif is_raft(engine) and "precision" not in settings and may_have_remote_gpus:
             engine.fingerprint["precision"] = "tf32"  # their default, unlike the stand-in's
     threads, workers_per_machine = clusters.divide_cores(cluster)
     job = secrets.token_hex(8)

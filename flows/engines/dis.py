@@ -13,7 +13,7 @@ import cv2
 from vsodpipe.errors import unknown
 from vsodpipe.flows import Flow, Image, MemoryPlan, check_clip, pairwise, silent
 
-ENGINES = ("dis",)
+ENGINES = {"dis": "fast on a CPU"}
 
 PRESETS = {
     "ultrafast": cv2.DISOPTICAL_FLOW_PRESET_ULTRAFAST,

@@ -36,7 +36,6 @@ from vsodpipe.runtime import hints
 if TYPE_CHECKING:
     from vsodpipe.flows.engines.raft.engine import Raft
 
-RAFT_ENGINES = ("raft_large", "raft_small")
 MAX_COST = 0.03
 """Share of a job's time that measuring may take, except in a dry run."""
 TOLERANCE = 0.1
@@ -57,8 +56,7 @@ MIN_SAVING = 0.4
 
 def is_raft(engine: Engine) -> bool:
     """Return whether `engine` is the built-in RAFT. DIS is fast with any setting."""
-    is_named = engine.fingerprint.get("engine") in RAFT_ENGINES
-    return is_named and hasattr(unwrap_engine(engine), "vary")
+    return getattr(unwrap_engine(engine), "is_raft", False)
 
 
 def announce_duration(

@@ -200,6 +200,10 @@ def _describe_parameter(parameter: Any, annotation: Any) -> str:
         text = f"{text.removesuffix('.')} (default: {parameter.default})."
     if choices := hide_old_words(list_choices(annotation)):
         text += f" Choices: {', '.join(choices)}."
+    if parameter.name == "engine":
+        from vsodpipe import flows  # imports NumPy, which the other pages do not need
+
+        text += f" Choices: {flows.format_engines()}."
     if parameter.required and not _is_argument(parameter):  # the usage line shows the arguments
         text += " Required."
     return text

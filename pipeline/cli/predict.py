@@ -21,8 +21,8 @@ FlowNames = Annotated[
 EngineOption = Annotated[
     str | None,
     Option(
-        help="raft_large, raft_small, dis (fast on a CPU), or your own: FILE.py (default: as in "
-        "the existing flow, else raft_large).",
+        help="Flow engine, or your own FILE.py (default: as in the existing flow, else "
+        "raft_large).",
         autocompletion=completion.suggest_engines,
         rich_help_panel=ENGINE_SECTION,
     ),

@@ -112,7 +112,7 @@ RemoveOption = Annotated[
 EngineOption = Annotated[
     str | None,
     Option(
-        help="Compute flow while packing: raft_large, raft_small, dis, or your own FILE.py.",
+        help="Compute flow while packing, with an engine such as dis, or your own FILE.py.",
         autocompletion=completion.suggest_engines,
         rich_help_panel=ENGINE_SECTION,
     ),

@@ -11,6 +11,7 @@ from collections.abc import Collection, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
+from vsodpipe import flows
 from vsodpipe.datasets import catalogue
 from vsodpipe.datasets.engine_options import RECORDED_OPTIONS
 from vsodpipe.datasets.hints import flow_hints
@@ -166,9 +167,8 @@ def propose_vectors(dataset: Dataset, record: Mapping[str, Any] | None = None) -
         if not (root / name).is_dir():
             return f"For vectors, pack it with {spell_options(flow='both')}, and name that store."
     if "://" in dataset.root or not (root / name).is_dir():
-        remedy = (
-            f"For vectors, pack its videos with {name_option('engine')}, such as dis or raft_large."
-        )
+        engines = flows.format_engines()
+        remedy = f"For vectors, pack its videos with {name_option('engine')}, such as {engines}."
         if dataset.is_stored:  # a store from `write_store` gets advice on that function's arguments
             arguments = schema.WITH_VECTORS if split.flow else schema.WITH_FLOW
             return dataset.store.choose_remedy(remedy, arguments)

@@ -10,6 +10,7 @@ import typer
 from typer import Option
 
 from vsodpipe import environment
+from vsodpipe.cli import completion
 from vsodpipe.cli.app import DataOption, app, print_outcome
 from vsodpipe.cli.parameters import get_json_name
 from vsodpipe.errors import UsageError, unknown
@@ -49,7 +50,7 @@ def serve(
         Path | None, Option(help="Folder whose new videos are imported and packed.")
     ] = None,
     engine: Annotated[
-        str, Option(help="With --watch: flow engine, raft_large, raft_small or dis.")
+        str, Option(help="With --watch: flow engine.", autocompletion=completion.suggest_engines)
     ] = "raft_large",
     jobs: Annotated[int, Option(min=1, help="Number of jobs to run at once.")] = 2,
 ) -> None:

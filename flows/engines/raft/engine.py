@@ -39,7 +39,8 @@ from vsodpipe.runtime.devices import (
 )
 from vsodpipe.runtime.python_call import spell_options
 
-ENGINES = ("raft_large", "raft_small")
+ENGINES = {"raft_large": "for a GPU", "raft_small": "a lighter RAFT"}
+USES_DEVICE = True
 
 MIN_SIDE = 128
 """Frames are padded to this side in pixels. With fewer than 16 feature pixels per side, the last
@@ -72,6 +73,9 @@ class Raft(StagedEngine):
             it only pays for many frames.
         untrained: Use random weights instead of downloading any, for estimates of time and memory.
     """
+
+    is_raft = True
+    """Tells `flows.timing.advice`, which must not import torch, that it can `vary` this engine."""
 
     def __init__(
         self,

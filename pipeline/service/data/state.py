@@ -11,7 +11,7 @@ from fastapi import APIRouter, Query
 from starlette.exceptions import HTTPException
 from starlette.responses import Response
 
-from vsodpipe import models, record_files
+from vsodpipe import flows, models, record_files
 from vsodpipe.datasets import catalogue, scanning, video_layouts
 from vsodpipe.datasets.hints import flow_hints
 from vsodpipe.errors import DataError
@@ -126,11 +126,12 @@ def create_router(settings: Settings) -> APIRouter:
 
     @router.get("/api/machine", response_model=schemas.Machine)
     def describe_machine() -> dict[str, Any]:
-        """List the networks with their stages, and the engine and size that suit this machine."""
+        """List networks and flow engines, and the engine and size that suit this machine."""
         engine = "raft_large" if has_gpu() or settings.cluster else "dis"
         networks = {name: list(_read_recipe(name)) for name in models.names()}
         defaults = {"engine": engine, "network": DEFAULT_NETWORK, "size": _read_training_size()}
-        return {"has_gpu": has_gpu(), **defaults, "networks": networks}
+        engines = flows.describe_engines()
+        return {"has_gpu": has_gpu(), **defaults, "networks": networks, "engines": engines}
 
     router.include_router(selection.create_router(settings, inventory))
     return router

@@ -12,7 +12,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from vsodpipe import record_files
+from vsodpipe import flows, record_files
 from vsodpipe.cli.parameters import list_parameters
 from vsodpipe.errors import VsodpipeError
 from vsodpipe.service.data import stores
@@ -138,7 +138,7 @@ def _find_existing_store(values: dict[str, Any], groups: list[str], data: Path) 
 
 
 def _needs_device(kind: str, values: dict[str, Any], store: Path | None) -> bool:
-    """Return whether a job runs a network. DIS needs no device to itself."""
+    """Return whether a job runs a network, which needs a device to itself."""
     if kind not in ("flow", "pack") or "for" in values:
         return "device" in list_parameters(kind)
     if values.keys() == {"name", "remove"} and values["name"].endswith(".zarr"):
@@ -146,8 +146,16 @@ def _needs_device(kind: str, values: dict[str, Any], store: Path | None) -> bool
     if "engine" not in values and store is not None:  # an update keeps the store's engine
         with suppress(VsodpipeError, OSError):
             engine = stores.describe_store(stores.locate_metadata(store))["engine"]
-            return engine not in (None, "dis")
-    return values.get("engine") != "dis"
+            return engine is not None and _is_run_on_device(engine)
+    return "engine" not in values or _is_run_on_device(values["engine"])
+
+
+def _is_run_on_device(engine: str) -> bool:
+    """Return whether a flow engine uses a device. One that cannot be asked is assumed to."""
+    with suppress(VsodpipeError):  # a plug-in that cannot be imported, which the job will report
+        # Any other name may be that of a file, whose code must not run in the server.
+        return engine not in flows.names() or flows.uses_device(engine)
+    return True
 
 
 def _find_dataset_groups(name: str, data: Path) -> set[str]:

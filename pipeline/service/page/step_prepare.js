@@ -6,7 +6,6 @@ import { findRemoval } from "./removal.js";
 import { cancelJob, complain, emit, findProject, isOpen, linkStep, listJobs, readAddress, refresh, state, submitJobs } from "./state.js";
 import { countUnsent, listUploadFaults } from "./step_videos.js";
 
-const ENGINES = { dis: "DIS: fast on a CPU", raft_small: "RAFT-small", raft_large: "RAFT-large: for a GPU" };
 const COMPRESSIONS = { raw: "None: loads fastest", lossless: "Lossless", jpeg: "JPEG", small: "JPEG, smaller", video: "Video: smallest" };
 const TITLES = { flow: "Compute the flow", pack: "Pack the store", manifest: "Write the manifest", stats: "Measure the videos" };
 const SIZES = [
@@ -114,7 +113,8 @@ const showSettings = ({ dataset }) => {
   const label = (names, words) => names.map((each) => [each, words[each] ?? each]);
   const { engine, compression } = state.kinds.pack.properties;
   const existing = dataset?.flow[0]?.engine ?? (store && "none");
-  setChoices(at("engine"), label(existing ? [existing] : engine.examples, ENGINES), isFirstDraw || at("engine").disabled ? state.machine.engine : undefined);
+  const engines = (existing ? [existing] : engine.examples).map((name) => [name, [name, state.machine.engines[name]].filter(Boolean).join(": ")]);
+  setChoices(at("engine"), engines, isFirstDraw || at("engine").disabled ? state.machine.engine : undefined);
   setChoices(at("compression"), label(compression.examples, COMPRESSIONS), store?.compression);
   const [height, width] = store?.size ?? state.machine.size;
   const stored = [["", store?.size ? `${height} × ${width}` : "Several sizes"]];

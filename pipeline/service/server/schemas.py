@@ -382,10 +382,11 @@ class Curves(_Body):
 
 
 class Machine(_Body):
-    """The defaults that suit the server, and the stages of each network."""
+    """The defaults that suit the server, each network's stages, and each engine's description."""
 
     has_gpu: bool
     engine: str
     network: str
     size: list[int]
     networks: dict[str, list[str]]
+    engines: dict[str, str]

@@ -18,12 +18,14 @@ from torchvision.models import optical_flow
 
 from helpers import skeleton
 from helpers.slow import slow_except
+from helpers.videos import render_shot, write_file
 from helpers.zygote import Zygote
 from vsodpipe import flows
 from vsodpipe.errors import DataError, UsageError, VsodpipeError, WeightsError
 from vsodpipe.flows import engines
 from vsodpipe.flows.engines.raft import weights as raft_weights
 from vsodpipe.runtime import downloads
+from vsodpipe.service.jobs.conflicts import list_locks
 
 RAFT = ("raft_large", "raft_small")
 Clip = list[NDArray[np.uint8]]
@@ -205,7 +207,8 @@ def test_unknown_engine_lists_the_known_ones() -> None:
 @pytest.mark.slow
 def test_listing_names_imports_no_large_package() -> None:
     code = (
-        "import sys, vsodpipe.flows as f; assert 'dis' in f.names();"
+        "import sys, vsodpipe.flows as f; assert 'dis' in f.describe_engines();"
+        "assert f.uses_device('raft_large');"
         "assert not {'torch', 'torchvision', 'cv2'} & sys.modules.keys()"
     )
     subprocess.run([sys.executable, "-c", code], check=True)
@@ -226,6 +229,38 @@ def test_a_new_engine_is_one_new_file(tmp_path: Path, monkeypatch: pytest.Monkey
             list(engine.clip(made_clip(2, 5, 7)))
     finally:
         sys.modules.pop("vsodpipe.flows.engines.stillness", None)
+
+
+def test_help_advice_and_queue_ask_a_new_engine(tmp_path, monkeypatch, vsodpipe):
+    (tmp_path / "stillness.py").write_text(skeleton("flows/engines/README.md"))
+    monkeypatch.setattr(engines, "__path__", [*engines.__path__, str(tmp_path)])
+    install(tmp_path, "glacier", "ice = glacier", "def create(name, *, device='cpu'): ...")
+    install(tmp_path, "desert", "sand = desert", "def create(name): ...")
+    install(tmp_path, "swamp", "mud = swamp", "import no_such_module")
+    monkeypatch.syspath_prepend(tmp_path)
+    monkeypatch.chdir(tmp_path)
+    write_file(tmp_path / "cat.mp4", render_shot(0, 2))
+    monkeypatch.setenv("COLUMNS", "400")
+    pages = [(command, "--help") for command in ("flow", "pack", "predict", "run", "serve")]
+    try:
+        for words in (*pages, ("flow", "-h"), ("pack", "cat.mp4", "--occlusion")):
+            printed = " ".join("".join(vsodpipe(*words)[1:]).split())
+            assert "ice (from glacier), " in printed and " or still (no motion)" in printed, words
+        waiting = {
+            name
+            for name in (*flows.names(), "mine.py")
+            if "device cpu"
+            in list_locks("flow", {"names": ["A"], "engine": name, "device": "cpu"}, tmp_path)
+        }
+        assert waiting == {"ice", "mud", "mine.py", *RAFT}
+    finally:
+        for module in ("vsodpipe.flows.engines.stillness", "glacier", "desert"):
+            sys.modules.pop(module, None)
+
+
+def test_an_engine_that_declares_a_device_has_that_option():
+    for name in flows.names():
+        assert flows.uses_device(name) == ("device" in flows.options(name))
 
 
 def install(folder: Path, package: str, entry: str, code: str = "") -> None:
