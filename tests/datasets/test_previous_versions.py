@@ -322,7 +322,7 @@ def test_maps_follow_a_renamed_video():
 
 
 @pytest.mark.slow
-def test_inference_says_that_it_ignores_an_edited_recipe():
+def test_inference_says_that_it_ignores_an_edited_recipe(capsys):
     record("a", 0)
     succeed(IMPORT), succeed(FLOW)
     succeed(" ".join([*TRAIN, "--manifest lab_train --run run"]))
@@ -333,4 +333,6 @@ def test_inference_says_that_it_ignores_an_edited_recipe():
     assert "recipe.toml was edited, and is ignored" in succeed(test).text
     predict = f"predict clips/a.mp4 --checkpoint run --network {TRAIN[1]} --write maps"
     assert "recipe.toml was edited" in succeed(predict).text
+    vp.Predictor("run", network=TRAIN[1])
+    assert "recipe.toml was edited" in capsys.readouterr().err
     assert "edited since the training" in str(succeed("trace run").value)
