@@ -19,7 +19,7 @@ from vsodpipe.flows.records.record import CUTS, FlowAtCuts, says_no_cuts
 from vsodpipe.io import derived
 from vsodpipe.manifest import inheritance
 from vsodpipe.manifest.schema import Video
-from vsodpipe.provenance.records.store_record import COPY_OF, has_computed_flow, read_cut_rule
+from vsodpipe.provenance.records.store_record import COPY_OF, has_computed_flow, read_cuts_setting
 from vsodpipe.resolve.dataset import Dataset
 from vsodpipe.store.reader import Store
 
@@ -31,7 +31,7 @@ def read_from_store(store: Store) -> FlowAtCuts:
     if recorded := FlowAtCuts.parse(details):
         return recorded
     cut_videos = tuple(name for number, name in enumerate(store.videos) if store.cuts(number))
-    has_no_cuts = read_cut_rule(store.attributes) == "none"
+    has_no_cuts = read_cuts_setting(store.attributes) == "none"
     if has_computed_flow(store.attributes):
         return FlowAtCuts(stops_at_cuts=True, videos=cut_videos, has_no_cuts=has_no_cuts)
     # Stores of version 0.3 have no such record, so nothing is known of their copies and selections.

@@ -176,7 +176,7 @@ def parse_settings(attributes: Mapping[str, Any], url: str) -> PackSettings:
         ) from error
 
 
-def read_cut_rule(attributes: Mapping[str, Any]) -> str | None:
+def read_cuts_setting(attributes: Mapping[str, Any]) -> str | None:
     """Return `none` if a store was packed with `--cuts none`; else None."""
     with suppress(KeyError, TypeError):
         return str(attributes["packed_from"]["settings"]["cuts"])

@@ -67,7 +67,7 @@ from vsodpipe.pack.writer.rows import ReadContext, RowReader
 from vsodpipe.provenance.records import source_list
 from vsodpipe.provenance.records.removed_videos import RemovedVideo
 from vsodpipe.provenance.records.scanned import Labels, ScannedVideo, compress
-from vsodpipe.provenance.records.store_record import DecodeSettings, read_cut_rule
+from vsodpipe.provenance.records.store_record import DecodeSettings, read_cuts_setting
 from vsodpipe.redaction import redact
 from vsodpipe.runtime.cluster import split_tasks
 from vsodpipe.runtime.cores import choose_threads
@@ -164,7 +164,7 @@ class DecodedSource:
             not context.is_rebuilt
             and not has_secrets
             and videos == context.stored
-            and read_cut_rule(context.attributes) == self.settings.cuts
+            and read_cuts_setting(context.attributes) == self.settings.cuts
             and [bad.as_record() for bad in skipped] == context.attributes.get("skipped")
         )
 

@@ -43,7 +43,7 @@ from vsodpipe.pack.sources.memory.rows import StoredMaskIDs, plan_rows
 from vsodpipe.pack.sources.memory.scan import MemoryVideo
 from vsodpipe.pack.writer.rows import ReadContext, RowReader, StoredRows
 from vsodpipe.provenance.records.removed_videos import RemovedVideo
-from vsodpipe.provenance.records.store_record import MemorySettings, read_cut_rule
+from vsodpipe.provenance.records.store_record import MemorySettings, read_cuts_setting
 from vsodpipe.runtime.cluster import Cluster
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.runtime.python_call import name_option
@@ -119,7 +119,7 @@ class MemorySource:
         videos = scan.complete_object_ids(list(by_name.values()))
         check_same_keys(videos)
         has_same_skipped = [bad.as_record() for bad in skipped] == context.attributes.get("skipped")
-        has_same_cut_rule = read_cut_rule(context.attributes) == self.settings.cuts
+        has_same_cut_rule = read_cuts_setting(context.attributes) == self.settings.cuts
         if unlisted and not has_same_cut_rule:
             context.reporter.warn(
                 f"the cuts and the flow of {few(sorted(unlisted))} stay as they are. For the new "
