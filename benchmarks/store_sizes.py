@@ -44,11 +44,9 @@ def main() -> None:
         print(f"{len(list(folder.glob('frames/*/*')))} frames of {', '.join(options.videos)}")
         print("| `--compression` | kB a frame | with `--flow images` |")
         for compression in get_args(Compression):
-            default = f"{measure_store(folder, compression=compression):,.0f}"
-            images = ""
-            if compression != "video":  # which stores no flow images
-                images = f"{measure_store(folder, compression=compression, flow='images'):,.0f}"
-            print(f"| `{compression}` | {default} | {images} |", flush=True)
+            default = measure_store(folder, compression=compression)
+            images = measure_store(folder, compression=compression, flow="images")
+            print(f"| `{compression}` | {default:,.0f} | {images:,.0f} |", flush=True)
 
 
 if __name__ == "__main__":

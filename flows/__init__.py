@@ -24,7 +24,7 @@ from inspect import signature
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from vsodpipe.errors import unknown
+from vsodpipe.errors import VsodpipeError, unknown
 from vsodpipe.flows import engines
 from vsodpipe.flows.function import create_from_function, load_factory
 from vsodpipe.flows.interface import DIRECTIONS as DIRECTIONS
@@ -149,8 +149,16 @@ def _parse_engine_file(folder: Path, path: Path) -> _EngineFile:
     declared: dict[str, Any] = {"ENGINES": {}, "USES_DEVICE": False}
     for node in ast.parse(path.read_text(encoding="utf-8"), path.name).body:
         match node:
-            case ast.Assign(targets=[ast.Name(id=constant)], value=value) if constant in declared:
-                declared[constant] = ast.literal_eval(value)
+            case (
+                ast.Assign(targets=[ast.Name(id=constant)], value=value)
+                | ast.AnnAssign(target=ast.Name(id=constant), value=ast.expr() as value)
+            ) if constant in declared:
+                try:
+                    declared[constant] = ast.literal_eval(value)
+                except ValueError:
+                    raise VsodpipeError(
+                        f"{path}: {constant} is read without an import. Write it as a literal."
+                    ) from None
     listed = declared["ENGINES"]
     descriptions = listed if isinstance(listed, dict) else dict.fromkeys(listed, "")
     module = ".".join(path.relative_to(folder).with_suffix("").parts)

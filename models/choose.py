@@ -13,6 +13,7 @@ from vsodpipe.io.text import read_toml
 from vsodpipe.models import recipe
 from vsodpipe.models.recipe import Stage
 from vsodpipe.runtime.progress import Reporter
+from vsodpipe.score.metrics.table import get_metric
 
 log = logging.getLogger(__name__)
 
@@ -106,7 +107,7 @@ def _build_stages(
         _scale_step_epochs(available[name], apply_changes(available[name], assignments), keys)
         for name in names or default
     ]
-    check_losses(model, stages)
+    check_losses_and_metric(model, stages)
     _check_datasets(stages, [*models.stages(model).values(), *available.values(), *stages])
     if backbone_weights is not None:
         weights = None if backbone_weights == "none" else backbone_weights
@@ -203,8 +204,13 @@ def _scale_step_epochs(before: Stage, stage: Stage, keys: Container[str]) -> Sta
     return replace(stage, optim=replace(stage.optim, step_epochs=tuple(drops)))
 
 
-def check_losses(model: str, stages: Sequence[Stage]) -> None:
-    """Raise UsageError for loss weights of unknown loss terms."""
+def check_losses_and_metric(model: str, stages: Sequence[Stage]) -> None:
+    """Raise UsageError for loss weights of unknown loss terms, and for an unknown metric.
+
+    Only a training checks them, so that a checkpoint loads whatever metric has chosen it.
+    """
+    for stage in stages:
+        get_metric(stage.validate.metric, "value of recipe key validate.metric:")
     terms = models.load(model).LOSSES
     for name in {name for stage in stages for name in stage.loss_weights} - set(terms):
         raise unknown("recipe key", f"loss_weights.{name}", (f"loss_weights.{k}" for k in terms))

@@ -24,7 +24,6 @@ from vsodpipe.models.recipe_toml import to_dict as to_dict
 from vsodpipe.models.recipe_toml import to_toml as to_toml
 from vsodpipe.models.recipe_toml import update as update
 from vsodpipe.runtime.python_call import spell_options
-from vsodpipe.score.metrics.table import get_metric
 
 FLOW_KEYS = arrays.VECTOR_ARRAYS
 """The keys of a sample with the flow to the next frame, and to the previous one."""
@@ -223,7 +222,6 @@ class Validate:
 
     def __post_init__(self) -> None:
         positive(self, "every")
-        get_metric(self.metric, "value of recipe key validate.metric:")
         if not 0 < self.held_out < 1:
             raise UsageError("recipe key held_out: expected a value between 0 and 1.")
 

@@ -310,11 +310,16 @@
       h("div", { class: "charts" },
         chart("Loss", x, { ...one(stage.loss, low), label: "loss" }, loss),
         chart("Learning rate", x, { ...one(stage.lr, 0), label: "rate" }, lr),
-        stage.proxies && chart("Estimated scores during training", x, share("score"), proxies(stage.proxies), { hasLegend: true })),
+        stage.proxies && chart("Estimated scores during training", x, span(proxies(stage.proxies)), proxies(stage.proxies), { hasLegend: true })),
       stage.proxies?.step[0] === 0 && stage.proxies.j_mean && h("p", { class: "note" }, `Step 0 shows the initial weights, with J ${number(stage.proxies.j_mean[0])}.`),
       stage.proxies && h("p", { class: "note" }, "The estimated scores choose the best weights. They are means over all annotated frames of the validation videos, whatever the protocol, so they differ from those in the tables. Do not publish them."),
     ];
   });
+  // 0..1, or more for a metric such as the decay
+  const span = (lines) => {
+    const values = lines.flatMap((line) => line.points.map(([, value]) => value));
+    return { low: Math.min(0, ...values), high: Math.max(1, ...values), label: "score" };
+  };
   const proxies = (found) => Object.keys(data.metrics).filter((key) => found[key]).map((key, i) => ({
     name: data.metrics[key].heading, colour: colour(i), dots: found.step.length <= 60,
     points: found.step.map((step, at) => [step, found[key][at]]),

@@ -59,6 +59,7 @@ def serve(
     from vsodpipe.datasets import catalogue
     from vsodpipe.io import remote
     from vsodpipe.runtime import cluster as clusters
+    from vsodpipe.service.jobs import conflicts
 
     try:
         from vsodpipe.service.server import process as server_process
@@ -73,6 +74,7 @@ def serve(
         root.mkdir(parents=True)
     if engine not in flows.names():
         raise unknown("engine", engine, flows.names())
+    conflicts.ask_engines()
     server_process.run(
         server_settings.Settings(
             data=root.absolute(),

@@ -14,6 +14,7 @@ from vsodpipe.io import derived
 from vsodpipe.models import choose, recipe
 from vsodpipe.models.provenance import read_run_json
 from vsodpipe.runtime import locks
+from vsodpipe.score.metrics.table import get_metric_key
 from vsodpipe.train import initial_weights, run_folder, run_provenance
 from vsodpipe.train.settings import Job
 
@@ -33,6 +34,8 @@ def describe_recipe_mismatch(
     for old_stage, new_stage in zip(saved_stages, new_stages, strict=True):
         old = recipe.to_dict(old_stage)
         new = recipe.to_dict(new_stage)
+        if get_metric_key(old["validate"]["metric"]) == get_metric_key(new["validate"]["metric"]):
+            new["validate"]["metric"] = old["validate"]["metric"]
         if changed_keys := derived.list_changed_keys(old, new):
             return few([derived.describe_change(key, old, new) for key in changed_keys])
     return None

@@ -29,7 +29,7 @@ from vsodpipe.io.files import write_bytes
 from vsodpipe.manifest import hashing, saving, subset
 from vsodpipe.manifest.schema import Source
 from vsodpipe.models import contract, own_file, recipe
-from vsodpipe.models.choose import check_losses
+from vsodpipe.models.choose import check_losses_and_metric
 from vsodpipe.models.recipe_toml import list_assignments
 from vsodpipe.resolve import compact, names
 from vsodpipe.resolve.dataset import Dataset, list_datasets
@@ -132,7 +132,7 @@ def fit(
     assignments = [f"data.size=[{size[0]}, {size[1]}]", f"optim.lr={float(lr)}"]
     assignments += [f"epochs={epochs}", f"batch={batch_size}"]
     stage = recipe.override(stage, [*assignments, *settings])
-    check_losses(name, [stage])
+    check_losses_and_metric(name, [stage])
     options = job.TrainOptions(
         model=name,
         manifest=manifest,

@@ -159,8 +159,7 @@ def _evaluate_video(
 ) -> _ScoredVideo:
     """Evaluate the annotated frames of a video for the metrics with `keys`."""
     metrics = [METRICS[key] for key in keys]
-    # The weighted F is slow, and no main metric uses it.
-    wanted = ALL - {"f_weighted"} if set(keys) == set(MAIN_METRICS) else ALL
+    wanted = ALL if "weighted_f" in keys else ALL - {"f_weighted"}  # which takes half the time
     has_mask = reader.annotated(video_index)
     totals_by_frame: dict[int, FrameTotals] = {}
     peaks: list[int] = []

@@ -127,7 +127,6 @@ def test_override_sets_nested_values() -> None:
         ("ema=1", "0..1"),
         ("accumulate=2", "cannot split 1 samples into 2"),
         ('init_from=["a"]', "needs transfer"),
-        ("validate.metric=jj", "Did you mean jf? Known: adaptive_e"),
         ("data.frame_steps.DAVIS_train=3", "recipe key data.frame_steps.DAVIS_train: expected tup"),
         ("validate.held_out=1", "between 0 and 1"),
         ("data.masks=grey", "Known: binary, soft"),

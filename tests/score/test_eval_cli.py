@@ -70,6 +70,9 @@ def test_two_methods_in_every_format(vsodpipe: Run, made: Source) -> None:
         ("bad", "total"),
     ]
     assert float(rows[-1]["j_mean"]) == pytest.approx(total["j_mean"], abs=1e-6)
+    assert len(rows[0]) == 21 and list(rows[0])[-1] == "mae", "programs count these columns"
+    out = vsodpipe(*call, "--format", "csv", "--metric", "dice")[1]
+    assert out.endswith(f",{total['dice']:.6f}\n")
 
 
 def test_equal_values_share_their_rank() -> None:

@@ -126,6 +126,14 @@ def test_levels_of_0_and_1_are_a_warning() -> None:
         scores.compute()
 
 
+@pytest.mark.parametrize(("found", "true", "dice"), [(0, 0, 1), (2, 0, 0), (2, 6, 0.5)])
+def test_dice_of_masks_with_so_many_pixels(found, true, dice):
+    scores = Scores("fbms")
+    pixels = np.arange(48).reshape(6, 8)
+    scores.update((pixels < found).astype(np.float32), pixels < true, video="a")
+    assert scores.compute()["dice"] == pytest.approx(dice)
+
+
 @pytest.mark.parametrize("protocol", ["davis16", "davsod", "pysod", "a2s"])
 def test_a_row_of_the_table_is_all_that_a_metric_needs(protocol, monkeypatch):
     masks = np.arange(48).reshape(6, 8) < np.array([6, 1, 11, 6])[:, None, None]

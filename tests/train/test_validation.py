@@ -11,9 +11,9 @@ import torch
 from helpers import small_job
 from helpers.made_frames import Made
 from vsodpipe import Scores, models
-from vsodpipe.errors import DataError
+from vsodpipe.errors import DataError, UsageError
 from vsodpipe.manifest.extent import Extent
-from vsodpipe.models import checkpoint
+from vsodpipe.models import checkpoint, choose, recipe
 from vsodpipe.resolve.dataset import list_datasets
 from vsodpipe.score.frames import FrameTotals
 from vsodpipe.score.metrics.table import METRICS, Metric
@@ -21,6 +21,7 @@ from vsodpipe.stream.loader import Clips
 from vsodpipe.train import job as train_job
 from vsodpipe.train import stage_data as train_data
 from vsodpipe.train import validate
+from vsodpipe.train.continuing import describe_recipe_mismatch
 from vsodpipe.train.distributed import Distributed
 from vsodpipe.train.stage_data import select_data
 from vsodpipe.train.state import create_state
@@ -124,6 +125,23 @@ def test_only_a_better_metric_replaces_the_best(metric, key, worse, better):
     assert validate.get_key(stage) == key
     for best, is_replaced in {None: 1, math.nan: 1, worse: 1, 0.5: 0, better: 0}.items():
         assert validate.is_better(stage, 0.5, best) == is_replaced
+
+
+def test_only_a_training_refuses_an_unknown_metric(tmp_path):
+    with pytest.raises(UsageError, match="validate.metric: 'jj'. Did you mean jf"):
+        choose.choose_stages("plainnet", (), ["validate.metric=jj"], None)
+    state = make_state()
+    stage = recipe.override(state.stage, ["validate.metric=of_another_lab"])
+    checkpoint.save(tmp_path / "shared.pt", "plainnet", stage, state.network, {}, {})
+    assert checkpoint.read(tmp_path / "shared.pt", "plainnet").stage.validate == stage.validate
+
+
+def test_another_name_of_the_metric_continues_a_run():
+    old, same, other = (
+        small_job.stages(f"validate.metric={name}") for name in ("f_boundary", "f_mean", "mean_f")
+    )
+    assert describe_recipe_mismatch(old, same) is None
+    assert "mean_f" in describe_recipe_mismatch(old, other)
 
 
 def test_validation_gives_each_metric_of_the_table_as_eval_does(source, tmp_path, monkeypatch):

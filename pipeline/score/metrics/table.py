@@ -27,7 +27,9 @@ class ScoredFrame(NamedTuple):
     prediction: NDArray[np.uint8]
     gt: NDArray[np.bool_]
     scores: FrameScores
-    """The standard metrics as the protocol defines them; they share most of their work."""
+    """The standard metrics as the protocol defines them; they share most of their work.
+
+    Validation computes the slow `f_weighted` only for the metric `weighted_f`."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -44,10 +46,12 @@ class Metric:
     """Returns the value of one frame. None if `averages.py` derives it from curves, J or F."""
     scale: int = 1
     """The factor with which tables print it."""
+    is_share: bool = True
+    """Whether `--percent` multiplies it by 100. MAE stays a fraction, as in papers."""
 
     def as_percentage(self) -> "Metric":
-        """Return the metric as `--percent` prints it. MAE stays a fraction, as in papers."""
-        return self if self.key == "mae" else replace(self, scale=100)
+        """Return the metric as `--percent` prints it."""
+        return replace(self, scale=100) if self.is_share else self
 
 
 def _round_weighted_f(frame: ScoredFrame) -> float:
@@ -88,7 +92,14 @@ _ROWS = (
         of_frame=attrgetter("scores.e_adaptive"),
     ),
     Metric("weighted_f", "wF", latex=r"$F_\beta^w$", of_frame=_round_weighted_f),
-    Metric("mae", "MAE", less=True, latex=r"$\mathcal{M}$", of_frame=attrgetter("scores.mae")),
+    Metric(
+        "mae",
+        "MAE",
+        less=True,
+        latex=r"$\mathcal{M}$",
+        of_frame=attrgetter("scores.mae"),
+        is_share=False,
+    ),
     Metric("dice", "Dice", of_frame=_compute_dice),
 )
 METRICS: Mapping[str, Metric] = {metric.key: metric for metric in _ROWS}
@@ -97,16 +108,20 @@ OLD_KEYS = {"j": "j_mean", "f_boundary": "f_mean", "s": "s_measure", "f_adaptive
 """The keys that validation had up to version 0.8, which recipes and users' programs still name."""
 
 
+def get_metric_key(name: str) -> str:
+    """Return the key of the metric whose key, old key or heading is `name`; else `name`."""
+    headings = {metric.heading.lower(): key for key, metric in METRICS.items()}
+    return (headings | OLD_KEYS | {key: key for key in METRICS}).get(name.lower(), name)
+
+
 def get_metric(name: str, kind: str = "metric") -> Metric:
-    """Return the metric whose key, old key or heading is `name`, such as `max_f` or `max F`.
+    """Return the metric `name`, such as `max_f` or `max F`.
 
     Raises UsageError, which calls `name` an unknown `kind`.
     """
-    lowered = OLD_KEYS.get(name.lower(), name.lower())
-    for key, metric in METRICS.items():
-        if lowered in (key, metric.heading.lower()):
-            return metric
-    raise unknown(kind, name, METRICS)
+    if (key := get_metric_key(name)) not in METRICS:
+        raise unknown(kind, name, METRICS)
+    return METRICS[key]
 
 
 def add_old_keys(values: Mapping[str, Value]) -> dict[str, Value]:

@@ -150,9 +150,15 @@ def _needs_device(kind: str, values: dict[str, Any], store: Path | None) -> bool
     return "engine" not in values or _is_run_on_device(values["engine"])
 
 
+def ask_engines() -> None:
+    """Ask all flow engines before the server starts, as a slow import would stall its requests."""
+    for engine in flows.names():
+        _is_run_on_device(engine)
+
+
 def _is_run_on_device(engine: str) -> bool:
     """Return whether a flow engine uses a device. One that cannot be asked is assumed to."""
-    with suppress(VsodpipeError):  # a plug-in that cannot be imported, which the job will report
+    with suppress(Exception):  # an import can raise anything, which the job will report
         # Any other name may be that of a file, whose code must not run in the server.
         return engine not in flows.names() or flows.uses_device(engine)
     return True

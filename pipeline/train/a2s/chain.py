@@ -23,7 +23,7 @@ from vsodpipe.manifest.schema import Source, Split, Video, read_manifest
 from vsodpipe.models import checkpoint, recipe
 from vsodpipe.models.checkpoint import Checkpoint
 from vsodpipe.models.choose import (
-    check_losses,
+    check_losses_and_metric,
     takes_cpu_stages,
     warn_of_full_recipe,
 )
@@ -176,9 +176,9 @@ def run_parts(chain: Chain, reporter: Reporter) -> dict[str, TaskScores]:
     tasks = select_tasks(chain, reporter)
     stage1 = choose_stage1(chain.options, tasks)
     stage2_by_task = {letter: choose_stage2(chain.options, letter) for letter in tasks}
-    check_losses("a2s", [stage1])
+    check_losses_and_metric("a2s", [stage1])
     for letter, stage in stage2_by_task.items():
-        check_losses(a2s_tasks.TASKS[letter].network, [stage])
+        check_losses_and_metric(a2s_tasks.TASKS[letter].network, [stage])
     if stage1.network.encoder == "resnet" and stage1.network.backbone_weights is None:
         reporter.warn(
             "both stages start from random weights; the paper starts from MoCo-v2: "

@@ -233,6 +233,7 @@ def test_a_new_engine_is_one_new_file(tmp_path: Path, monkeypatch: pytest.Monkey
 
 def test_help_advice_and_queue_ask_a_new_engine(tmp_path, monkeypatch, vsodpipe):
     (tmp_path / "stillness.py").write_text(skeleton("flows/engines/README.md"))
+    (tmp_path / "fog.py").write_text("import no_such_module\nENGINES: tuple = ('fog',)")
     monkeypatch.setattr(engines, "__path__", [*engines.__path__, str(tmp_path)])
     install(tmp_path, "glacier", "ice = glacier", "def create(name, *, device='cpu'): ...")
     install(tmp_path, "desert", "sand = desert", "def create(name): ...")
@@ -252,7 +253,13 @@ def test_help_advice_and_queue_ask_a_new_engine(tmp_path, monkeypatch, vsodpipe)
             if "device cpu"
             in list_locks("flow", {"names": ["A"], "engine": name, "device": "cpu"}, tmp_path)
         }
-        assert waiting == {"ice", "mud", "mine.py", *RAFT}
+        assert waiting == {"ice", "mud", "fog", "mine.py", *RAFT}
+        assert vsodpipe(*"pack cat.mp4 --engine still --size 16 --out cat.zarr".split())[0] == 0
+        update = {"name": "dog.mp4", "out": "cat.zarr", "device": "cpu"}
+        assert "device cpu" not in list_locks("pack", update, tmp_path)
+        (tmp_path / "mist.py").write_text("ENGINES = tuple(['mist'])")
+        with pytest.raises(VsodpipeError, match="mist.py: ENGINES .* literal"):
+            flows.names()
     finally:
         for module in ("vsodpipe.flows.engines.stillness", "glacier", "desert"):
             sys.modules.pop(module, None)
