@@ -4,7 +4,7 @@ Attributes change no frame. So only the code that reads them warns of an edited 
 manifest that has selected or split by an attribute is outdated with it.
 """
 
-from collections.abc import Callable, Collection, Iterable
+from collections.abc import Callable, Collection, Iterable, Iterator
 from pathlib import Path
 
 from vsodpipe.datasets.attributes.kept_tables import KeptTable
@@ -26,24 +26,38 @@ def read_attributes(
     store = data if isinstance(data, Store) else data.store if data.is_stored else None
     if store is None:
         assert isinstance(data, Dataset)
-        for file in (file for file in data.attribute_files if "://" not in file):
-            folder = Path(file).parent
-            _warn_of_edits(str(folder), import_record.read_tables(folder), names, "import", warn)
+        for warning in _describe_edited_imports(data.attribute_files, names):
+            warn(warning)
         return data.read_attributes(names)
     store = store.open_current()
-    if "://" not in store.url:
-        sources = attribute_sources.read_sources(store.url, store.attributes)
-        _warn_of_edits(store.url, (*sources.tables, *sources.dataset_files), names, "pack", warn)
+    for warning in describe_edited_tables(store, names):
+        warn(warning)
     return store.read_attribute_table(names)
 
 
-def _warn_of_edits(
-    place: str, tables: Iterable[KeptTable], names: Collection[str] | None, command: str, warn: Warn
-) -> None:
+def describe_edited_tables(store: Store, names: Collection[str] | None = None) -> Iterator[str]:
+    """Yield a sentence for each table that was edited since `store` got the attributes `names`."""
+    if "://" not in store.url:
+        sources = attribute_sources.read_sources(store.url, store.attributes)
+        yield from _describe_edited_imports((t.file for t in sources.dataset_files), names)
+        yield from _describe_edits(
+            store.url, (*sources.tables, *sources.dataset_files), names, "pack"
+        )
+
+
+def _describe_edited_imports(files: Iterable[str], names: Collection[str] | None) -> Iterator[str]:
+    """Do the same for the datasets whose `attributes.csv` are these `files`."""
+    for folder in (Path(file).parent for file in files if "://" not in file):
+        yield from _describe_edits(str(folder), import_record.read_tables(folder), names, "import")
+
+
+def _describe_edits(
+    place: str, tables: Iterable[KeptTable], names: Collection[str] | None, command: str
+) -> Iterator[str]:
     for table in tables:
         is_used = names is None or not set(names).isdisjoint(table.columns)
         if is_used and table.is_edited():
-            warn(
+            yield (
                 f"{shorten_location(place)}: has the attributes that {shorten_location(table.file)}"
                 f" had before it was edited. To update them, repeat its vsodpipe {command}."
             )

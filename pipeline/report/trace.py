@@ -28,7 +28,7 @@ from vsodpipe.io.files import read_bytes, shorten_path
 from vsodpipe.manifest import freshness, hashing
 from vsodpipe.manifest.schema import MANIFEST_SUFFIXES, Source
 from vsodpipe.models import checkpoint, trained
-from vsodpipe.provenance import changes
+from vsodpipe.provenance import attribute_changes, changes
 from vsodpipe.report.training_data import inspect_stage_data
 from vsodpipe.resolve.dataset import Dataset, list_datasets
 from vsodpipe.resolve.differences import is_decoded
@@ -260,7 +260,8 @@ def _trace_store(path: Path) -> Iterator[Step]:
     source = open_source(store.dataset if has_folder else path, data=path.parent, reading=reading)
     split = source.split(store.dataset) if has_folder else source.manifest.datasets[0]
     change = changes.find_store_change(store) if has_folder else None
-    fault = None if change is None else str(change)
+    edited_table = next(attribute_changes.describe_edited_tables(store), None)
+    fault = edited_table if change is None else str(change)
     yield Step("store", str(path), f"{store.dataset}: {counted(len(store), 'frame')}", fault)
     yield from _trace_dataset(Dataset(source, split))
 

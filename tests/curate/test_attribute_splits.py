@@ -94,6 +94,7 @@ def test_an_expression_holds_out_exactly_its_videos():
 @pytest.mark.parametrize("seed", range(3))
 def test_a_patient_stays_on_one_side(seed):
     command = f"--hold-out 0.4 --by patient --seed {seed}"
+    succeed(f"manifest lab.zarr --name part --hold-out 0.4 --seed {seed}")  # its sides do not stay
     succeed(f"manifest lab.zarr --name part {command}")
     train, val = ({n % 8 for n in numbers} for numbers in list_numbers())
     assert train and val and train.isdisjoint(val)

@@ -67,6 +67,11 @@ def test_each_form_of_a_table_gives_the_same(text, encoding):
     assert read(text, encoding=encoding).columns == {"label": {"cat": 0.5}, "caption": captions}
 
 
+def test_only_semicolons_make_a_comma_a_decimal_point():
+    assert read("video;x\ncat;1,231").columns == {"x": {"cat": 1.231}}
+    assert read("video\tx\ncat\t1,231").columns == {"x": {"cat": "1,231"}}
+
+
 def test_text_keeps_its_quotes_and_line_breaks():
     assert read('video\tsays\ncat\t"Miau" it says\n').columns["says"]["cat"] == '"Miau" it says'
     assert read("says,video\n'Tis the cat's,cat\n").columns["says"]["cat"] == "'Tis the cat's"

@@ -327,3 +327,56 @@ def test_a_moved_project_finds_its_table(tmp_path, monkeypatch):
     edit("t.csv", "cat.mp4,3,", "cat.mp4,4,")
     succeed(PACK), succeed(IMPORT)
     assert read("lab.zarr")["cat"]["label"] == read("mine")["cat"]["label"] == 4
+
+
+def test_an_attribute_of_another_type_loses_no_episode():
+    def record(number, result):
+        def play():
+            yield from render_shot(number, 2)
+            values["ok"] = result
+
+        values = {"ok": None, "number": number}
+        return f"e{number}", {"img": play(), "attributes": values}
+
+    episodes = (record(*pair) for pair in enumerate([True, False, 0, True]))
+    with pytest.raises(DataError, match="video e2, key attributes: ok is integer.* keeps 3"):
+        vp.write_store("a.zarr", episodes, size="native", quiet=True)
+    (kept,) = Path(".set-aside").glob("*.zarr")
+    assert vp.Store(str(kept)).read_attributes()["ok"] == ["true", "false", "0"]
+    assert vp.Store(str(kept)).read_attributes()["number"] == [0, 1, 2]
+
+
+@pytest.mark.parametrize(("command", "result"), [(PACK, "lab.zarr"), (IMPORT, "mine")])
+def test_a_name_that_two_files_have_had_is_not_guessed(command, result):
+    write("t.csv", "video,label\ncat,1\nfox,2\n")
+    succeed(f"{command} --attributes t.csv")
+    for old, new in (("cat", "x"), ("fox", "cat"), ("x", "fox")):
+        Path(f"clips/{old}.mp4").rename(f"clips/{new}.mp4")
+    succeed(command)
+    assert read(result) == {"cat": {"label": 1}, "fox": {"label": 2}}
+    write("t.csv", "video,label\nfox,1\ncat,3\n")
+    assert "fox may be clips/fox.mp4, or the video fox" in refuse(command).text
+    write("t.csv", "video,label\nclips/fox.mp4,1\nclips/cat.mp4,3\n")
+    succeed(command)
+    assert read(result) == {"cat": {"label": 1}, "fox": {"label": 3}}
+
+
+def test_a_store_of_a_dataset_tells_of_the_edited_table_of_its_import(caplog):
+    succeed(f"{IMPORT} --attributes t.csv")
+    succeed("pack mine --size 16 --out files.zarr")
+    assert "edited" not in str(succeed("trace files.zarr").value)
+    edit("t.csv", ",3,", ",4,")
+    with caplog.at_level(logging.WARNING):
+        assert read("files.zarr") == VALUES
+    assert "repeat its vsodpipe import" in caplog.text
+    assert "t.csv had before it was edited" in str(succeed("trace files.zarr").value)
+
+
+def test_a_correction_has_no_dry_run_and_reaches_unpacked_files():
+    succeed(f"{PACK} --attributes t.csv")
+    succeed("unpack lab.zarr --out unpacked")
+    edit("t.csv", ",3,", ",4,")
+    assert "Remove --dry-run" in refuse("pack lab.zarr --attributes t.csv --dry-run").text
+    succeed("pack lab.zarr --attributes t.csv")
+    succeed("unpack lab.zarr --out unpacked")
+    assert read("unpacked/lab")["cat"]["label"] == 4

@@ -94,8 +94,8 @@ class TableReader:
         tables = [self._read_kept(place, t, videos) for t in kept if t.file != self._named]
         if not self._named:
             return tables
-        earlier_columns = [name for t in kept if t.file == self._named for name in t.columns]
-        named = self._match_file(self._named, earlier_columns, videos)
+        earlier = next((table for table in kept if table.file == self._named), None)
+        named = self._match_file(self._named, earlier, videos)
         staying = []
         for table in tables:
             if not _is_replaced(table, named):
@@ -115,13 +115,15 @@ class TableReader:
             self._reporter.say(f"note: {file} {reason}, so its attributes stay as they are")
             return ReadTable(table, None)
         self._reporter.say(f"note: {place} keeps --attributes {file}")
-        return self._match_file(table.file, table.columns, videos)
+        return self._match_file(table.file, table, videos)
 
     def _match_file(
-        self, file: str, earlier_columns: Sequence[str], videos: Sequence[VideoPlace]
+        self, file: str, earlier: KeptTable | None, videos: Sequence[VideoPlace]
     ) -> ReadTable:
         table, content = self._read_file(file)
-        match = matching.match_table(table, videos, is_new=not earlier_columns)
+        earlier_columns = earlier.columns if earlier else []
+        is_edited = earlier is not None and (not content or content != earlier.content)
+        match = matching.match_table(table, videos, is_new=not earlier_columns, is_edited=is_edited)
         if match.doubtful_cells and not earlier_columns:
             self._reporter.warn(
                 f"{table.file}: the folders of the videos are unknown, so only the file names of "

@@ -12,6 +12,7 @@ from vsodpipe.datasets.discovery.recognition import clean_name
 from vsodpipe.datasets.segment_recordings import RecordingFinder
 from vsodpipe.errors import DataError, counted, few
 from vsodpipe.io.attribute_table import AttributeRows
+from vsodpipe.io.files import shorten_location
 from vsodpipe.io.images import IMAGE_SUFFIXES
 
 Whole = tuple[str, str]
@@ -39,15 +40,18 @@ class TableMatch(NamedTuple):
 
 
 def match_table(
-    table: TableFile, places: Sequence[VideoPlace], *, is_new: bool = False
+    table: TableFile, places: Sequence[VideoPlace], *, is_new: bool = False, is_edited: bool = False
 ) -> TableMatch:
     """Return the row of each video. A segment without a row has that of its recording.
 
-    A table that `is_new` may mean a later namesake by a video's name; an older one cannot.
+    A table that `is_new` may mean a later namesake by a video's name; an older one cannot. One
+    that is new or `is_edited` may also mean a renamed file by its present name.
     Raises DataError for a row that fits several videos, and for different rows of one video.
     """
     wholes = {(p.recording or p.name, p.url) for p in places}
     segment_names = {place.name for place in places if place.recording}
+    if is_new or is_edited:
+        _check_renamed_files(table, wholes)
     whole_by_cell = _match_cells(table, wholes, segment_names, is_new)
     positions: dict[Whole | str, int] = {}
     unused_positions = set()
@@ -76,6 +80,24 @@ def match_table(
     named_segments = {key for key in positions if isinstance(key, str)}
     rows = table.select_rows(position_by_video)
     return TableMatch(rows, unused_positions, named_segments, doubtful_cells)
+
+
+def _check_renamed_files(table: TableFile, wholes: set[Whole]) -> None:
+    """Raise DataError for a row with the name of one video, which only another's file has now."""
+    url_by_name = {name: url for name, url in wholes if url}
+    url_by_stem = {_name_file(url): url for _, url in sorted(wholes) if url}
+    for line, cell in zip(table.lines, table.videos, strict=True):
+        if cell in url_by_name and cell in url_by_stem and _name_file(url_by_name[cell]) != cell:
+            file, other = map(shorten_location, (url_by_name[cell], url_by_stem[cell]))
+            raise DataError(
+                f"{table.file}, line {line}: {cell} may be {other}, or the video {cell}, which is "
+                f"{file} now. Write the path of the file that you mean."
+            )
+
+
+def _name_file(url: str) -> str:
+    """Return the name that a video at `url` gets if no other video has it."""
+    return clean_name(_strip_suffix(os.path.basename(url)))
 
 
 def _match_cells(
@@ -129,7 +151,7 @@ def _match_namesakes(
     """
     namesakes = defaultdict(list)
     for name, url in sorted(wholes):
-        stem = clean_name(_strip_suffix(os.path.basename(url))) if url else name
+        stem = _name_file(url) if url else name
         if stem != name and stem in by_name:
             namesakes[stem].append((name, url))
     folder = os.path.join(os.path.dirname(os.path.realpath(file)), "")

@@ -6,9 +6,10 @@ from typing import Any
 from vsodpipe.datasets.attributes import cells, table_file
 from vsodpipe.errors import DataError
 from vsodpipe.io import attribute_names
-from vsodpipe.io.attribute_table import KINDS, AttributeRows, Value
+from vsodpipe.io.attribute_table import KINDS, AttributeRows, Value, format_value
 
 KEY = "attributes"
+Attributes = Mapping[str, Value | None]
 
 
 def convert_dict(video: str, given: Any) -> dict[str, Value | None]:
@@ -38,7 +39,18 @@ def convert_dict(video: str, given: Any) -> dict[str, Value | None]:
     return values
 
 
-def join_dicts(dicts: Mapping[str, Mapping[str, Value | None]]) -> AttributeRows:
+def convert_mixed_to_text(dicts: Mapping[str, Attributes]) -> dict[str, dict[str, Value | None]]:
+    """Return the attributes of several videos, with text for those that have mixed types."""
+    names = {name for values in dicts.values() for name in values}
+    columns = {name: cells.unify_values([v.get(name) for v in dicts.values()]) for name in names}
+    mixed = {name for name, column in columns.items() if isinstance(column, int)}
+    return {
+        video: {n: format_value(v) if n in mixed and v is not None else v for n, v in row.items()}
+        for video, row in dicts.items()
+    }
+
+
+def join_dicts(dicts: Mapping[str, Attributes]) -> AttributeRows:
     """Return the attributes of several videos as columns. Raises DataError for mixed types."""
     videos = list(dicts)
     columns = {}

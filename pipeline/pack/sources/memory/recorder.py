@@ -27,7 +27,7 @@ from vsodpipe.io.files import get_partial_path, remove, shorten_location
 from vsodpipe.pack.maintenance import damage
 from vsodpipe.pack.options import PackOptions
 from vsodpipe.pack.source import BadVideo
-from vsodpipe.pack.sources.memory import iterators, scan
+from vsodpipe.pack.sources.memory import attributes, iterators, scan
 from vsodpipe.pack.sources.memory.chunks import ChunkFile, VideoChunks
 from vsodpipe.pack.sources.memory.columns import Column, is_read_once
 from vsodpipe.pack.sources.memory.encoding import VideoEncoder
@@ -118,6 +118,7 @@ class Recorder:
         for name in self.given.names:
             places.arrays.update(list_columns(name, self.given.mapping[name]))
         example_by_arrays = {}
+        example_by_types: dict[tuple[str, type], tuple[str, attributes.Attributes]] = {}
         may_be_damaged = cache(lambda: store is not None and damage.has_signs_of_damage(store))
         with (
             Cluster(
@@ -149,6 +150,11 @@ class Recorder:
                     check_same_keys(list(example_by_arrays.values()))
                     places.add_video(result.name, result.size, result.count)
                 self._results[name] = result
+                if isinstance(result, MemoryVideo) and (values := result.attributes):
+                    # Mixed types end the call now, and not after hours of further videos.
+                    for key, value in values.items():
+                        example_by_types.setdefault((key, type(value)), (result.name, values))
+                    attributes.join_dicts(dict(example_by_types.values()))
         self._return_to_start()
         return replace(source, scanned=self._results)
 
@@ -218,6 +224,10 @@ class Recorder:
         folder, file_name = os.path.split(self._url if is_remote else os.path.abspath(self._url))
         content = [self._source.settings, [(name, v.hashes) for name, v in videos.items()]]
         name = keeping.name_aside(file_name, keeping.hash_content(content), age="new")
+        # The error may be that the types of an attribute differ.
+        given = {v.name: v.attributes for v in videos.values() if v.attributes is not None}
+        uniform = attributes.convert_mixed_to_text(given)
+        videos = {key: replace(v, attributes=uniform.get(v.name)) for key, v in videos.items()}
         source = replace(self._source, dataset=PurePath(name).stem, videos={}, scanned=videos)
         failures = []
         # The error may be that the store's disk is full, or that its bucket is out of reach.

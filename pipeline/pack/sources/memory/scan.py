@@ -189,7 +189,7 @@ def scan_video(
         DataError: If a frame cannot be read, or has a wrong shape or wrong values.
     """
     image_column = columns["img"]
-    given_attributes = image_column.read_attributes()
+    image_column.read_attributes()  # refuses a bad value before any frame is recorded
     stride = settings.require_stride()
     scanned_images, size, length, numbers, cuts = _scan_images(
         image_column, settings, max_frames, sink
@@ -252,7 +252,7 @@ def scan_video(
         present={array: column.checksums != ABSENT for array, column in by_array.items()},
         facts=facts,
         columns=by_array,
-        attributes=given_attributes,
+        attributes=image_column.read_attributes(),  # which an episode may have filled in since
         counts=counts,
         may_have_void=any(void_ids),
         has_lost_contrast=bool(image_column.flat_frames),
