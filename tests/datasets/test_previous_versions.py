@@ -300,11 +300,16 @@ def test_a_renamed_video_keeps_its_name_masks_and_flow(as_images):
     assert sorted(path.name for path in DATASET.glob("*/")) == ["b", "clips-a"]
 
 
+@pytest.mark.parametrize("meanwhile", ["nothing", "import", "correction"])
 @pytest.mark.parametrize("as_images", [False, True])
-def test_a_namesake_gets_no_masks_of_the_renamed_video_and_gives_it_none(as_images):
+def test_a_namesake_gets_no_masks_of_the_renamed_video_and_gives_it_none(as_images, meanwhile):
     record("a", 0, as_images=as_images)
     succeed(IMPORT)
     rename("a", "monday", as_images)
+    if meanwhile == "import":
+        succeed(IMPORT)
+    elif meanwhile == "correction":
+        save("masks/a/00001.png", draw(21))
     record("a", 2, as_images=as_images, with_masks=False)
     assert "would get the masks of the video that had this name" in refuse(IMPORT).text
     record("a", 2, as_images=as_images)

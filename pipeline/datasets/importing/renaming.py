@@ -181,15 +181,14 @@ def follow_moves(
     Raises DataError if a video has taken the name of another one, whose masks were not renamed.
     """
     moved = [video for video in videos if video.name in old_paths]
-    video_by_path = _index_by_path(videos) if moved else {}
-    namesakes = [(v, video_by_path.get(old_paths[v.name])) for v in moved]
+    namesakes = _pair_namesakes(dataset, videos, old_paths)
     for video, namesake in namesakes:
         gt_dir = dataset / video.name / "GT"
-        if namesake and _has_masks_of(gt_dir, namesake) and not _has_masks_of(gt_dir, video):
+        if _has_masks_of(gt_dir, namesake) and not _has_masks_of(gt_dir, video):
             raise recognition.refuse_masks_of_namesake(str(namesake.path), str(video.path))
-    for video, namesake in namesakes:
-        if namesake:
-            _unlink_overwritten_labels(dataset / video.name, video, reporter)
+    for video, _ in namesakes:
+        _unlink_overwritten_labels(dataset / video.name, video, reporter)
+    for video in moved:
         file = dataset / video.name / "RGB" / record_files.DECODED_FRAMES
         if record := derived.read_record(file):
             inputs = {str(video.path): digest for digest in record.inputs.values()}
@@ -198,14 +197,42 @@ def follow_moves(
     recognition.note_moved_videos(renamed, reporter)
 
 
+def _pair_namesakes(
+    dataset: Path, videos: Sequence[FoundVideo], old_paths: Mapping[str, str]
+) -> list[tuple[FoundVideo, FoundVideo]]:
+    """Return each renamed video whose former file name another video takes now, with that video.
+
+    An earlier import may have followed the renaming, so that only the video's name tells of it.
+    """
+    video_by_path = _index_by_path(videos) if old_paths else {}
+    imported_names = set(update.list_videos(dataset))
+    new_by_name = {_name_source(v): v for v in videos if v.name not in imported_names}
+    pairs = []
+    for video in (video for video in videos if video.name in imported_names):
+        namesake = video_by_path.get(old_paths.get(video.name, ""))
+        if namesake is None and _name_source(video) != video.name:
+            namesake = new_by_name.get(video.name)
+        if namesake is not None:
+            pairs.append((video, namesake))
+    return pairs
+
+
+def _name_source(video: FoundVideo) -> str:
+    return recognition.clean_name(video.path.name if video.frames else video.path.stem)
+
+
 def _has_masks_of(gt_dir: Path, video: FoundVideo) -> bool:
-    """Return whether the source of `video` has the masks that were imported into `gt_dir`."""
+    """Return whether the source of `video` has most masks that were imported into `gt_dir`.
+
+    The user may have corrected the others.
+    """
     record = derived.read_record(gt_dir / record_files.CONVERTED_MASKS)
     if record is None:
         return False
     files = video.masks.list_files() if video.masks else [f.gt for f in video.frames if f.gt]
     imported = {value for name, value in record.inputs.items() if name != import_record.MASK_RULE}
-    return imported <= set(compute_fingerprints({"0": file} for file in files))
+    shared = imported.intersection(compute_fingerprints({"0": file} for file in files))
+    return 2 * len(shared) > len(imported)
 
 
 def _unlink_overwritten_labels(video_dir: Path, video: FoundVideo, reporter: Reporter) -> None:
