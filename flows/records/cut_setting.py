@@ -15,12 +15,15 @@ from vsodpipe.io.files import lock_path, write_bytes
 
 
 def read_cut_rule(videos: Sequence[VideoFiles]) -> Cuts:
-    """Return the value of `--cuts` that the first of these videos with flow has."""
+    """Return `none` if all of these videos that have flow got it with `--cuts none`."""
+    rule: Cuts = "auto"
     for video in videos:
         with suppress(DataError):  # the job reports a corrupt record if it needs the folder
             if (recorded := read_cuts(video)).frames is not None:
-                return "none" if recorded.has_no_cuts else "auto"
-    return "auto"
+                if not recorded.has_no_cuts:
+                    return "auto"
+                rule = "none"
+    return rule
 
 
 def update_cut_rule(videos: Sequence[VideoFiles], rule: Cuts) -> dict[str, list[str]]:

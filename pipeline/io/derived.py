@@ -19,7 +19,7 @@ import os
 from collections.abc import Callable, Collection, Iterator, Mapping
 from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import asdict, dataclass, field, replace
-from pathlib import Path
+from pathlib import Path, PurePath
 from typing import Any
 
 from vsodpipe import record_files
@@ -198,7 +198,7 @@ def build_result(
             check_unchanged(path, record, inputs)
             plan_file.unlink()
             names = publish_result(partial, note, record, lambda: describe_files(partial), keeper)
-            if names:
+            if names := [name for name in names if not PurePath(name).name.startswith(".")]:
                 say(f"{path}: brings back {counted(len(names), 'deleted file')}: {few(names)}")
 
 

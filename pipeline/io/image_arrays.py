@@ -71,7 +71,7 @@ def to_rgb(image: Any) -> NDArray[np.uint8]:
 
 
 def propose_scaling(low: float, high: float) -> str:
-    """Return how to bring frames into 0..1, given the extremes of one of them."""
+    """Return how to bring frames into 0..1, given their extremes."""
     if not math.isfinite(high - low):
         return "Replace the values that are not finite."
     if low >= 0 and 255 / 2 < high <= 255:

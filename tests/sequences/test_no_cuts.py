@@ -191,3 +191,31 @@ def test_a_checkpoint_keeps_the_setting_of_its_training():
     succeed(" ".join([*TRAIN, "--manifest lab_train.zarr --run run"]))
     assert not vp.Predictor("run", network=TRAIN[1]).flow.detects_cuts
     assert vp.Predictor("run", network=TRAIN[1], cuts="auto").flow.detects_cuts
+
+
+def test_the_setting_of_flow_files_reaches_a_predictor():
+    save_frames("datasets/lab_train/a/RGB", JUMP)
+    save_frames(
+        "datasets/lab_train/a/GT", np.repeat(255 * (JUMP[..., :1] > 60), 3, -1).astype("u1")
+    )
+    succeed("flow lab_train --engine dis --cuts none")
+    succeed("pack lab_train --size 32")
+    succeed(" ".join([*TRAIN, "--manifest lab_train --run run --set data.source=store"]))
+    assert not vp.Predictor("run", network=TRAIN[1]).detects_cuts
+
+
+def test_the_setting_of_one_video_hides_no_cut_of_another():
+    for name in "ab":
+        save_frames(f"datasets/lab/{name}/RGB", JUMP)
+    succeed("flow lab --engine dis"), succeed("flow lab --video a --cuts none")
+    succeed("pack lab --engine dis --max-side 32 --out lab.zarr")
+    assert list_cuts()["b"] == [3]
+
+
+def test_the_advice_for_the_setting_of_a_store_works():
+    write_file("clips/long.mp4", JUMP)
+    succeed(f"{PACK} --engine dis --size native")
+    advice = refuse("pack lab.zarr --cuts none").text.rpartition("run: ")[2]
+    for command in advice.split(" && "):
+        result = succeed(command.strip().removeprefix("vsodpipe "))
+    assert list_cuts(result.value["path"]) == {"long": []}

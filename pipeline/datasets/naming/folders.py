@@ -191,8 +191,14 @@ def has_record(folder: Path) -> bool:
 
 
 def list_images(folder: Path) -> list[Path]:
-    """Return the images in `folder`, unordered; none if there is no such folder."""
-    return list(filter(images.is_image_file, list_entries(folder)))
+    """Return the images in `folder`, unordered; none if there is no such folder.
+
+    Beside images of other formats, a GIF without a number is no frame, as with `logo.gif`.
+    """
+    files = list(filter(images.is_image_file, list_entries(folder)))
+    if not any(file.suffix.lower() in images.IMAGE_SUFFIXES for file in files):
+        return files
+    return [f for f in files if f.suffix.lower() != ".gif" or any(map(str.isdigit, f.stem))]
 
 
 def suggest_conversion(folder: Path) -> str:

@@ -86,6 +86,30 @@ def test_gifs_of_one_frame_are_the_images_of_one_video(source):
     assert first["img"] == second["img"] and len(second["flow_picture"]) == len(FRAMES)
 
 
+def test_a_logo_beside_frames_is_no_frame():
+    Path("cam").mkdir()
+    for number, frame in enumerate(FRAMES):
+        Image.fromarray(frame).save(f"cam/{number:03d}.{'gif' if number == 2 else 'jpg'}")
+    Image.fromarray(FRAMES[0]).save("cam/logo.gif")
+    assert succeed("pack cam --engine dis --size 16").value["frames"] == len(FRAMES)
+    succeed("import --own lab cam")
+    assert len(list(Path("datasets/lab/cam/RGB").glob("0*"))) == len(FRAMES)
+
+
+@pytest.mark.parametrize("wrap", [np.asarray, list])
+def test_the_advice_for_floats_fits_all_frames(wrap):
+    frames = np.linspace(0, 3900, 3 * 16 * 16 * 3).reshape(3, 16, 16, 3)
+    with pytest.raises(vp.VsodpipeError, match="frames / 3900"):
+        vp.write_store("a.zarr", {"a": {"img": wrap(frames)}}, quiet=True)
+
+
+def test_h264_in_the_middle_of_an_unknown_file_is_refused():
+    stream = write_file("clip.h264", FRAMES).read_bytes()
+    Path("clip.bin").write_bytes(b"vendor" + b"\xff" * 99 + stream)
+    with pytest.raises(vp.VsodpipeError, match="only finds h264 somewhere"):
+        list(video.frames("clip.bin"))
+
+
 def test_animated_gifs_stay_videos_and_an_even_rate_is_even():
     Path("clips").mkdir()
     first, *others = map(Image.fromarray, FRAMES)

@@ -105,6 +105,11 @@ class DatasetFlow:
         return {key for key in given_flow.KEYS[1:] if given_vectors.find_further_files(first, key)}
 
     @property
+    def is_unpacked(self) -> bool:
+        """Whether `unpack` has written the flow, which `flow` then cannot update."""
+        return "store" in (self._first_record or {})
+
+    @property
     def is_partial(self) -> bool:
         """Whether only some videos have flow images."""
         return len({video.has_flow_images for video in self._videos}) > 1

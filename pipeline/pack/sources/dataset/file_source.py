@@ -400,7 +400,8 @@ class FileSource:
         vectors = self._vector_record
         settings = {"dataset": self.dataset, **self.settings.as_record()}
         at_cuts = self._read_flow_at_cuts().select_videos([video.name for video in listing.videos])
-        cuts_matter = at_cuts.stops_at_cuts or any(video.cuts for video in listing.videos)
+        has_cuts = any(video.cuts for video in listing.videos)
+        cuts_matter = at_cuts.stops_at_cuts or at_cuts.has_no_cuts or has_cuts
         details = at_cuts.to_record_entry() if cuts_matter else {}
         if self._reading.reading_arguments:
             details[MASK_OPTIONS] = self._reading.reading_arguments

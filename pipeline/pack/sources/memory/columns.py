@@ -376,11 +376,19 @@ class Column:
         if has_shape and frame.dtype.kind in "iuf":
             actual += f" with values from {frame.min():g} to {frame.max():g}"
             if role.name == "image" and frame.dtype.kind == "f":
-                remedy = f" {propose_scaling(float(frame.min()), float(frame.max()))}"
+                remedy = f" {propose_scaling(*self._measure_range(frame))}"
         raise DataError(
             f"{self.describe(number)}: expected {_EXPECTED[role.name]} of shape "
             f"({expected_shape}), got {actual}.{remedy}"
         )
+
+    def _measure_range(self, frame: NDArray[Any]) -> tuple[float, float]:
+        """Return the extremes of all frames if they are in memory; else those of this `frame`."""
+        value = None if self.is_read_once else self._look_up()
+        if isinstance(value, list | tuple) and all(isinstance(f, np.ndarray) for f in value):
+            return float(min(f.min() for f in value)), float(max(f.max() for f in value))
+        values: Any = value if hasattr(value, "min") and hasattr(value, "max") else frame
+        return float(values.min()), float(values.max())
 
     def _propose_layout(self, frame: NDArray[Any]) -> str:
         """Return a sentence on how to pass a frame with other axes, if they are usual ones."""
