@@ -21,7 +21,8 @@ from vsodpipe.runtime.python_call import spell_options
 
 _DEVICE_FAULT = re.compile(
     r"cuda|cudnn|cublas|\b(hip|mps|xpu|gpu)\b|memoryerror|out ?of ?memory|insufficient memory"
-    r"|(n't|not|failed to|unable to) allocate|resource_?exhausted",
+    r"|(n't|not|failed to|unable to) allocate|resource_?exhausted|bad_alloc|device.?lost"
+    r"|can't start new thread",
     re.IGNORECASE,
 )
 """What torch, OpenCV, ONNX Runtime and JAX say of a broken or full device, or of a full host."""

@@ -100,7 +100,8 @@ def _warn_once(
 ) -> None:
     subject = f"table {names[0]} is" if len(names) == 1 else f"tables {' and '.join(names)} are"
     command = f"{schema.WRITE_STORE} with all videos" if is_from_arrays else "its vsodpipe pack"
+    loss = " Leaving a video out loses its part of the table." if is_from_arrays else ""
     log.warning(
         f"{redact(url)}: its {subject} ignored, since {writer} has updated only the frames. To "
-        f"write that again without computing flow, repeat {command}."
+        f"write that again without computing flow, repeat {command}.{loss}"
     )

@@ -67,6 +67,14 @@ def test_the_frame_of_an_error_counts_from_the_start_and_not_from_a_cut():
         write_store({"b": {"img": frames}})
 
 
+def test_the_frame_that_pack_decodes_counts_from_the_start_too(vsodpipe):
+    Path("clips/b").mkdir(parents=True)
+    for number, frame in enumerate([*np.full((2, 16, 16, 3), 250, np.uint8), *render(106)]):
+        cv2.imwrite(f"clips/b/{number:05d}.png", frame)
+    code, _, err = vsodpipe("pack", "clips/b", *SKIP[:4], "--out", "s.zarr")
+    assert code == 1 and "00003.png: the flow engine" in " ".join(err.split())
+
+
 def test_a_stored_video_stays_if_the_engine_fails_on_its_replacement(vsodpipe, monkeypatch):
     write_folders("clips", "ac")
     words = ("pack", "clips/a", "clips/c", *SKIP, "--out", "s.zarr")
@@ -87,7 +95,17 @@ def test_unusable_flow_is_an_error_of_the_engine(fault):
         write_store({"b": {"img": render(103)}})
 
 
-@pytest.mark.parametrize("error", ["RuntimeError('CUDA error: launch failure')", "MemoryError()"])
+@pytest.mark.parametrize(
+    "error",
+    [
+        "RuntimeError('CUDA error: launch failure')",
+        "MemoryError()",
+        'RuntimeError("DefaultCPUAllocator: can\'t allocate memory")',
+        "RuntimeError('std::bad_alloc')",
+        'RuntimeError("can\'t start new thread")',
+        "RuntimeError('VK_ERROR_DEVICE_LOST')",
+    ],
+)
 def test_a_fault_of_the_device_stops_the_job(error):
     write_engine(f"raise {error}")
     with pytest.raises((RuntimeError, MemoryError)) as caught:
@@ -125,6 +143,14 @@ def test_an_engine_that_always_fails_stops_the_job(monkeypatch):
     monkeypatch.setattr(write, "MAX_ENGINE_FAILURES", 2)
     with pytest.raises(EngineError, match="failed on 1 other video too"):
         write_store({name: {"img": render(107)} for name in "xyz"}, skip_bad=True)
+
+
+def test_failures_that_a_store_knows_do_not_stop_its_update(monkeypatch):
+    videos = {name: {"img": render(107)} for name in "xyz"} | {"a": {"img": render(50)}}
+    write_store(videos, skip_bad=True)
+    monkeypatch.setattr(write, "MAX_ENGINE_FAILURES", 2)
+    write_store(videos | {"c": {"img": render(150)}}, skip_bad=True)
+    assert vp.Store("s.zarr").videos == ["a", "c"]
 
 
 @pytest.mark.slow

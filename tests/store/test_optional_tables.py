@@ -66,6 +66,7 @@ def test_times_of_other_frames_are_ignored_until_they_are_written_again(
     assert vp.Store("s.zarr").read("slow", 1, "img").shape == (8, 12, 3)
     (warning,) = caplog.messages
     assert "table time is ignored, since vsodpipe 0.7.0" in warning and "write_store" in warning
+    assert "Leaving a video out loses" in warning
     write({"slow": SLOW})
     assert vp.Store("s.zarr").read("slow", 1, "time") == 0.5
     assert np.isnan(zarr.open_group("s.zarr")["time"][:]).sum() == len(vp.Store("s.zarr")) - 3

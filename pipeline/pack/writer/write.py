@@ -41,6 +41,7 @@ from vsodpipe.provenance.records import removed_videos, store_record
 from vsodpipe.provenance.records.relocation import Relocator
 from vsodpipe.provenance.records.removed_videos import RemovedVideo
 from vsodpipe.provenance.records.store_record import check_settings
+from vsodpipe.redaction import redact
 from vsodpipe.runtime.cluster import Cluster, split_tasks
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.store import optional_tables, video_attributes, view
@@ -52,7 +53,10 @@ MAX_SHARDS_PER_TASK = 4
 MAX_CLIENT_FRAMES = 2_500_000
 """Frames up to which the client builds the tables of a store; for more, a worker does."""
 MAX_ENGINE_FAILURES = 20
-"""Videos on which the engine may fail while no shard is finished, before the job stops."""
+"""Videos on which the engine may fail while no shard is finished, before the job stops.
+
+A failure that the store has recorded already does not count.
+"""
 
 
 def pack_store(request: PackRequest[V], cluster: Cluster, reporter: Reporter) -> PackResult:
@@ -71,22 +75,33 @@ def pack_store(request: PackRequest[V], cluster: Cluster, reporter: Reporter) ->
         failed: dict[str, str] = {}
         fruitless_attempts = 0
         finished_notes: set[str] = set()
+        known_reasons: set[str] | None = None
         while True:
             try:
                 return _update_store(request, target, failed, cluster, reporter)
             except EngineError as error:
                 # Without that video, the later frames move, so the shards are planned again.
                 notes = journal_files.select_notes(target.output.list_files(journal_files.NOTES))
-                fruitless_attempts = fruitless_attempts + 1 if notes <= finished_notes else 1
-                finished_notes = notes
                 if not request.skip_bad:
                     error.propose_skipping()
                     raise
+                if known_reasons is None:
+                    known_reasons = _read_skip_reasons(target)
+                if not notes <= finished_notes:
+                    fruitless_attempts = 0
+                fruitless_attempts += redact(error.reason) not in known_reasons
+                finished_notes = notes
                 if fruitless_attempts == MAX_ENGINE_FAILURES or error.video in failed:
                     others = counted(len(failed), "other video")
                     error.args = (f"{error} It has failed on {others} too, so check the engine.",)
                     raise
                 failed[error.video] = error.reason
+
+
+def _read_skip_reasons(target: Destination) -> set[str]:
+    """Return why the existing store has skipped videos. The reason of an engine names its video."""
+    attributes = store_record.read_attributes(target.url) or {}
+    return {redact(entry["reason"]) for entry in attributes.get("skipped", ())}
 
 
 def _update_store(

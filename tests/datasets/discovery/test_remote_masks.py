@@ -56,6 +56,13 @@ def test_only_the_folder_of_a_video_is_listed(root, listed, own):
     assert len(expected) == 2 and list(masks.read_stamps().items()) == list(expected.items())
 
 
+def test_a_folder_keeps_the_masks_before_and_after_its_subfolder(root, monkeypatch):
+    iterate_tree = url_listing.iterate_tree  # a bucket lists by path, and not folder by folder
+    monkeypatch.setattr(url_listing, "iterate_tree", lambda url: iter(sorted(iterate_tree(url))))
+    (masks,) = find_masks(root, ["a/0.png", "a/1/notes.txt", "a/2.png"], "a")
+    assert masks.list_files() == [f"{root}/a/0.png", f"{root}/a/2.png"]
+
+
 @pytest.mark.parametrize("other", ["train/b/0.png", "GT/b/0.png", "b.png"])
 def test_masks_elsewhere_are_found_by_listing_all(root, other):
     found = find_masks(root, ["a/0.png", "b/RGB/0.png", other], "a", "b")
