@@ -1,14 +1,17 @@
 """Making a process that outlasts its jobs run the present code of an engine, or refuse.
 
 The user's engine file and the modules beside it are run again for each job, since they may load
-weights or have been edited. Python cannot reload an installed package, so its change is refused.
+weights or have been edited. So are the modules of any folder that an engine adds to `sys.path`,
+whose names another project may use too. Python cannot reload an installed package, so its change
+is refused.
 """
 
 import hashlib
 import os
 import sys
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from contextlib import contextmanager, suppress
+from dataclasses import dataclass, field
 from pathlib import Path
 
 from vsodpipe.errors import VsodpipeError
@@ -16,6 +19,21 @@ from vsodpipe.runtime import own_code
 
 _file_stamps: dict[str, dict[str, tuple[int, int] | None]] = {}
 """Engine name or file -> the size and time of each module that its creation has imported."""
+
+
+@dataclass
+class _WorkerHistory:
+    """What the jobs so far have done to this process."""
+
+    last_job: tuple[str, str] | None = None
+    """The engine and the job for which it has loaded code."""
+    start_folders: frozenset[str] = frozenset()
+    """`sys.path` before the first job."""
+    engine_folders: set[str] = field(default_factory=set)
+    """The folders that the creation of an engine has added to `sys.path`."""
+
+
+_history = _WorkerHistory()
 
 
 def hash_own_code(name: str) -> str:
@@ -37,11 +55,15 @@ def _list_own_files(name: str) -> list[Path]:
     return [parsed[0].resolve(), *own_code.list_own_imports(parsed[0])]
 
 
-def prepare_job(name: str, client_hash: str) -> None:
-    """Let the next creation of an engine run its files again. Raises VsodpipeError for old code.
+def prepare_job(name: str, job: str, client_hash: str) -> None:
+    """Let the first engine of a job run its files again. Raises VsodpipeError for old code.
 
     `client_hash` is the client's result of `hash_own_code`.
     """
+    if _history.last_job == (name, job):
+        return
+    if _history.last_job is None:
+        _history.start_folders = frozenset(sys.path)
     if file := _find_changed_import(name):
         raise VsodpipeError(
             f"cluster: {file} has changed since a worker imported it. Restart the workers."
@@ -52,7 +74,36 @@ def prepare_job(name: str, client_hash: str) -> None:
                 f"cluster: {files[0]}, or a module that it imports, differs between this machine "
                 "and a worker. Copy or mount the same files there, and run again."
             )
+        _unload_project_modules()
         own_code.forget_files(files)
+    _history.last_job = name, job
+
+
+def _unload_project_modules() -> None:
+    """Forget the modules of the folders that have come into `sys.path` since the first job."""
+    added = set(sys.path) - _history.start_folders
+    folders = [os.path.abspath(f) for f in added if "site-packages" not in Path(f).parts]
+    packages, compiled_packages = set(), set()
+    for name, file in _list_module_files(sys.modules.copy()):
+        package = name.partition(".")[0]
+        stem = os.path.normpath(file).removesuffix(".py").removesuffix(f"{os.sep}__init__")
+        if not file.endswith(".py"):  # Python cannot load an extension twice
+            compiled_packages.add(package)
+        elif any(stem == os.path.join(folder, *name.split(".")) for folder in folders):
+            packages.add(package)
+    packages -= compiled_packages
+    for name in [name for name in sys.modules.copy() if name.partition(".")[0] in packages]:
+        del sys.modules[name]
+    sys.path[:] = [folder for folder in sys.path if folder not in _history.engine_folders & added]
+    _history.engine_folders.clear()
+
+
+def _list_module_files(names: Iterable[str]) -> Iterator[tuple[str, str]]:
+    """Yield the name and the file of each of these imported modules that has a file."""
+    for name in names:
+        file = getattr(sys.modules.get(name), "__dict__", {}).get("__file__")
+        if isinstance(file, str):
+            yield name, file
 
 
 def check_imported_files(name: str) -> None:
@@ -74,18 +125,17 @@ def _make_key(name: str) -> str:
 
 @contextmanager
 def record_imports(name: str) -> Iterator[None]:
-    """Remember the installed modules that the block imports to create the engine `name`."""
-    earlier_modules = set(sys.modules)
+    """Remember the modules and folders that the block adds to create the engine `name`."""
+    earlier_modules, earlier_folders = set(sys.modules), set(sys.path)
     try:
         yield
     finally:
+        _history.engine_folders |= set(sys.path) - earlier_folders
         own_files = set(map(str, _list_own_files(name)))
         stamps = _file_stamps.setdefault(_make_key(name), {})
-        for module in set(sys.modules) - earlier_modules:
-            file = getattr(sys.modules.get(module), "__dict__", {}).get("__file__")
-            if isinstance(file, str) and not own_code.is_own_module(module):
-                if os.path.realpath(file) not in own_files:
-                    stamps[file] = _read_stamp(file)
+        for module, file in _list_module_files(set(sys.modules) - earlier_modules):
+            if not own_code.is_own_module(module) and os.path.realpath(file) not in own_files:
+                stamps[file] = _read_stamp(file)
 
 
 def _read_stamp(file: str) -> tuple[int, int] | None:

@@ -41,8 +41,6 @@ _worker_states: dict[int | None, dict[str, Any]] = {}
 _thread_state = threading.local()
 # Python 3.11 cannot parse source code in two threads at once, which `flows.create` does.
 _creation_lock = threading.Lock()
-_prepared_jobs: dict[str, str] = {}
-"""Engine name -> the last job for which this process has loaded its code."""
 
 
 def get_engine(spec: EngineSpec) -> flows.Engine:
@@ -56,9 +54,7 @@ def get_engine(spec: EngineSpec) -> flows.Engine:
     if state.get("key") != key:
         state.clear()  # frees the memory of the last job's engine
         with _creation_lock:
-            if _prepared_jobs.get(spec.name) != spec.job:
-                engine_code.prepare_job(spec.name, spec.code_hash)
-                _prepared_jobs[spec.name] = spec.job
+            engine_code.prepare_job(spec.name, spec.job, spec.code_hash)
             with engine_code.record_imports(spec.name):
                 state["engine"], state["device"] = _create_engine(spec)
         state["key"] = key

@@ -166,7 +166,8 @@ def discard_drafts(target: Path, record: derived.Record) -> None:
 
 
 def _dump_plan(record: derived.Record) -> bytes:
-    return replace(record, settings=unify_precision(record.settings), made={}).dump()
+    settings = unify_precision(record.settings, keeps_imports=True)
+    return replace(record, settings=settings, made={}).dump()
 
 
 def count_other_work(target: Path, record: derived.Record) -> dict[Path, int]:

@@ -11,15 +11,18 @@ IMPORTS = "imports"
 """In the fingerprint of a user's engine: a hash of the user's modules that its file imports."""
 
 
-def unify_precision(settings: Any) -> Any:
-    """Return JSON `settings` for a comparison or a hash: any flow engine in TF32 is in fp32."""
+def unify_precision(settings: Any, keeps_imports: bool = False) -> Any:
+    """Return JSON `settings` for a comparison or a hash: any flow engine in TF32 is in fp32.
+
+    Unfinished work `keeps_imports`, since nothing else compares them before it is continued.
+    """
     if not isinstance(settings, Mapping):
         return settings
-    if "engine" in settings and IMPORTS in settings:
+    if "engine" in settings and IMPORTS in settings and not keeps_imports:
         settings = {key: value for key, value in settings.items() if key != IMPORTS}
     if "engine" in settings and settings.get("precision") == "tf32":
         return {**settings, "precision": "fp32"}
-    return {key: unify_precision(value) for key, value in settings.items()}
+    return {key: unify_precision(value, keeps_imports) for key, value in settings.items()}
 
 
 def are_equivalent(first: Any, second: Any) -> bool:

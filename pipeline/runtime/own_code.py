@@ -23,7 +23,7 @@ _CACHED_SOURCES = 1024
 _added_folders: list[str] = []
 """Folders in `sys.path` for the last file."""
 _local_modules: set[str] = set()
-"""Modules that the last file imported from them."""
+"""Modules that the last file imports from them."""
 
 
 def parse_file_spec(word: str) -> tuple[Path, str | None] | None:
@@ -147,9 +147,20 @@ def _import_file_cached(file: Path, files: tuple[Path, ...], _times: object) -> 
         ) from error
     finally:
         names = {name.partition(".")[0] for name in sys.modules.keys() - earlier}
+        names |= _name_top_modules(files[1:]) - earlier  # which a function may import later
         _local_modules.update(
             n for n in names if any(_has_module(Path(f), [n]) for f in _added_folders)
         )
+
+
+def _name_top_modules(files: Sequence[Path]) -> set[str]:
+    """Return the first parts of the names under which the added folders offer these files."""
+    return {
+        file.relative_to(folder).parts[0].removesuffix(".py")
+        for file in files
+        for folder in _added_folders
+        if file.is_relative_to(folder)
+    }
 
 
 def _exec_module(name: str, path: Path, folders: list[str] | None = None) -> ModuleType:

@@ -104,7 +104,7 @@ class ShardLayout(Generic[V]):
     @cached_property
     def shards(self) -> list[Shard]:
         """All shards, group by group."""
-        record = unify_precision(self.settings.as_shard_record())
+        record = unify_precision(self.settings.as_shard_record(), keeps_imports=True)
         settings = json.dumps([record, self.arrays], sort_keys=True)
         return [
             Shard(group, number, spans, self._hash_shard(settings, group, number, spans))

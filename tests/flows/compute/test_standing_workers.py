@@ -1,18 +1,24 @@
 """Workers that outlast a job compute with the present engine, and report like a local job."""
 
 import logging
+import os
 import sys
 import warnings
 from pathlib import Path
 
+import cv2
 import numpy as np
 import pytest
 
+import vsodpipe as vp
 from helpers import write_video
 from helpers.cluster import start_scheduler
+from helpers.stores import use_small_shards
 from vsodpipe import flows
+from vsodpipe.arrays import get_array
+from vsodpipe.datasets import array_files
 from vsodpipe.errors import VsodpipeError
-from vsodpipe.flows.compute import engine_code, workers
+from vsodpipe.flows.compute import compute_video, engine_code, workers
 from vsodpipe.flows.compute.engine_creation import create_engine
 from vsodpipe.runtime import cluster, own_code, task_messages
 from vsodpipe.runtime.background import map_in_threads, read_ahead, run_behind
@@ -33,6 +39,8 @@ def flow(frame, following):
 def project(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     monkeypatch.setattr(engine_code, "_file_stamps", {})
+    monkeypatch.setattr(engine_code, "_history", engine_code._WorkerHistory())
+    monkeypatch.setattr(sys, "path", sys.path.copy())
     Path("engine.py").write_text(ENGINE)
     Path("weight.txt").write_text("1")
     Path("lab_model.py").write_text("SPEED = 2")
@@ -57,6 +65,31 @@ def test_each_job_gets_the_present_modules_and_weights(project):
     assert measure_speed(start_job()) == 15
 
 
+@pytest.mark.parametrize("folder", ["", "core"])
+def test_a_project_does_not_get_the_modules_of_the_one_before(project, folder):
+    specs = []
+    for speed in (3, 4):
+        root = Path(f"project{speed}").absolute()
+        (root / folder).mkdir(parents=True)
+        (root / folder / "lab_model.py").write_text(f"SPEED = {speed}")
+        addition = f"import sys\nsys.path.append({str(root / folder)!r})" if folder else ""
+        (root / "engine.py").write_text(addition + ENGINE)
+        specs.append(workers.EngineSpec(str(root / "engine.py"), job=f"job {speed}"))
+    Path("lab_model.py").unlink()
+    try:
+        assert [measure_speed(spec) for spec in (*specs, specs[0])] == [3, 4, 3]
+    finally:
+        del sys.modules["lab_model"]
+
+
+def test_a_package_is_not_unloaded_for_lying_below_the_folder_of_an_engine(project):
+    measure_speed(start_job())
+    sys.path.append(str(Path(pytest.__file__).parents[3]))
+    sys.path.append(str(Path(flows.__file__).parents[2]))
+    measure_speed(start_job())
+    assert sys.modules["vsodpipe.flows"] is flows and sys.modules["pytest"] is pytest
+
+
 def test_a_worker_with_other_files_than_the_client_refuses(project):
     spec = start_job()
     Path("lab_model.py").write_text("SPEED = 3.0")
@@ -67,7 +100,8 @@ def test_a_worker_with_other_files_than_the_client_refuses(project):
 def test_a_changed_package_needs_new_workers(project, monkeypatch):
     package = Path("site-packages/lab_package.py").absolute()
     package.parent.mkdir()
-    package.write_text("")
+    package.write_text("VERSION = 1")
+    os.utime(package, (0, 0))  # the edit keeps the size
     monkeypatch.syspath_prepend(package.parent)
     Path("engine.py").write_text(f"import lab_package\n{ENGINE}")
     spec = start_job()
@@ -113,6 +147,60 @@ def test_flow_of_an_edited_module_is_not_mixed(project, vsodpipe, monkeypatch, c
     Path("lab_model.py").write_text("SPEED = 3.0")
     code, _, err = add_video("c")
     assert code == 2 and "--force" in err
+
+
+def test_every_module_of_an_engine_is_in_its_fingerprint(project):
+    Path("lab_model.py").write_text("from second import SPEED")
+    fingerprints = []
+    for speed in ("2", "3.0"):
+        Path("second.py").write_text(f"SPEED = {speed}")
+        fingerprints.append(flows.create("engine.py").fingerprint)
+    assert fingerprints[0] != fingerprints[1]
+
+
+INTERRUPTED_MODEL = """
+def measure(frame):
+    if frame[0, 0, 0] == {last_frame}:
+        raise KeyboardInterrupt
+    return {speed}
+"""
+
+
+@pytest.mark.parametrize("command", ["pack", "flow"])
+def test_an_interrupted_job_is_not_continued_with_an_edited_module(
+    project, vsodpipe, monkeypatch, command
+):
+    use_small_shards(monkeypatch)
+    monkeypatch.setattr(compute_video, "CHECKPOINT_PAIRS", 2)
+    Path("engine.py").write_text(ENGINE.replace("lab_model.SPEED", "lab_model.measure(frame)"))
+    Path("datasets/clips/a/RGB").mkdir(parents=True)
+    for number in range(12):
+        frame = np.full((32, 40, 3), number, np.uint8)
+        cv2.imwrite(f"datasets/clips/a/RGB/{number:05d}.png", frame)
+    words = {
+        "pack": "pack datasets/clips/a/RGB --size 32x40 --flow vectors --out s.zarr",
+        "flow": "flow clips --format flo",
+    }[command].split()
+    Path("lab_model.py").write_text(INTERRUPTED_MODEL.format(last_frame=10, speed=2))
+    assert vsodpipe(*words, "--engine", "engine.py")[0] == 130
+    Path("lab_model.py").write_text(INTERRUPTED_MODEL.format(last_frame=None, speed=3))
+    code, _, err = vsodpipe(*words, "--engine", "engine.py")
+    assert code == 0, err
+    if command == "pack":
+        first_flow = vp.VideoDataset("s.zarr", keys=("flow",), flow="vectors")[0]["flow"]
+    else:
+        first_flow = cv2.readOpticalFlow(str(min(Path("datasets/clips/a").glob("FLOW*/*.flo"))))
+    assert np.allclose(first_flow, 3, atol=0.1)
+
+
+def test_a_warning_that_is_given_once_reaches_each_job(tmp_path):
+    colours = cv2.imencode(".png", np.full((2, 2, 3), (1, 2, 3), np.uint8))[1].tobytes()
+    counts = []
+    for job in ("first", "first", "second"):
+        with task_messages.open_outbox(outbox := task_messages.Outbox(job, lambda _: None)):
+            array_files._decode_grey_image(get_array("depth"), tmp_path / "0.png", colours)
+        counts.append(len(outbox.messages))
+    assert counts == [1, 0, 1]
 
 
 def test_the_warnings_of_an_engine_reach_the_client(monkeypatch):
