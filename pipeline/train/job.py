@@ -91,7 +91,7 @@ def train(job: Job, reporter: Reporter, *, resume: bool = False) -> Path:
             review.announce_resuming(job, start, reporter)
 
         # 3. Build the network on its device, with its optimiser.
-        state = _create_stage_state(job, start.stage, network)
+        state = _create_stage_state(job, start.stage, network, is_resumed=saved is not None)
         if saved is not None:
             _restore_progress(saved, state, clips[start.stage])
         stage_runs = _create_stage_runs(job, data, clips, saved, reporter)
@@ -105,7 +105,7 @@ def train(job: Job, reporter: Reporter, *, resume: bool = False) -> Path:
                     network = initial_weights.initialise_network(
                         job, index, state.eval_network.state_dict()
                     )
-                    state = _create_stage_state(job, index, network)
+                    state = _create_stage_state(job, index, network, is_resumed=saved is not None)
                     start = Position(index)
                 review.announce_stage(stage_run, state)
                 if start == Position():
@@ -191,11 +191,15 @@ def _pack_validation_vectors(job: Job, data: Sequence[StageData], reporter: Repo
                 validate.prepare_vectors(job, stage, dataset, reporter)
 
 
-def _create_stage_state(job: Job, stage_index: int, network: nn.Module) -> TrainState:
+def _create_stage_state(
+    job: Job, stage_index: int, network: nn.Module, *, is_resumed: bool
+) -> TrainState:
     """Set torch's thread count for the stage's batch, and create its optimiser and other state."""
     stage = job.stages[stage_index]
     devices.use_threads(stage.batch * stage.data.clip * math.prod(stage.data.size))
-    return create_state(network, stage, job.device, job.ranks, compiled=job.compiled)
+    return create_state(
+        network, stage, job.device, job.ranks, compiled=job.compiled, is_resumed=is_resumed
+    )
 
 
 def _restore_progress(saved: checkpoint.Checkpoint, state: TrainState, clips: Clips) -> None:

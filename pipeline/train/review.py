@@ -39,7 +39,7 @@ from vsodpipe.train.stage_data import (
     is_unusable_still_dataset,
     list_lacking,
 )
-from vsodpipe.train.state import TrainState, find_updating_layers
+from vsodpipe.train.state import TrainState, find_updating_layers, lacks_precision
 
 FEW_VIDEOS = 500
 """Videos or still images below which a recipe that lacks some of its datasets gets a warning."""
@@ -112,6 +112,8 @@ def announce_stage(run: StageRun, state: TrainState) -> None:
     reporter = run.reporter
     for line in format_overview(run, state):
         reporter.say(line)
+    if lacks_precision(state.device, stage.precision):
+        reporter.warn(f"{state.device} has no {stage.precision}, so the run continues in fp32.")
     _note_late_drops(stage, reporter)
     is_built_in = not models.is_own(job.model)
     note = describe_changing_statistics(state.network, stage.optim, is_built_in=is_built_in)

@@ -80,7 +80,7 @@ class TrainState:
         """Whether convolutions in float32 may use TF32; the precision `fp32` is exact."""
         if self.stage.precision == "torch":
             return uses_tf32(self.device)
-        return self.is_mixed_precision or self.stage.precision == "tf32"
+        return self.is_mixed_precision or (self.stage.precision == "tf32" and has_tf32(self.device))
 
     @property
     def can_start_checkpointing(self) -> bool:
@@ -164,15 +164,25 @@ class TrainState:
 
 
 def create_state(
-    network: nn.Module, stage: Stage, device: str, ranks: Distributed, *, compiled: bool = False
+    network: nn.Module,
+    stage: Stage,
+    device: str,
+    ranks: Distributed,
+    *,
+    compiled: bool = False,
+    is_resumed: bool = False,
 ) -> TrainState:
     """Move `network` to the device, prepare it for training, and create its optimiser and EMA.
 
     Raises UsageError if the recipe asks for a precision, synchronised batch norm or gradient
-    checkpointing that the device or network does not support.
+    checkpointing that the device or network does not support. A run that `is_resumed` cannot change
+    its recipe, so it gets fp32 in place of such a precision.
     """
     torch_device = torch.device(device)
-    autocast, scaler = _set_up_precision(stage, torch_device, ranks)
+    precision = stage.precision
+    if is_resumed and lacks_precision(torch_device, precision):
+        precision = "fp32"
+    autocast, scaler = _set_up_precision(precision, torch_device, ranks)
     if stage.sync_bn and ranks.world > 1:
         if torch_device.type != "cuda":
             raise UsageError(
@@ -230,23 +240,29 @@ def _update_ema(average: nn.Module, network: nn.Module, decay: float, buffer_dec
             statistic.copy_(buffers[name])
 
 
+def lacks_precision(device: torch.device, precision: str) -> bool:
+    """Return whether `device` cannot compute in this value of the recipe key `precision`."""
+    if precision == "fp16":
+        return device.type != "cuda"
+    return precision == "tf32" and not has_tf32(device)
+
+
 def _set_up_precision(
-    stage: Stage, device: torch.device, ranks: Distributed
+    precision: str, device: torch.device, ranks: Distributed
 ) -> tuple[AbstractContextManager[Any], torch.amp.GradScaler]:
     """Return the autocast context and the gradient scaler for the recipe key `precision`."""
-    precision = stage.precision
     if precision == "auto":
         precision = "fp32"
         if device.type == "cuda":
             # Older GPUs emulate bf16, slowly. Ranks must agree, as only fp16 scales its gradients.
             has_bf16 = torch.cuda.is_bf16_supported(including_emulation=False)
             precision = "bf16" if all(ranks.gather(has_bf16)) else "fp16"
-    if precision == "fp16" and device.type != "cuda":
+    if precision == "fp16" and lacks_precision(device, precision):
         raise UsageError(
             f"precision fp16 needs CUDA. Use {spell_options(set='precision=bf16')} or "
             f"{spell_options(set='precision=fp32')}."
         )
-    if precision == "tf32" and not has_tf32(device):
+    if precision == "tf32" and lacks_precision(device, precision):
         raise UsageError(
             f"precision tf32 needs an NVIDIA GPU since Ampere, got {device}. Use "
             f"{spell_options(set='precision=fp32')}."

@@ -119,6 +119,16 @@ def test_a_run_resumes_on_the_cpu_and_back(gpus, tmp_path, precision, capability
     assert_same_arrays(weights, gpus.call(read_weights, "Net", "run", given="cpu"), tolerance)
 
 
+@pytest.mark.parametrize("precision", ["fp16", "tf32"])
+def test_a_run_resumes_on_a_device_without_its_precision(gpus, precision):
+    gpus.call(train_until_signal, "cuda:1", precision, 2, given="cuda:1")
+    assert gpus.call(train_until_signal, "cpu", precision, 2, given="cpu") == 4
+    assert f"cpu has no {precision}, so the run continues in fp32" in gpus.printed
+    assert "cpu, fp32" in gpus.printed
+    losses, _ = gpus.call(finish_training, "cuda:1", precision, given="cuda:1")
+    assert len(losses) == 6 and f"cuda:1, {precision}" in gpus.printed
+
+
 def list_scales_around_a_resume():
     scales = []
     update_weights = TrainState.optimizer_step
