@@ -200,7 +200,9 @@ class VideoLoader(EpochSampler):
         Transforms cannot run in parallel threads, as they share the global random generators.
         """
         is_pinned = self.pin_memory and not may_keep_samples(self.dataset)
-        begin_batch = buffers.pin_batches(self.dataset.begin_batch, is_pinned)
+        # A transform may keep what it gets, and its results are copied into the batch anyway.
+        is_read_pinned = is_pinned and self.dataset.transform is None
+        begin_batch = buffers.pin_batches(self.dataset.begin_batch, is_read_pinned)
         finishers = buffers.map_in_order(begin_batch, visits, self.threads, 2 * self.threads)
         loop_start = None
         transform_seconds = 0.0

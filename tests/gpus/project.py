@@ -42,6 +42,15 @@ class Cached(nn.Module):
 """
 
 
+class PixelNet(torch.nn.Module):
+    def __init__(self):
+        super().__init__()
+        self.head = torch.nn.Conv2d(3, 1, 1)
+
+    def forward(self, img):
+        return self.head(img)
+
+
 def create_project():
     """Fill the working folder.
 

@@ -8,7 +8,7 @@ import pytest
 import torch
 
 import vsodpipe as vp
-from gpus.project import RAFT, assert_same_arrays, make_frames
+from gpus.project import RAFT, PixelNet, assert_same_arrays, make_frames
 from vsodpipe.errors import DataError
 from vsodpipe.runtime import devices
 
@@ -43,6 +43,25 @@ def test_a_camera_waits_for_no_batch(gpus):
         assert gpus.call(count_frames_before_first_map, device, {}, given=device) == least
     assert gpus.call(count_frames_before_first_map, device, {"max_side": 96}, given=device) == least
     assert gpus.call(count_frames_before_first_map, device, {"batch_size": 9}, given=device) > least
+
+
+def count_frames_before_each_result(device, result):
+    taken = []
+    camera = (taken.append(frame) or frame for frame in make_frames(0, 14))
+    if result == "flow":
+        results = vp.optical_flow(camera, "raft_small", device=device, batch=1, **RAFT)
+    else:
+        results = vp.Predictor(PixelNet(), device=device, size=(32, 48))(camera)
+    return [len(taken) for _ in results]
+
+
+@pytest.mark.parametrize("result", ["flow", "maps"])
+def test_each_live_result_comes_as_early_as_on_a_cpu(gpus, result):
+    found, expected = (
+        gpus.call(count_frames_before_each_result, device, result, given=device)
+        for device in ("cuda:1", "cpu")
+    )
+    assert found == expected and expected[0] < 14
 
 
 def deliver_until_error(device, result):

@@ -5,7 +5,7 @@ import pytest
 import torch
 
 import vsodpipe as vp
-from gpus.project import MANIFEST, RAFT, RAFT_OPTIONS, fit_network, make_frames
+from gpus.project import MANIFEST, RAFT, RAFT_OPTIONS, PixelNet, fit_network, make_frames
 from vsodpipe.runtime import pinned_memory
 from vsodpipe.stream.batching.buffers import view_as_tensor
 
@@ -132,6 +132,42 @@ def load_with_and_without_pinning(workers, transform):
 def test_only_the_batches_of_a_loader_that_may_pin_are_pinned(gpus, workers, transform):
     result = gpus.call(load_with_and_without_pinning, workers, transform, given="cuda:1")
     assert result == (0, {True})
+
+
+def keep_samples_in_a_transform():
+    torch.ones(1, device="cuda:1")
+    kept = []
+    dataset = vp.VideoDataset("data.zarr", transform=lambda s: kept.extend(s.values()) or s)
+    batches = list(vp.VideoLoader(dataset, 4))
+    return {tensor.is_pinned() for tensor in kept}, {batch["img"].is_pinned() for batch in batches}
+
+
+def test_samples_that_a_transform_keeps_hold_no_pinned_memory(gpus):
+    assert gpus.call(keep_samples_in_a_transform, given="cuda:1") == ({False}, {True})
+
+
+class RedChannel(torch.nn.Module):
+    def forward(self, img):
+        return img[:, :1] - 0.5
+
+
+def predict_without_weights():
+    predictor = vp.Predictor(RedChannel(), device="cuda:1", size=(32, 32))
+    return len(list(predictor(make_frames(0, 3))))
+
+
+def test_a_network_without_weights_uses_only_its_device(gpus):
+    assert gpus.call(predict_without_weights, given="cuda:1") == 3
+
+
+def predict_on_the_device_of_a_module():
+    module = PixelNet().to("cuda:1")
+    maps = list(vp.Predictor(module, size=(32, 32))(make_frames(0, 3)))
+    return len(maps), str(module.head.weight.device)
+
+
+def test_a_predictor_leaves_a_module_on_its_gpu(gpus):
+    assert gpus.call(predict_on_the_device_of_a_module, given="cuda:1") == (3, "cuda:1")
 
 
 def read_a_number_after_pinning(size):

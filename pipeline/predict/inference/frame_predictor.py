@@ -51,6 +51,7 @@ from vsodpipe.runtime.devices import (
     free_cache,
     is_out_of_memory,
     quote_ambiguous_error,
+    select_device,
     start_copy_to_host,
     torch_thread_pool,
 )
@@ -341,7 +342,8 @@ class FramePredictor:
         def load_group(group: Group, frames: Sequence[int]) -> tuple[Group, Sample]:
             sample = load_sample(files, video, frames, self.stage.data, traits.any_flow_size)
             if self._is_cuda:
-                sample = {key: pin_tensor(tensor) for key, tensor in sample.items()}
+                with select_device(self.device):  # a network without weights has no context yet
+                    sample = {key: pin_tensor(tensor) for key, tensor in sample.items()}
             return group, sample
 
         split = split_into_uneven_groups if traits.any_clip_length else split_into_full_groups
