@@ -9,6 +9,7 @@ one folder, `.set-aside/files-N_FOLDER` within the folder of the manifests.
 
 import filecmp
 import json
+import mmap
 import os
 import re
 from collections import Counter, defaultdict
@@ -106,9 +107,10 @@ class ManifestKeeper:
 def _read_rows(file: Path) -> Frames:
     """Return the images of a txt list. Their videos are told by the paths."""
     images = defaultdict(list)
-    for row in file.read_text(encoding="utf-8", errors="replace").splitlines():
-        if image := re.split("\t" if "\t" in row else " ", row.strip())[0]:
-            images[_name_video(PurePosixPath(image))].append(image)
+    with open(file, encoding="utf-8", errors="replace") as rows:
+        for row in rows:
+            if image := re.split("\t" if "\t" in row else " ", row.strip())[0]:
+                images[_name_video(PurePosixPath(image))].append(image)
     return images
 
 
@@ -138,9 +140,15 @@ def _read_manifest_frames(file: Path, splits: Splits) -> Frames:
         return entry.get("name")
 
     with suppress(ValueError, KeyError, TypeError, AttributeError, RecursionError):
-        json.loads(file.read_bytes(), object_hook=collect_video)
+        json.loads(_read_json_text(file), object_hook=collect_video)
         return frames
     return {}
+
+
+def _read_json_text(file: Path) -> str:
+    """Return the text of a JSON file, without a second copy of it as bytes. Raises ValueError."""
+    with open(file, "rb") as stream, mmap.mmap(stream.fileno(), 0, access=mmap.ACCESS_READ) as data:
+        return str(data, json.detect_encoding(data[:4]))
 
 
 def _count_surplus(frames: Frames, others: Frames) -> dict[str, int]:

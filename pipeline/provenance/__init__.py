@@ -7,6 +7,8 @@ no store, so readers do not depend on `pack`. Read `changes` first.
     dataset_changes     compares a store with the folder of its dataset
     origin_changes      compares a store with a list, a manifest or another store
     video_changes       compares a store with its video files and masks
+    stale_flow          compares the flow of a dataset with its frames
+    finding             the result of these checks
     remedies            the commands that update or replace a store
     records/            what a store remembers of its sources
 """

@@ -16,17 +16,13 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from functools import cache
 from pathlib import Path
-from typing import NamedTuple
 
-from vsodpipe.datasets import catalogue
-from vsodpipe.datasets.hints import flow_hints, manifest_commands
+from vsodpipe.datasets.hints import manifest_commands
 from vsodpipe.datasets.hints.pack_commands import format_pack_command
 from vsodpipe.datasets.importing import repair
 from vsodpipe.errors import DataError, few, shell, use_slashes
-from vsodpipe.flows.records import record as flow_record
 from vsodpipe.io.files import shorten_location
-from vsodpipe.manifest import inheritance
-from vsodpipe.manifest.schema import Source, Video
+from vsodpipe.manifest.schema import Source
 from vsodpipe.provenance import (
     attribute_changes,
     dataset_changes,
@@ -34,9 +30,10 @@ from vsodpipe.provenance import (
     readings,
     video_changes,
 )
-from vsodpipe.provenance.dataset_changes import format_commands
+from vsodpipe.provenance.finding import Change
 from vsodpipe.provenance.records import stored_maps
 from vsodpipe.provenance.records.segment_tables import read_tables
+from vsodpipe.provenance.stale_flow import find_stale_flow
 from vsodpipe.provenance.update_commands import (
     MAX_NAMED_VIDEOS,
     propose_dataset_commands,
@@ -53,27 +50,6 @@ CHECK_SECONDS = 4.2
 MAX_MAP_FILES = 50_000
 """The number of `--map` files that can be compared within `CHECK_SECONDS`."""
 Warn = Callable[[str], None]
-
-
-class Change(NamedTuple):
-    """How a dataset or store is outdated."""
-
-    location: str
-    """The path of the outdated dataset, manifest or store, as messages show it."""
-    reason: str
-    commands: list[str]
-    """Shell commands that update the data. Empty if the original command is unknown."""
-    contradicts_folder: bool = False
-    """Whether the store contradicts the dataset folder beside it. Loading then raises an error."""
-    removed: Sequence[str] = ()
-    """The videos that the commands take out of a dataset."""
-    has_remedy: bool = False
-    """Whether the `reason` ends with what to do, in place of `commands`."""
-
-    def __str__(self) -> str:
-        if self.has_remedy:
-            return f"{self.location}: {self.reason}"
-        return f"{self.location}: {self.reason}. {format_commands(self.commands)}"
 
 
 def warn_of_changes(source: Source, datasets: Sequence[str] | None, warn: Warn) -> None:
@@ -145,42 +121,6 @@ def find_dataset_change(folder: Path, on_timeout: Warn | None = None) -> Change 
         return None
     reason, commands, removed = repair_plan
     return Change(location, reason, commands, removed=removed, has_remedy=not commands)
-
-
-def find_stale_flow(dataset: Dataset) -> Change | None:
-    """Return a Change if a frame was deleted after its flow was computed, else None."""
-    folder = Path(dataset.root, dataset.split.original_name)
-    if dataset.split.flow is None or not dataset.has_local_files or not folder.is_dir():
-        return None
-    for video in dataset.videos:
-        with suppress(DataError):  # the reader reports a damaged flow record
-            if _has_deleted_frames(dataset, video):
-                options = flow_hints.propose_options(folder.name, folder.parent)
-                data_option = catalogue.data_option(folder.parent)
-                command = shell("vsodpipe", "flow", folder.name, *options, *data_option)
-                reason = f"frames of {video.name} were deleted after its flow was computed"
-                return Change(shorten_location(str(folder)), reason, [command])
-    return None
-
-
-def _has_deleted_frames(dataset: Dataset, video: Video) -> bool:
-    """Return whether the `flow.json` of a video lists frames whose image files no longer exist."""
-    first_frame = video.frames[0]
-    if first_frame.flow is None:
-        return False
-    image_file = Path(dataset.locate_file(first_frame.img))
-    flow_file = Path(dataset.locate_file(first_frame.flow))
-    if flow_file.is_symlink() or not image_file.is_file():
-        return False
-    record = flow_record.read_metadata_of_image(flow_file) or {}
-    recorded_frames = record.get("source", ())  # the names of the frames that the engine has read
-    if "made_from" in record or image_file.stem not in recorded_frames:
-        return False  # the flow was not computed from these image files
-    unlisted_frames = set(recorded_frames) - {Path(frame.img).stem for frame in video.frames}
-    if all(image_file.with_stem(name).exists() for name in unlisted_frames):
-        return False
-    # The copy of a selection lacks frames on purpose.
-    return not inheritance.read_folder_record(image_file.parent).selections
 
 
 def find_outdated_selection(dataset: Dataset) -> Change | None:

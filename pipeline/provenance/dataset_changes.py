@@ -196,8 +196,3 @@ def propose_update(
     if not (rewrite := manifest_commands.format_rewrite(file)):
         return []
     return [*rewrite.split(" && "), remedies.format_update(store, differences, file, root, stem)]
-
-
-def format_commands(commands: Sequence[str]) -> str:
-    """Return the sentence of a message that proposes `commands`, or general advice if empty."""
-    return f"Run: {' && '.join(commands)}" if commands else "Pack it again as you did before."

@@ -6,7 +6,7 @@ folder can give different ground truth, of which `warn_of_other_readings` warns.
 
 import mmap
 import os
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Container, Iterator
 from contextlib import suppress
 from pathlib import Path
 
@@ -43,7 +43,8 @@ def warn_of_mask_file(
     mask_folder = mask.parent.resolve()
     skipped_paths = set(map(os.path.realpath, skipped))
     results: dict[tuple[str, str], list[str]] = {}
-    for path, name, other in (*_list_manifests(mask_folder, reading), *_list_stores(mask_folder)):
+    manifests = _list_manifests(mask_folder, reading, skipped_paths)
+    for path, name, other in (*manifests, *_list_stores(mask_folder)):
         if os.path.realpath(path) not in skipped_paths and not other.reads_like(reading):
             results.setdefault((name, other.describe()), []).append(str(shorten_path(path)))
     for (name, description), paths in results.items():
@@ -53,9 +54,14 @@ def warn_of_mask_file(
         )
 
 
-def read_manifests(folder: Path, *, only_chosen: bool) -> Iterator[tuple[Path, schema.Outline]]:
-    """Yield the readable manifests of files in `folder`; `only_chosen`, those with a reading."""
-    for file in sorted(folder.glob("*.json")):
+def read_manifests(
+    folder: Path, *, only_chosen: bool, skipped: Container[str] = ()
+) -> Iterator[tuple[Path, schema.Outline]]:
+    """Yield the readable manifests of files in `folder`; `only_chosen`, those with a reading.
+
+    Files whose real path is `skipped` are not opened.
+    """
+    for file in sorted(f for f in folder.glob("*.json") if os.path.realpath(f) not in skipped):
         head = manifest_commands.read_head(file)
         if head and "store" not in head:
             with suppress(DataError, OSError):
@@ -70,11 +76,12 @@ def _may_have_reading(file: Path) -> bool:
 
 
 def _list_manifests(
-    mask_folder: Path, reading: MaskReading
+    mask_folder: Path, reading: MaskReading, skipped: Container[str]
 ) -> Iterator[tuple[Path, str, MaskReading]]:
     """Yield file, dataset and reading of the manifests that list masks in `mask_folder`."""
+    folder = manifest_commands.MANIFESTS
     only_chosen = reading.reading is None
-    for file, manifest in read_manifests(manifest_commands.MANIFESTS, only_chosen=only_chosen):
+    for file, manifest in read_manifests(folder, only_chosen=only_chosen, skipped=skipped):
         for split in manifest.datasets:
             root = schema.resolve_root(split.root or manifest.root, file)
             if split.store or not mask_folder.is_relative_to(root):

@@ -26,7 +26,7 @@ from vsodpipe.flows.records.record import FlowMetadata
 from vsodpipe.io.files import shorten_path
 from vsodpipe.manifest import freshness, schema
 from vsodpipe.pack.maintenance import ledger
-from vsodpipe.provenance import changes, dataset_changes, origin_changes
+from vsodpipe.provenance import changes, dataset_changes, origin_changes, stale_flow
 from vsodpipe.report.runs import read_run_record
 from vsodpipe.report.trace import Step
 from vsodpipe.report.training_data import inspect_run_data
@@ -233,7 +233,7 @@ def _has_current_flow(folder: Path) -> bool:
         (dataset,) = list_datasets(source)
         return not (
             freshness.find_flow_fault(dataset.split, dataset.root)
-            or changes.find_stale_flow(dataset)
+            or stale_flow.find_stale_flow(dataset)
         )
     return False
 

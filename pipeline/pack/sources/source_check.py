@@ -18,7 +18,8 @@ from vsodpipe.manifest.schema import Split
 from vsodpipe.pack.sources.dataset.file_source import FileSource
 from vsodpipe.pack.sources.decoded import label_arrays
 from vsodpipe.provenance import source_checksums
-from vsodpipe.provenance.dataset_changes import format_commands, propose_update
+from vsodpipe.provenance.dataset_changes import propose_update
+from vsodpipe.provenance.finding import format_commands
 from vsodpipe.provenance.records import stored_maps
 from vsodpipe.provenance.records.scanned import ScannedVideo, decompress
 from vsodpipe.provenance.records.source_list import load_videos
