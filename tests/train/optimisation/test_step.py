@@ -219,7 +219,6 @@ def test_a_loaded_state_goes_on_like_the_saved_one(batch):
 def test_gpus_take_bf16_if_all_have_it_or_else_scaled_fp16(monkeypatch, has_bf16, other_has):
     with pytest.raises(UsageError, match="fp16 needs CUDA"):
         make_state("precision=fp16")
-    stage = make_state().stage
     monkeypatch.setattr(
         torch.cuda, "is_bf16_supported", lambda including_emulation: has_bf16 or including_emulation
     )
@@ -227,7 +226,7 @@ def test_gpus_take_bf16_if_all_have_it_or_else_scaled_fp16(monkeypatch, has_bf16
     monkeypatch.setattr(torch.amp, "GradScaler", lambda device, enabled: enabled)
     expected = (torch.bfloat16, False) if has_bf16 and other_has else (torch.float16, True)
     ranks = SimpleNamespace(gather=lambda value: [value, other_has])
-    assert train_state._set_up_precision(stage, torch.device("cuda"), ranks) == expected
+    assert train_state._set_up_precision("auto", torch.device("cuda"), ranks) == expected
 
 
 def test_the_state_of_ranks_on_gpus_has_ddp_and_synchronised_batch_norm(monkeypatch):
