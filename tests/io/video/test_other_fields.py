@@ -129,7 +129,7 @@ def test_a_gap_in_an_avi_lies_at_its_frame(b_frames):
     ticks = [0, 1, 2, 3, 9, 10, 11, 12]
     with av.open("gap.avi", "w") as container:
         stream = container.add_stream("libx264", rate=10, options={"bf": str(b_frames)})
-        stream.height, stream.width = SIZE
+        stream.codec_context.height, stream.codec_context.width = SIZE
         for tick, image in zip(ticks, FRAMES, strict=True):
             frame = av.VideoFrame.from_ndarray(image, "rgb24")
             frame.pts, frame.time_base = tick, Fraction(1, 10)
@@ -144,7 +144,7 @@ def test_raw_av1_has_no_times():
         pytest.skip("this PyAV cannot write AV1")
     with av.open("clip.obu", "w") as container:
         stream = container.add_stream("libsvtav1", rate=10)
-        stream.height = stream.width = 64
+        stream.codec_context.height = stream.codec_context.width = 64
         for image in render_shot(0, 3, (64, 64)):
             container.mux(stream.encode(av.VideoFrame.from_ndarray(image, "rgb24")))
         container.mux(stream.encode())

@@ -284,7 +284,8 @@ def test_masks_of_one_frame_are_merged_and_only_noise_is_lossy():
     ]
     merged, noisy = annotation_masks.write_masks(Path("out"), masks)
     assert (merged.name, noisy.name) == ("7.tif", "8.webp")
-    assert np.array(Image.open(merged)).tolist() == [[255, 255, 255, 0]]
+    with Image.open(merged) as image:
+        assert np.array(image).tolist() == [[255, 255, 255, 0]]
     assert mask_objects.read_ids_and_void(WHITE_ON_BLACK, (merged,))[0].tolist() == [[300, 1, 1, 0]]
     assert np.array_equal(Image.open(noisy), noise)
 
@@ -322,5 +323,6 @@ def test_the_selected_colours_of_voc_become_objects(footage):
     labels = write_texts({"labelmap.txt": "# label:colour\nant:7,2,3\n\nbee:1,2,9::\ncow:1,2,3::"})
     (mask,) = convert(footage, [image, *labels], "cow", "ant")
     assert mask == Path("out/cat/a7.tif")
-    assert np.array(Image.open(mask)).tolist() == [[255, 0, 0, 255]]
+    with Image.open(mask) as converted:
+        assert np.array(converted).tolist() == [[255, 0, 0, 255]]
     assert mask_objects.read_ids_and_void(WHITE_ON_BLACK, (mask,))[0].tolist() == [[2, 0, 0, 1]]
