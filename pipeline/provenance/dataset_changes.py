@@ -23,6 +23,7 @@ from vsodpipe.provenance.records.store_record import is_copy
 from vsodpipe.resolve import source_files
 from vsodpipe.resolve.differences import Difference, InputHashes, Kind, compare_inputs, is_decoded
 from vsodpipe.resolve.store_inputs import list_removed_videos
+from vsodpipe.store import pack_record
 from vsodpipe.store.reader import Store
 
 
@@ -50,7 +51,7 @@ def compare_with_folder(store: Store) -> FolderComparison | None:
     for root in (store_parent, catalogue.data_root(None)):
         if not (root / name).is_dir():
             continue
-        if not any(key.endswith("/img") for key in store.attributes["packed_from"]["inputs"]):
+        if not pack_record.require_record(store.attributes, store.url).has_files("img"):
             return None  # the store was packed from video files
         faults: dict[str, str] = {}
         files: source_files.Files = {}

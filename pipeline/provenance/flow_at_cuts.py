@@ -19,23 +19,21 @@ from vsodpipe.flows.records.record import CUTS, FlowAtCuts, says_no_cuts
 from vsodpipe.io import derived
 from vsodpipe.manifest import inheritance
 from vsodpipe.manifest.schema import Video
-from vsodpipe.provenance.records.store_record import COPY_OF, has_computed_flow, read_cuts_setting
+from vsodpipe.provenance.records.store_record import has_computed_flow, is_copy, read_cuts_setting
 from vsodpipe.resolve.dataset import Dataset
 from vsodpipe.store.reader import Store
 
 
 def read_from_store(store: Store) -> FlowAtCuts:
     """Return how the flow of a whole store treats cuts. Raises DataError."""
-    record = store.attributes.get("packed_from")
-    details = (record.get("made") or {}) if isinstance(record, dict) else {}
-    if recorded := FlowAtCuts.parse(details):
+    if recorded := FlowAtCuts.parse(store.record.made):
         return recorded
     cut_videos = tuple(name for number, name in enumerate(store.videos) if store.cuts(number))
     has_no_cuts = read_cuts_setting(store.attributes) == "none"
     if has_computed_flow(store.attributes):
         return FlowAtCuts(stops_at_cuts=True, videos=cut_videos, has_no_cuts=has_no_cuts)
     # Stores of version 0.3 have no such record, so nothing is known of their copies and selections.
-    is_derived = COPY_OF in details or inheritance.read_part(store.attributes, store.url).selections
+    is_derived = is_copy(store) or inheritance.read_part(store.attributes, store.url).selections
     return FlowAtCuts(videos=() if is_derived else cut_videos, has_no_cuts=has_no_cuts)
 
 

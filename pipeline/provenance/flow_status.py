@@ -58,7 +58,7 @@ class StoredFlow:
         if has_computed_flow(attributes):
             return False
         selections = inheritance.read_part(attributes, self._whole.url).selections or ()
-        origin = (attributes.get("packed_from") or {}).get("made", {}).get(ORIGIN, "")
+        origin = self._whole.record.read_detail(ORIGIN, str) or ""
         return any(step.where for step in selections) or origin.endswith(LIST_SUFFIXES)
 
     def _classify_video(self, video: int, key: str, of_vectors: bool) -> ClassifiedFlow:

@@ -70,9 +70,8 @@ def compute_origin_path(dataset: Dataset, url: str) -> str | None:
 
 def locate_origin(store: Store) -> Path | None:
     """Return the origin of a local store; None if no origin is recorded, or if it was deleted."""
-    packing_details = store.attributes.get("packed_from", {}).get("made") or {}
-    relative_origin = packing_details.get(ORIGIN)
-    if "://" in store.url or not isinstance(relative_origin, str):
+    relative_origin = store.record.read_detail(ORIGIN, str)
+    if "://" in store.url or relative_origin is None:
         return None
     store_parent = Path(os.path.realpath(store.url)).parent
     path = Path(os.path.normpath(store_parent / relative_origin))

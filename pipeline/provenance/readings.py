@@ -22,6 +22,7 @@ from vsodpipe.resolve import store_names
 from vsodpipe.resolve.dataset import Dataset
 from vsodpipe.resolve.store_inputs import read_mask_reading
 from vsodpipe.runtime.python_call import name_option
+from vsodpipe.store import pack_record
 
 
 def warn_of_other_readings(
@@ -105,7 +106,7 @@ def _list_stores(mask_folder: Path) -> Iterator[tuple[Path, str, MaskReading]]:
             continue
         with suppress(DataError, KeyError, TypeError):  # the commands that read it report damage
             attributes = read_attributes(str(path)) or {}
-            has_own_masks = any(key.endswith("/gt") for key in attributes["packed_from"]["inputs"])
+            has_own_masks = pack_record.read_record(attributes).has_files("gt")
             if has_own_masks and attributes["dataset"] in mask_folder.parts:
                 yield path, attributes["dataset"], read_mask_reading(attributes)
 

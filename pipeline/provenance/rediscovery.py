@@ -137,7 +137,7 @@ class Rediscovery:
 
     def _count_modified_folders(self) -> int:
         """Return how many folders of frames or of patterns have changed since the last `pack`."""
-        has_images = bool(self._store.attributes["packed_from"]["inputs"])
+        has_images = bool(self._store.record.inputs)
         has_patterns = any(map(patterns.is_pattern, self._arguments))
         if not self._arguments or not (has_images or has_patterns):
             return 0  # `source_arguments.find_added_videos` covers plain video files

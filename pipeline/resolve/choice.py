@@ -175,7 +175,7 @@ def _has_twin(url: str) -> bool:
 def _read_settings(candidate: Candidate) -> dict[str, object]:
     """Return the options that a store was packed with, except for its container (zarr or h5)."""
     assert candidate.store is not None
-    return {**candidate.store.attributes["packed_from"]["settings"], "container": None}
+    return {**candidate.store.record.settings, "container": None}
 
 
 def _list_store_urls(dataset: Dataset, is_part: bool, need: StoreRequirements) -> list[str]:

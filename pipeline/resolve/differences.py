@@ -22,6 +22,7 @@ from vsodpipe.resolve.store_inputs import (
     FLOW_KIND,
     MASK_READING,
     get_input_kind,
+    list_added_maps,
     list_removed_videos,
 )
 from vsodpipe.store import schema, view
@@ -139,7 +140,7 @@ def find_store_differences(
 
 def is_decoded(store: Store) -> bool:
     """Return whether a store was made by decoding videos, and not by copying listed files."""
-    return "engine" in store.attributes.get("packed_from", {}).get("settings", ())
+    return "engine" in store.record.settings
 
 
 def _compare_frames(
@@ -183,7 +184,7 @@ def compare_inputs(inputs: InputHashes) -> list[Difference]:
 
 def compare_arrays(store: Store, need: StoreRequirements) -> Iterator[Difference]:
     """Yield differences in a store's arrays: missing, converted, of another size, or inexact."""
-    added_maps = store.attributes.get("packed_from", {}).get("made", {}).get("maps", ())
+    added_maps = list_added_maps(store.record)
     for name in need.arrays:
         if (array := store.maps.get(name)) is not None:
             # Files that may have colour, such as depth images, can be stored in grey. `pack` warns

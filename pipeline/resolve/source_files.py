@@ -24,14 +24,13 @@ from vsodpipe.datasets.masks.void_masks import find_void_masks
 from vsodpipe.errors import DataError, UsageError
 from vsodpipe.flows.foreign import given_vectors
 from vsodpipe.flows.records.record import has_fingerprint
-from vsodpipe.io import derived
 from vsodpipe.io.fingerprints import compute_fingerprints
 from vsodpipe.manifest.schema import Source, Split
 from vsodpipe.resolve import names, store_inputs
 from vsodpipe.resolve.dataset import Dataset
 from vsodpipe.resolve.differences import InputHashes, is_decoded
 from vsodpipe.resolve.store_inputs import FLOW_KIND, MASK_READING, get_input_kind
-from vsodpipe.store import schema, view
+from vsodpipe.store import pack_record, view
 from vsodpipe.store.reader import Store
 
 Files = dict[str, dict[str, Mapping[str, Path | str]]]
@@ -211,8 +210,7 @@ def _read_copied_inputs(store: Store, original: Store, split: Split) -> InputHas
 
 
 def _read_recorded_hashes(store: Store) -> Mapping[str, str]:
-    record = store.attributes.get("packed_from")
-    return derived.parse_record(record, store.url, schema.REPACK).inputs
+    return pack_record.require_record(store.attributes, store.url).inputs
 
 
 def _select_videos(inputs: Mapping[str, str], videos: Container[str]) -> dict[str, str]:

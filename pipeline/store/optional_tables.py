@@ -20,7 +20,7 @@ from numpy.typing import NDArray
 from vsodpipe.arrays import get_array
 from vsodpipe.errors import DataError
 from vsodpipe.redaction import redact
-from vsodpipe.store import schema
+from vsodpipe.store import pack_record, schema
 
 log = logging.getLogger(__name__)
 
@@ -88,8 +88,7 @@ def read_fitting_tables(
                 tables = candidates
     ignored = tuple(name for name in doubtful_shapes if name not in tables)
     if ignored:
-        record = attributes.get("packed_from")
-        is_from_arrays = isinstance(record, dict) and record.get("made_by") == schema.WRITE_STORE
+        is_from_arrays = pack_record.read_record(attributes).is_from_arrays
         _warn_once(url, about.fingerprint, ignored, attributes["created_with"], is_from_arrays)
     return about.model_copy(update={schema.FACT_TABLES[name]: False for name in ignored}), tables
 

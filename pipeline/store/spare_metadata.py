@@ -14,7 +14,7 @@ from pathlib import Path, PurePosixPath
 
 from vsodpipe import record_files
 from vsodpipe.errors import DataError, shell
-from vsodpipe.store import shards
+from vsodpipe.store import pack_record, shards
 
 _FOLDER = re.compile(r"\w+(\.\w+)?")
 """The name of a folder in a store, such as `size_480x854`, `has_gt.soft` or `0`."""
@@ -92,7 +92,7 @@ def _may_create_files(store: Path, names: list[str], archive: zipfile.ZipFile) -
     try:
         actual = json.loads((store / "zarr.json").read_bytes())["attributes"]
         spare = json.loads(archive.read("zarr.json"))["attributes"]
-        is_current = all(actual[key] == spare[key] for key in ("fingerprint", "packed_from"))
+        is_current = all(actual[key] == spare[key] for key in ("fingerprint", pack_record.KEY))
     except (KeyError, TypeError):
         return False
     folder = store.resolve()

@@ -16,7 +16,7 @@ from vsodpipe.arrays import get_array
 from vsodpipe.errors import DataError
 from vsodpipe.io.text import make_name_key
 from vsodpipe.io.validation import MAX_NAME, check_plain_text, check_single_name
-from vsodpipe.store import schema, shards
+from vsodpipe.store import pack_record, schema, shards
 
 _USUAL = bytes([0, *range(ord(" "), ord("~") + 1)]).translate(None, b"/\\")
 """The bytes that make no name invalid, except for dots at its start. Zeros pad the names."""
@@ -69,6 +69,8 @@ class StoreTables:
     def __init__(self, url: str, about: schema.Attributes, tables: schema.Tables) -> None:
         self.url = url
         self.attributes = about.model_dump(mode="json")
+        self.record = pack_record.read_record(self.attributes)
+        """How the store was made."""
         self.dataset = about.dataset
         """Name of the dataset, such as DAVIS_train."""
         self.fingerprint = about.fingerprint
@@ -216,8 +218,7 @@ class StoreTables:
     @property
     def is_from_arrays(self) -> bool:
         """Whether `write_store` has made it, so that no command can pack its source again."""
-        record = self.attributes.get("packed_from")
-        return isinstance(record, dict) and record.get("made_by") == schema.WRITE_STORE
+        return self.record.is_from_arrays
 
     def choose_remedy(self, for_pack: str, arguments: str) -> str:
         """Return the advice `for_pack`, or else the advice to write the arrays with `arguments`."""

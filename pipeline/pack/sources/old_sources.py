@@ -31,15 +31,13 @@ from vsodpipe.provenance.records.stored_maps import StoredMap, read_stored_maps
 from vsodpipe.provenance.source_checksums import FrameFile, compute_source_crc
 from vsodpipe.resolve import stores
 from vsodpipe.resolve.store_inputs import VectorFiles, hash_stored_frames
-from vsodpipe.store import shards, view
+from vsodpipe.store import pack_record, shards, view
 from vsodpipe.store.reader import Store
 
 
 def read_image_hash(attributes: Mapping[str, Any], name: str) -> str:
     """Return what the record of a dataset's store says of a video's images; else ""."""
-    with suppress(LookupError, TypeError):
-        return str(attributes["packed_from"]["inputs"][f"{name}/img"])
-    return ""
+    return pack_record.read_record(attributes).inputs.get(f"{name}/img", "")
 
 
 @dataclass(frozen=True)

@@ -115,5 +115,5 @@ def _open_video(store: Store, split: Split, number: int) -> pixel_measures.Check
         [frame.img for frame in frames],
         [frame.gt for frame in frames],
         stored=pixel_measures.StoredVideo(store.fingerprint, partial(store.read, number)),
-        is_file=f"{store.videos[number]}/img" not in store.attributes["packed_from"]["inputs"],
+        is_file=f"{store.videos[number]}/img" not in store.record.inputs,
     )

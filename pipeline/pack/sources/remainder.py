@@ -12,7 +12,6 @@ from pathlib import Path
 from vsodpipe.datasets import catalogue
 from vsodpipe.datasets.attributes.matching import VideoPlace
 from vsodpipe.errors import DataError, UsageError
-from vsodpipe.io import derived
 from vsodpipe.manifest import inheritance
 from vsodpipe.pack.source import (
     BadVideo,
@@ -29,7 +28,7 @@ from vsodpipe.pack.writer.rows import ReadContext, RowReader
 from vsodpipe.provenance.origin_changes import locate_origin
 from vsodpipe.provenance.records.removed_videos import RemovedVideo
 from vsodpipe.runtime.progress import Reporter
-from vsodpipe.store import schema
+from vsodpipe.store import pack_record
 from vsodpipe.store.reader import Store
 
 
@@ -102,7 +101,7 @@ class RemainderSource:
     def describe(self, listing: Listing[FileVideo]) -> Provenance:
         """Return the store's present metadata, without the entries of the removed videos."""
         attributes = self.store.attributes
-        record = derived.parse_record(attributes["packed_from"], self.store.url, schema.REPACK)
+        record = pack_record.require_record(attributes, self.store.url)
         part = inheritance.read_part(attributes, self.store.url)
         return Provenance(
             dataset=self.dataset,

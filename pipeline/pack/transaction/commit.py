@@ -51,6 +51,7 @@ from vsodpipe.store import (
     frame_facts,
     hdf5_format,
     optional_tables,
+    pack_record,
     schema,
     shards,
     spare_metadata,
@@ -70,7 +71,7 @@ _METADATA_NAMES = (
     record_files.SPARE_METADATA.rpartition("/")[2],
 )
 """The files that an array may have besides its chunks."""
-NOT_CONTENT = ("packed_from", "created_with")
+NOT_CONTENT = (pack_record.KEY, "created_with")
 """Attributes that the fingerprint leaves out: it covers the content, not where that came from."""
 _OF_VIDEO_ATTRIBUTES = (video_attributes.GROUP, attribute_sources.RECORD_KEY)
 _OPTIONAL_ATTRIBUTES = (
@@ -454,7 +455,7 @@ def _build_attributes(
         },
         **({"has_cuts": True} if "cut" in tables else {}),
         **({inheritance.ATTRIBUTE: provenance.part} if provenance.part else {}),
-        "packed_from": asdict(provenance.record),
+        pack_record.KEY: asdict(provenance.record),
         "created_with": f"vsodpipe {__version__}",
     }
     attributes["fingerprint"] = _hash_content(attributes, tables)

@@ -44,7 +44,7 @@ from vsodpipe.provenance.records.store_record import check_settings
 from vsodpipe.redaction import redact
 from vsodpipe.runtime.cluster import Cluster, split_tasks
 from vsodpipe.runtime.progress import Reporter
-from vsodpipe.store import optional_tables, video_attributes, view
+from vsodpipe.store import optional_tables, pack_record, video_attributes, view
 from vsodpipe.store.settings import Size, check_frame_count
 from vsodpipe.store.updates import COMMIT
 
@@ -331,7 +331,7 @@ class _StoreUpdate(Generic[V]):
             # Masks are copied from an older store, which may have lost their grey levels.
             provenance = replace(provenance, keeps_soft_masks=False)
         if stored.layout.videos:
-            inputs = self.attributes["packed_from"]["inputs"]
+            inputs = pack_record.read_record(self.attributes).inputs
             if changed := derived.list_changed_keys(inputs, provenance.record.inputs):
                 self._reporter.say(
                     f"{self._target.name}: updating it, because the input has changed: "

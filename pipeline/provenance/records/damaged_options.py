@@ -14,14 +14,12 @@ from vsodpipe.provenance.records import (
     source_arguments,
     stored_maps,
 )
+from vsodpipe.store import pack_record
 
 
 def list_damaged_options(url: str, attributes: Mapping[str, Any]) -> list[str]:
     """Return the options whose record is in the `attributes` of a store, but cannot be read."""
-    record = attributes.get("packed_from")
-    details = record.get("made") if isinstance(record, dict) else None
-    if not isinstance(details, dict):
-        return []
+    details = pack_record.read_record(attributes).made
     options = (
         ("sources", source_arguments.RECORD_KEY, source_arguments.read_arguments(url, attributes)),
         ("--masks", mask_choices.RECORD_KEY, mask_choices.read_choices(url, attributes)),

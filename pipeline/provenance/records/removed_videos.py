@@ -4,7 +4,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
-from pydantic import TypeAdapter, ValidationError
+from vsodpipe.store import pack_record
 
 RECORD_KEY = "removed"
 """The key of the videos in `packed_from.made`, the store attribute with details of its packing."""
@@ -23,11 +23,7 @@ class RemovedVideo:
 
 def read_removed(attributes: Mapping[str, Any]) -> list[RemovedVideo]:
     """Return the removed videos in the `attributes` of a store; empty without a record."""
-    try:
-        entries = attributes["packed_from"]["made"][RECORD_KEY]
-        return TypeAdapter(list[RemovedVideo]).validate_python(entries)
-    except (KeyError, TypeError, ValidationError):
-        return []
+    return pack_record.read_record(attributes).read_detail(RECORD_KEY, list[RemovedVideo]) or []
 
 
 def list_removed_names(attributes: Mapping[str, Any]) -> list[str]:

@@ -4,10 +4,11 @@ import os
 from collections.abc import Mapping
 from typing import Any, Self
 
-from pydantic import BaseModel, TypeAdapter, ValidationError
+from pydantic import BaseModel
 
 from vsodpipe.provenance.records.relocation import Relocator
 from vsodpipe.provenance.source_checksums import hash_file
+from vsodpipe.store import pack_record
 
 RECORD_KEY = "segment_tables"
 """The key of the tables in `packed_from.made`, the store attribute with details of its packing."""
@@ -38,11 +39,7 @@ class SegmentTable(BaseModel):
 
 def read_tables(url: str, attributes: Mapping[str, Any]) -> list[SegmentTable]:
     """Return the tables of the store at `url`, from oldest to newest, with their current paths."""
-    try:
-        entries = attributes["packed_from"]["made"][RECORD_KEY]
-        tables = TypeAdapter(list[SegmentTable]).validate_python(entries)
-    except (KeyError, TypeError, ValidationError):
-        return []
+    tables = pack_record.read_record(attributes).read_detail(RECORD_KEY, list[SegmentTable]) or []
     locate = Relocator(url).locate_argument
     for table in tables:
         table.file = locate(table.file)

@@ -16,12 +16,11 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
-from pydantic import TypeAdapter, ValidationError
-
 from vsodpipe.datasets.discovery import patterns
 from vsodpipe.datasets.naming import folders
 from vsodpipe.io import images
 from vsodpipe.provenance.records.relocation import Relocator
+from vsodpipe.store import pack_record
 
 RECORD_KEY = "places"
 """The key of the arguments in `packed_from.made`, the store attribute with details of packing."""
@@ -82,11 +81,8 @@ def replace_with_folders(
 
 def read_arguments(url: str, attributes: Mapping[str, Any]) -> dict[str, list[str]]:
     """Return each recorded argument with the videos that were left out; empty without a record."""
-    try:
-        entry = attributes["packed_from"]["made"][RECORD_KEY]
-        arguments = TypeAdapter(dict[str, list[str]]).validate_python(entry)
-    except (KeyError, TypeError, ValidationError):
-        return {}
+    record = pack_record.read_record(attributes)
+    arguments = record.read_detail(RECORD_KEY, dict[str, list[str]]) or {}
     locate = Relocator(url).locate_argument
     return {locate(argument): list(map(locate, files)) for argument, files in arguments.items()}
 

@@ -1,10 +1,4 @@
-"""Reading the attribute `packed_from` of a store, which says how the store was made.
-
-The attribute has three keys:
-
-    settings    size, compression and so on
-    inputs      fingerprints of the source files, under keys such as `bear/img`
-    made        further details of the packing, such as `COPY_OF` and `ORIGIN`
+"""The settings and the source of a store, as its record (`store.pack_record`) tells them.
 
 `read_attributes` loads the attributes, and `parse_settings` returns the settings in a class that
 depends on the source: `PackSettings` for copied files, `DecodeSettings` for decoded videos, and
@@ -30,7 +24,7 @@ from vsodpipe.io import derived
 from vsodpipe.io.output import OutputFolder
 from vsodpipe.runtime.option_fields import collect_given
 from vsodpipe.runtime.python_call import spell_options
-from vsodpipe.store import hdf5_format, reader, schema
+from vsodpipe.store import hdf5_format, pack_record, reader, schema
 from vsodpipe.store.reader import Store
 from vsodpipe.store.settings import FLOW_WORDS, PackSettings, format_size
 from vsodpipe.store.zarr_format import METADATA_FILE
@@ -162,25 +156,23 @@ _SOURCE_DESCRIPTIONS = {
 
 def parse_settings(attributes: Mapping[str, Any], url: str) -> PackSettings:
     """Return the settings of the store at `url`, from its attributes. Raises DataError."""
-    try:
-        values = attributes["packed_from"]["settings"]
+    values = pack_record.read_record(attributes).settings
+    with suppress(ValidationError):
         # The class is not recorded, but each subclass adds a key that its base class lacks.
         if "has_given_flow" in values:
             return _MEMORY_SETTINGS.validate_python(values)
         if "engine" in values:
             return _DECODE_SETTINGS.validate_python(values)
-        return _FILE_SETTINGS.validate_python(values)
-    except (KeyError, TypeError, ValidationError) as error:
-        raise DataError(
-            f"{url}: its settings are corrupt. Use {spell_options(force=True)} to replace it."
-        ) from error
+        if values:
+            return _FILE_SETTINGS.validate_python(values)
+    raise DataError(
+        f"{url}: its settings are corrupt. Use {spell_options(force=True)} to replace it."
+    )
 
 
 def read_cuts_setting(attributes: Mapping[str, Any]) -> str | None:
     """Return `none` if a store was packed with `--cuts none`; else None."""
-    with suppress(KeyError, TypeError):
-        return str(attributes["packed_from"]["settings"]["cuts"])
-    return None
+    return pack_record.read_record(attributes).settings.get("cuts")
 
 
 def has_computed_flow(attributes: Mapping[str, Any]) -> bool:
@@ -203,7 +195,7 @@ def check_settings(
             f"{name}: was made with other settings: from {stored_source}, not from {new_source}. "
             "Use --force to replace it, or choose another with --out."
         )
-    record = derived.parse_record(attributes["packed_from"], name, "Use --force to replace it.")
+    record = pack_record.require_record(attributes, name)
     requested_settings = {"dataset": dataset, **settings.as_record()}
     if isinstance(stored_settings, DecodeSettings):
         # A store of videos is named after its folder, which may have been renamed: accept any name.
@@ -230,8 +222,7 @@ def list_stored_names(attributes: Mapping[str, Any]) -> list[str]:
 
 def is_copy(store: Store) -> bool:
     """Return whether a store was packed from another one, and so not from files."""
-    record = store.attributes.get("packed_from")
-    return isinstance(record, dict) and COPY_OF in (record.get("made") or ())
+    return COPY_OF in store.record.made
 
 
 def is_packed_from_files(store: Store) -> bool:

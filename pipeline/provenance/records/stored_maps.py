@@ -8,7 +8,7 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
-from pydantic import BaseModel, TypeAdapter, ValidationError
+from pydantic import BaseModel
 
 from vsodpipe.arrays import find_array, get_array
 from vsodpipe.datasets.discovery.map_folders import MapFolder
@@ -17,6 +17,7 @@ from vsodpipe.datasets.user_maps import MapName
 from vsodpipe.io.fingerprints import compute_fingerprints
 from vsodpipe.manifest.inheritance import read_part
 from vsodpipe.provenance.records.relocation import Relocator
+from vsodpipe.store import pack_record
 from vsodpipe.store.reader import Store
 
 RECORD_KEY = "maps"
@@ -41,11 +42,7 @@ class StoredMap(BaseModel):
 
 def read_stored_maps(attributes: Mapping[str, Any]) -> dict[str, StoredMap]:
     """Return array name -> its record, for each `--map`; empty if missing or corrupt."""
-    try:
-        entries = attributes["packed_from"]["made"][RECORD_KEY]
-        maps = TypeAdapter(dict[str, StoredMap]).validate_python(entries)
-    except (KeyError, TypeError, ValidationError):
-        return {}
+    maps = pack_record.read_record(attributes).read_detail(RECORD_KEY, dict[str, StoredMap]) or {}
     return {name: entry for name, entry in maps.items() if find_array(name)}
 
 

@@ -103,7 +103,7 @@ class StoreReader(Reader):
         store = self._whole_store
         if "object_ids" in store.arrays and "object_ids" not in self.store.arrays:
             return "gt" in self.store.arrays  # the IDs came after the manifest was written
-        encodings = {store.attributes.get("packed_from", {}).get("inputs", {}).get(MASK_READING)}
+        encodings = {store.record.inputs.get(MASK_READING)}
         if not any(encodings):
             with suppress(DataError):  # only a store that was packed from videos lists them
                 encodings = {video.labels.reading for video in source_list.load_videos(store.url)}

@@ -59,7 +59,7 @@ from vsodpipe.runtime.background import check_cancelled
 from vsodpipe.runtime.cluster import split_tasks
 from vsodpipe.runtime.cores import THREAD_BYTES_PER_PIXEL, choose_threads
 from vsodpipe.runtime.progress import Reporter
-from vsodpipe.store import schema
+from vsodpipe.store import pack_record
 from vsodpipe.store.frame_facts import FrameFacts, encode_statuses, encode_times
 from vsodpipe.store.reader import Store
 from vsodpipe.store.settings import PackSettings, Size
@@ -484,7 +484,7 @@ def is_colored_first(store: Store) -> bool:
 
 def load_file_videos(store: Store) -> list[FileVideo]:
     """Return the videos of a store that was packed from files. Raises DataError."""
-    record = derived.parse_record(store.attributes.get("packed_from"), store.url, schema.REPACK)
+    record = pack_record.require_record(store.attributes, store.url)
     shared = {key: record.inputs.get(key, "") for key in (MASK_READING, FLOW_KIND)}
     tables = {array: store.has(array) for array in store.arrays if array != SOFT_MASKS}
     input_keys = [get_input_kind(array) for array in tables]

@@ -47,7 +47,7 @@ from vsodpipe.provenance.records.store_record import MemorySettings, read_cuts_s
 from vsodpipe.runtime.cluster import Cluster
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.runtime.python_call import name_option
-from vsodpipe.store import schema
+from vsodpipe.store import pack_record, schema
 from vsodpipe.store.frame_facts import FrameFacts
 from vsodpipe.store.reader import Store
 from vsodpipe.store.settings import MAX_VIDEO_FRAMES, Size, check_frame_count, check_video_count
@@ -301,7 +301,7 @@ def _make_input_key(video: str, array: str) -> str:
 
 def load_memory_videos(store: Store) -> list[MemoryVideo]:
     """Return the videos of a store of `write_store`. Raises DataError."""
-    record = derived.parse_record(store.attributes.get("packed_from"), store.url, schema.REPACK)
+    record = pack_record.require_record(store.attributes, store.url)
     try:
         return [_load_video(store, record, number) for number in range(len(store.videos))]
     except (LookupError, TypeError) as error:
