@@ -68,11 +68,11 @@ def enlarge_store(seed: Path, out: Path, videos: int, length: int) -> None:
     sizes = {array: [group.bytes[array][0]] * group.shards for array in parts.about.arrays}
     tables = _repeat_tables(parts.tables, videos, length, group.shard)
     names = [f"video{number:07d}" for number in range(videos)]
-    attributes = json.loads((seed / zarr_format.METADATA_FILE).read_bytes())["attributes"]
-    attributes |= {"videos": names, "groups": [{**group.model_dump(mode="json"), "bytes": sizes}]}
-    content = {k: v for k, v in attributes.items() if k not in ("fingerprint", "skipped")}
-    attributes["fingerprint"] = commit._hash_content(content, tables)
-    files = dict(zarr_format.encode_metadata_files(attributes, tables, {}, {}))
+    metadata = json.loads((seed / zarr_format.METADATA_FILE).read_bytes())["attributes"]
+    metadata |= {"videos": names, "groups": [{**group.model_dump(mode="json"), "bytes": sizes}]}
+    content = {k: v for k, v in metadata.items() if k not in ("fingerprint", "skipped")}
+    metadata["fingerprint"] = commit._hash_content(content, tables)
+    files = dict(zarr_format.encode_metadata_files(metadata, tables, {}, {}))
     files[record_files.SOURCE_LIST] = _repeat_sources(
         json.loads((seed / record_files.SOURCE_LIST).read_bytes()), names
     )

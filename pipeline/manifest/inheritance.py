@@ -8,7 +8,7 @@
 
 There are three kinds of copies:
 
-- A store keeps a `StoredPart` among its attributes: see `make_stored_part` and `read_part`.
+- A store keeps a `StoredPart` in its metadata: see `make_stored_part` and `read_part`.
 - A folder from `unpack` or `export` has a `FolderRecord` beside its frames. `make_folder_record`
   makes the record, and `apply_records` restores the metadata when the folder's manifest is built.
   The times have a record of their own; see `list_time_folders`.
@@ -35,8 +35,8 @@ from vsodpipe.manifest.extent import Extent, Span, measure_span
 from vsodpipe.manifest.schema import Name, Selection, Split, Text, Video
 from vsodpipe.runtime.python_call import spell_options
 
-ATTRIBUTE = "part"
-"""The attribute of a store that holds only a part of a dataset."""
+METADATA_KEY = "part"
+"""The key in the metadata of a store that holds only a part of a dataset."""
 _RATE_OPTIONS = ("--stride", "--fps")
 
 
@@ -78,8 +78,8 @@ class StoredPart(BaseModel):
         kept = {key: {n: table[n] for n in names if n in table} for key, table in tables.items()}
         return self.model_copy(update=kept)
 
-    def as_attribute(self) -> dict[str, Any] | None:
-        """Return the attribute of the store; None if it holds a whole dataset."""
+    def as_metadata(self) -> dict[str, Any] | None:
+        """Return its entry in the metadata of a store; None if it holds a whole dataset."""
         return self.model_dump(mode="json", exclude_defaults=True) or None
 
 
@@ -90,10 +90,10 @@ def make_stored_part(split: Split) -> StoredPart:
     return part.add_extents({video.name: video.extent for video in split.videos})
 
 
-def read_part(attributes: Mapping[str, Any], url: str) -> StoredPart:
+def read_part(metadata: Mapping[str, Any], url: str) -> StoredPart:
     """Return which part of a dataset the store at `url` holds. Raises DataError."""
     with valid(f"{url}: corrupt store", f"Pack it again with {spell_options(force=True)}."):
-        return StoredPart.model_validate(attributes.get(ATTRIBUTE) or {})
+        return StoredPart.model_validate(metadata.get(METADATA_KEY) or {})
 
 
 def only_lowers_frame_rate(steps: Sequence[Selection]) -> bool:

@@ -51,7 +51,7 @@ def choose_target(dataset: Dataset, data: Data, options: PackSettings) -> str:
         return sized_url if Path(sized_url).exists() else default_url
     try:
         store = Store(default_url)
-        has_same_settings = parse_settings(store.attributes, default_url) == options
+        has_same_settings = parse_settings(store.metadata, default_url) == options
     except DataError:  # `pack` says what is wrong with it, or repairs it
         return default_url
     # An update would drop the stored videos that the manifest does not list.

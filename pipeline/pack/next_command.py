@@ -42,7 +42,7 @@ def describe_packed_store(
     arrays = result.layout.arrays
     progress = next_step.DatasetProgress(
         dataset,
-        result.attributes["split"],
+        result.metadata["split"],
         has_videos=result.frames > len(result.layout.videos),  # a still image has one frame
         has_masks="gt" in arrays,
         flow="images" if {"flow", "flow_picture"} & set(arrays) else "none",

@@ -52,21 +52,21 @@ def preview_update(
     """
     url = plan.url
     settings = source.context.settings
-    attributes: Mapping[str, Any] = {}
+    metadata: Mapping[str, Any] = {}
     stored_videos: list[Any] = []
     with suppress(DataError):  # there is no store yet, or the job would rebuild or refuse it
-        if not force and (recorded := store_record.read_attributes(url)):
+        if not force and (recorded := store_record.read_metadata(url)):
             if plan.open_sample:  # it stands in for the files of a dataset
                 stored_videos = load_file_videos(Store(url, allow_damage=True))
             else:
                 source = add_maps(source, {}, url, recorded, reporter)
                 stored_videos = source.load_stored(url)
-            attributes = recorded
-    stored = describe_stored(url, attributes, stored_videos, settings)
+            metadata = recorded
+    stored = describe_stored(url, metadata, stored_videos, settings)
 
     removal = Removal(plan.remove)
     by_name = {video.name: video for video in stored_videos}
-    kept_out = {video.name for video in removed_videos.read_removed(attributes)} - by_name.keys()
+    kept_out = {video.name for video in removed_videos.read_removed(metadata)} - by_name.keys()
     outlines = source.outline_videos([] if plan.open_sample else stored_videos)
     if plan.open_sample:
         lengths = {(video.name, video.count) for video in stored_videos}
@@ -87,6 +87,6 @@ def preview_update(
     copied_bytes = 0
     if stored_videos and videos and videos != stored_videos:
         changes = stored.plan_changes(layout)
-        copied_bytes = copy_notice.report_copies(url, attributes, stored, layout, changes, reporter)
+        copied_bytes = copy_notice.report_copies(url, metadata, stored, layout, changes, reporter)
     only_removes = bool(plan.remove) and all(outline.is_stored for outline in outlines)
     return UpdatePreview(len(videos), layout.offsets[-1], copied_bytes, only_removes)

@@ -64,7 +64,7 @@ V = TypeVar("V", bound=PackVideo)
 
 
 class SkippedRecord(TypedDict):
-    """An entry of the attribute `skipped` of a store: a video that was left out, and why."""
+    """An entry of `skipped` in a store's metadata: a video that was left out, and why."""
 
     video: str
     reason: str
@@ -78,7 +78,7 @@ class BadVideo:
     reason: str
 
     def as_record(self) -> SkippedRecord:
-        """Return its entry in the attribute `skipped` of a store."""
+        """Return its entry of `skipped` in the metadata of a store."""
         return {"video": self.url, "reason": self.reason}
 
 
@@ -86,8 +86,8 @@ class BadVideo:
 class ListContext(Generic[V]):
     """What `PackSource.list_videos` needs to know about the existing store and the job."""
 
-    attributes: Mapping[str, Any]
-    """The attributes of the existing store; empty for a new store."""
+    metadata: Mapping[str, Any]
+    """The metadata of the existing store; empty for a new store."""
     stored: Sequence[V]
     """The videos of the existing store."""
     is_rebuilt: bool
@@ -139,9 +139,9 @@ class Provenance:
     part: Mapping[str, Any] | None
     """Which part of a dataset it holds; see `manifest.inheritance`. None for a whole one."""
     record: Record
-    """The attribute `packed_from`: the settings, and the fingerprints of the inputs."""
+    """The record `packed_from`: the settings, and the fingerprints of the inputs."""
     skipped: Sequence[BadVideo] | None
-    """The videos that `--skip-bad` has left out. None omits the attribute `skipped`."""
+    """The videos that `--skip-bad` has left out. None omits the key `skipped`."""
     files: Mapping[str, bytes] = field(default_factory=dict)
     """Further files of the store, for `PackSource.load_stored`."""
     keeps_soft_masks: bool = True

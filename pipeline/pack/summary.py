@@ -61,9 +61,9 @@ def summarize_result(result: PackResult, manifest: Path | None, reporter: Report
         f"{counted(len(layout.videos), 'video')}"
     )
     headline += " (already up to date); " if result.kept else f", {result.computed} of them new; "
-    if result.attributes.get("has_cuts"):
+    if result.metadata.get("has_cuts"):
         headline += f"{counted(cut_count, 'cut')}; "
-    headline += f"{result.bytes / 1e6:.0f} MB of {', '.join(result.attributes['arrays'])}"
+    headline += f"{result.bytes / 1e6:.0f} MB of {', '.join(result.metadata['arrays'])}"
     lines = [headline]
     if cut_count and layout.settings.detects_cuts:
         names = [video.name for video in layout.videos if video.cuts]

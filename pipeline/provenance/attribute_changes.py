@@ -38,7 +38,7 @@ def read_attributes(
 def describe_edited_tables(store: Store, names: Collection[str] | None = None) -> Iterator[str]:
     """Yield a sentence for each table that was edited since `store` got the attributes `names`."""
     if "://" not in store.url:
-        sources = attribute_sources.read_sources(store.url, store.attributes)
+        sources = attribute_sources.read_sources(store.url, store.metadata)
         yield from _describe_edited_imports((t.file for t in sources.dataset_files), names)
         yield from _describe_edits(
             store.url, (*sources.tables, *sources.dataset_files), names, "pack"

@@ -189,7 +189,7 @@ def find_earliest_change(
         return None
 
     if origin := origin_changes.compare_with_origin(store):
-        datasets = [store.attributes["dataset"]]
+        datasets = [store.metadata["dataset"]]
         visited_stores = [*visited_stores, store_path]
         upstream_changes = find_changes(origin.source, datasets, on_timeout, visited_stores)
         if change := next(upstream_changes, None):
@@ -247,7 +247,7 @@ def _find_changed_sources(
         commands = dataset_changes.propose_update(store, differences, folder.parent)
         return Change(location, str(differences[0]), commands, contradicts_folder)
 
-    for table in read_tables(store.url, store.attributes):
+    for table in read_tables(store.url, store.metadata):
         if table.is_edited():
             file = shorten_location(table.file)
             command = format_pack_command(
@@ -299,7 +299,7 @@ def _find_changed_maps(store: Store, limit: TimeLimit) -> list[str]:
     A map has one fingerprint for all its files. So under a time limit, maps with too many files are
     skipped altogether, and counted in `limit.left_out`.
     """
-    arrays = stored_maps.read_stored_maps(store.attributes)
+    arrays = stored_maps.read_stored_maps(store.metadata)
     file_count = sum(int(store.has(array).sum()) for array in arrays)
     if limit.is_set and file_count > MAX_MAP_FILES:
         limit.left_out[f"files of {name_option('map')}"] = file_count

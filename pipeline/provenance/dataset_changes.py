@@ -45,13 +45,13 @@ def compare_with_folder(store: Store) -> FolderComparison | None:
     if "://" in store.url or is_copy(store):
         return None
     # A hold-out split has a name of its own; its `origin` is the dataset that has the folder.
-    part = inheritance.read_part(store.attributes, store.url)
-    name = part.origin or store.attributes["dataset"]
+    part = inheritance.read_part(store.metadata, store.url)
+    name = part.origin or store.metadata["dataset"]
     store_parent = Path(store.url).parent
     for root in (store_parent, catalogue.data_root(None)):
         if not (root / name).is_dir():
             continue
-        if not pack_record.require_record(store.attributes, store.url).has_files("img"):
+        if not pack_record.require_record(store.metadata, store.url).has_files("img"):
             return None  # the store was packed from video files
         faults: dict[str, str] = {}
         files: source_files.Files = {}
@@ -121,7 +121,7 @@ def _fingerprint_folder(
     packed_keys = [key for key in packed if key in current or key.endswith("/gt")]
     # A video without a recorded `VIDEO/img` did not come from this folder.
     current_keys = [key for key in current if f"{key.rpartition('/')[0]}/img" in packed]
-    if any(choice.ignores_nearby for choice in read_choices(store.url, store.attributes)):
+    if any(choice.ignores_nearby for choice in read_choices(store.url, store.metadata)):
         left_out = ("/gt", "/object_ids", "/ignore")  # by --masks none
         current_keys = [key for key in current_keys if key in packed or not key.endswith(left_out)]
     return InputHashes(
@@ -142,13 +142,13 @@ def _find_added_and_removed(
         return []
     if error_messages := tuple(faults[name] for name in store.videos if name in faults):
         return [Difference(Kind.UNREADABLE, (error_messages[0].removesuffix("."),))]
-    part = inheritance.read_part(store.attributes, store.url)
+    part = inheritance.read_part(store.metadata, store.url)
     if part.origin or not inheritance.only_lowers_frame_rate(part.selections or ()):
         return []  # the store of a selection or split lacks frames on purpose
     lengths = (store.offsets[1:] - store.offsets[:-1]).tolist()
     stored_lengths = dict(zip(store.videos, lengths, strict=True))
-    skipped_names = set(list_removed_names(store.attributes))  # by `--remove` or `--skip-bad`
-    for entry in store.attributes.get("skipped") or ():
+    skipped_names = set(list_removed_names(store.metadata))  # by `--remove` or `--skip-bad`
+    for entry in store.metadata.get("skipped") or ():
         skipped_names.update(Path(entry["video"]).parts[-2:])  # DATASET/VIDEO, or VIDEO/RGB
 
     def has_new_frames(video: str) -> bool:
@@ -178,8 +178,8 @@ def propose_update(
     Returns:
         The commands; empty for a selection whose manifest does not say how it was made.
     """
-    dataset = store.attributes["dataset"]
-    part = inheritance.read_part(store.attributes, store.url)
+    dataset = store.metadata["dataset"]
+    part = inheritance.read_part(store.metadata, store.url)
     # A store of decoded videos applies its `--stride` or `--fps` itself, and needs no manifest.
     is_whole = not part.selections or (
         is_decoded(store) and inheritance.only_lowers_frame_rate(part.selections)

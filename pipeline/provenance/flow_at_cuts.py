@@ -29,11 +29,11 @@ def read_from_store(store: Store) -> FlowAtCuts:
     if recorded := FlowAtCuts.parse(store.record.made):
         return recorded
     cut_videos = tuple(name for number, name in enumerate(store.videos) if store.cuts(number))
-    has_no_cuts = read_cuts_setting(store.attributes) == "none"
-    if has_computed_flow(store.attributes):
+    has_no_cuts = read_cuts_setting(store.metadata) == "none"
+    if has_computed_flow(store.metadata):
         return FlowAtCuts(stops_at_cuts=True, videos=cut_videos, has_no_cuts=has_no_cuts)
     # Stores of version 0.3 have no such record, so nothing is known of their copies and selections.
-    is_derived = is_copy(store) or inheritance.read_part(store.attributes, store.url).selections
+    is_derived = is_copy(store) or inheritance.read_part(store.metadata, store.url).selections
     return FlowAtCuts(videos=() if is_derived else cut_videos, has_no_cuts=has_no_cuts)
 
 

@@ -54,18 +54,18 @@ class StoredFlow:
     @cached_property
     def may_be_partial(self) -> bool:
         """Whether its flow was computed for videos of which the store has only some frames."""
-        attributes = self._whole.attributes
-        if has_computed_flow(attributes):
+        metadata = self._whole.metadata
+        if has_computed_flow(metadata):
             return False
-        selections = inheritance.read_part(attributes, self._whole.url).selections or ()
+        selections = inheritance.read_part(metadata, self._whole.url).selections or ()
         origin = self._whole.record.read_detail(ORIGIN, str) or ""
         return any(step.where for step in selections) or origin.endswith(LIST_SUFFIXES)
 
     def _classify_video(self, video: int, key: str, of_vectors: bool) -> ClassifiedFlow:
         store = self._store
         whole = self._whole
-        image_record = whole.attributes["flow"]
-        vector_record = whole.attributes["flow_vectors"]["record"]
+        image_record = whole.metadata["flow"]
+        vector_record = whole.metadata["flow_vectors"]["record"]
         uses_vectors = of_vectors or key == "flow_backward" or image_record is None
         record = vector_record if uses_vectors else image_record
         rule = _make_rule(record, key, self._at_cuts)

@@ -84,7 +84,7 @@ def compare_with_origin(store: Store) -> OriginComparison | None:
         return None
     with suppress(DataError, UsageError):  # its files may be deleted once they are packed
         source = names.open_source(path)
-        dataset = Dataset.from_name(source, store.attributes["dataset"])
+        dataset = Dataset.from_name(source, store.metadata["dataset"])
         origin_store = _open_store_if_repacked(dataset)
         if origin_store is not None:
             # The origin is the outdated manifest of another store, and has to be rewritten first.
@@ -93,7 +93,7 @@ def compare_with_origin(store: Store) -> OriginComparison | None:
             commands_before_pack = manifest_commands.list_commands(path)
         else:
             differences = _list_differences(store, dataset)
-            needs_flow = is_list(path) and store.attributes.get("flow")  # for the list's new rows
+            needs_flow = is_list(path) and store.metadata.get("flow")  # for the list's new rows
             commands_before_pack = propose_flow(path) if needs_flow else []
         pack_command = _format_update(store, dataset, differences)
         return OriginComparison(source, differences, [*commands_before_pack, pack_command])
@@ -121,8 +121,8 @@ def _list_differences(store: Store, dataset: Dataset) -> list[Difference]:
     shared_videos = tuple(video for video in dataset.videos if video.name in stored_names)
     video_differences = _find_removed(store, [video.name for video in shared_videos])
     # After `--remove` or `--skip-bad`, a store lacks videos on purpose.
-    known_names = stored_names.union(list_removed_names(store.attributes))
-    if any(video.name not in known_names for video in dataset.videos) and not store.attributes.get(
+    known_names = stored_names.union(list_removed_names(store.metadata))
+    if any(video.name not in known_names for video in dataset.videos) and not store.metadata.get(
         "skipped"
     ):
         video_differences.append(Difference(Kind.FEWER_FRAMES))
@@ -136,7 +136,7 @@ def _list_differences(store: Store, dataset: Dataset) -> list[Difference]:
     if not video_differences:  # then surplus frames were removed from within a video
         kinds.add(Kind.MORE_FRAMES)
     # The checksums of a store's frames cover its flow, and `--map flow` replaces the origin's.
-    if dataset.is_stored or has_mapped_flow(store.attributes):
+    if dataset.is_stored or has_mapped_flow(store.metadata):
         kinds -= {Kind.OTHER_FLOW}
     content_differences = find_store_differences(
         store, renamed_split, is_part=False, inputs=inputs, need=StoreRequirements()

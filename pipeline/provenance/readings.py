@@ -17,7 +17,7 @@ from vsodpipe.datasets.naming import folders
 from vsodpipe.errors import DataError, few
 from vsodpipe.io.files import shorten_path
 from vsodpipe.manifest import schema
-from vsodpipe.provenance.records.store_record import read_attributes
+from vsodpipe.provenance.records.store_record import read_metadata
 from vsodpipe.resolve import store_names
 from vsodpipe.resolve.dataset import Dataset
 from vsodpipe.resolve.store_inputs import read_mask_reading
@@ -105,10 +105,10 @@ def _list_stores(mask_folder: Path) -> Iterator[tuple[Path, str, MaskReading]]:
         if not os.path.exists(path) or store_names.is_sized(str(path)):
             continue
         with suppress(DataError, KeyError, TypeError):  # the commands that read it report damage
-            attributes = read_attributes(str(path)) or {}
-            has_own_masks = pack_record.read_record(attributes).has_files("gt")
-            if has_own_masks and attributes["dataset"] in mask_folder.parts:
-                yield path, attributes["dataset"], read_mask_reading(attributes)
+            metadata = read_metadata(str(path)) or {}
+            has_own_masks = pack_record.read_record(metadata).has_files("gt")
+            if has_own_masks and metadata["dataset"] in mask_folder.parts:
+                yield path, metadata["dataset"], read_mask_reading(metadata)
 
 
 def explain_outdated_selection(dataset: Dataset) -> str | None:

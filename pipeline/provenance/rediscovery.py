@@ -60,9 +60,9 @@ class Rediscovery:
         self._urls = urls
         self._load_video = load_video
         self._limit = limit
-        self._arguments = source_arguments.read_arguments(store.url, store.attributes)
+        self._arguments = source_arguments.read_arguments(store.url, store.metadata)
         """Each recorded argument -> its videos that were left out on purpose."""
-        self._mask_choices = mask_choices.read_choices(store.url, store.attributes)
+        self._mask_choices = mask_choices.read_choices(store.url, store.metadata)
         self._discover = cache(video_search.rediscover)
 
     @cached_property

@@ -21,7 +21,7 @@ from vsodpipe.flows.records.record import is_given
 from vsodpipe.io.files import shorten_location, shorten_path
 from vsodpipe.manifest import inheritance
 from vsodpipe.provenance.records.removed_videos import list_removed_names
-from vsodpipe.provenance.records.store_record import has_computed_flow, read_attributes
+from vsodpipe.provenance.records.store_record import has_computed_flow, read_metadata
 from vsodpipe.resolve.choice import Candidate, StoreChoice
 from vsodpipe.resolve.dataset import Dataset
 from vsodpipe.resolve.differences import Difference, Kind, is_decoded
@@ -63,7 +63,7 @@ def format_update(
     for difference in differences:
         if difference.kind is Kind.MORE_FRAMES:  # the store has videos that its source has lost
             removed_videos += difference.names
-    taken_out = list_removed_names(store.attributes)
+    taken_out = list_removed_names(store.metadata)
     # If a kind of file was added or deleted, the store may lose an array, which needs --force.
     force = Kind.OTHER_FILES in kinds and not is_decoded(store)
     force |= any(video in needed for video in taken_out)
@@ -97,7 +97,7 @@ def explain_refusal(refused: Candidate, dataset: Dataset) -> str:
     # A store of decoded videos may have been given other masks, or only some of the frames.
     differs_on_purpose = is_decoded(store) and (
         main_difference.kind in (Kind.DECODED, Kind.OTHER_MASKS)
-        or inheritance.ATTRIBUTE in store.attributes
+        or inheritance.METADATA_KEY in store.metadata
     )
     if main_difference.kind is Kind.TWIN:  # two stores hold the same frames
         remedy = "Delete the one that you do not need."
@@ -207,8 +207,8 @@ def explain_missing_backward_flow(dataset: Dataset) -> str:
     path = Path(f"{name}.zarr" if "://" in url else url)
     root = path.parent
     options: dict[str, Any] = {"direction": "both"}
-    attributes = read_attributes(url) if "://" not in url and path.is_dir() else None
-    if attributes and has_computed_flow(attributes):  # it keeps its engine and other settings
+    metadata = read_metadata(url) if "://" not in url and path.is_dir() else None
+    if metadata and has_computed_flow(metadata):  # it keeps its engine and other settings
         options["force"] = True
     else:
         settings = {"engine": RECORDED_OPTIONS["engine"], **flow_hints.propose_settings(name, root)}

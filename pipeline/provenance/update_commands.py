@@ -43,7 +43,7 @@ def propose_pack_commands(store: Store, videos: VideoComparison) -> list[str]:
     commands = []
     for masks, urls in _widen_to_earlier_arguments(store, arguments_by_masks).items():
         if len(urls) > MAX_NAMED_VIDEOS and len(videos.mask_roots) <= 1:
-            urls = source_arguments.replace_with_folders(store.url, store.attributes, urls)
+            urls = source_arguments.replace_with_folders(store.url, store.metadata, urls)
         commands.append(_format_pack_command(store, urls, masks))
     return commands
 
@@ -56,9 +56,9 @@ def _widen_to_earlier_arguments(
     The pattern or export may by now label further videos of the folder, and the name of a video
     may depend on its neighbours. Both mappings lead from a value of `--masks` to video arguments.
     """
-    watched_arguments = source_arguments.read_arguments(store.url, store.attributes)
+    watched_arguments = source_arguments.read_arguments(store.url, store.metadata)
     earlier_commands: list[tuple[str, list[str]]] = []  # (--masks, video folders), newest first
-    for choice in reversed(mask_choices.read_choices(store.url, store.attributes)):
+    for choice in reversed(mask_choices.read_choices(store.url, store.metadata)):
         earlier_masks = choice.pattern or choice.export
         if earlier_masks and source_record.has_match(earlier_masks):
             folders = [source for source in choice.sources if source in watched_arguments]
@@ -83,7 +83,7 @@ def _format_pack_command(store: Store, arguments: Sequence[str], masks: str | No
 
     The command repeats `--remove` and `--skip-bad`, so that videos that were left out stay out.
     """
-    left_out_by_argument = source_arguments.read_arguments(store.url, store.attributes)
+    left_out_by_argument = source_arguments.read_arguments(store.url, store.metadata)
     left_out_videos = []
     for argument in arguments:
         left_out_urls = set(left_out_by_argument.get(argument, ()))
@@ -92,7 +92,7 @@ def _format_pack_command(store: Store, arguments: Sequence[str], masks: str | No
         for video in video_search.rediscover(argument):
             if video.url in left_out_urls and video.name not in store.videos:
                 left_out_videos.append(video)
-    bad_urls = {entry["video"] for entry in store.attributes.get("skipped") or ()}
+    bad_urls = {entry["video"] for entry in store.metadata.get("skipped") or ()}
     return format_pack_command(
         *map(shorten_location, arguments),
         out=shorten_location(store.url),

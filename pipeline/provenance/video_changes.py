@@ -102,7 +102,7 @@ class _StoreCheck:
     def run(self) -> VideoComparison:
         """Compare the recorded files, and search for added files if the time limit allows."""
         added = source_arguments.find_added_videos(
-            self._store.url, self._store.attributes, self._urls
+            self._store.url, self._store.metadata, self._urls
         )
         stamp_changes = self._find_changed_stamps()
         pending = self._list_pending(stamp_changes)

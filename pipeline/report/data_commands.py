@@ -101,7 +101,7 @@ def _list_store_options(dataset: Dataset) -> list[str]:
     """Return the options of `pack` that decide the frames and the flow in a dataset's store."""
     store = dataset.open_store()
     assert store is not None
-    settings = parse_settings(store.attributes, store.url)
+    settings = parse_settings(store.metadata, store.url)
     values = plan.settings_to_dict(settings, (*FRAME_OPTIONS, *sorted(DECODE_KEYS)))
     values = {"size": format_size(settings.size), "compression": settings.compression, **values}
     if store.holds("flow"):
@@ -111,12 +111,12 @@ def _list_store_options(dataset: Dataset) -> list[str]:
     options = list(
         flow_hints.format_settings({key: value for key, value in values.items() if value})
     )
-    mapped_keys = {get_array(name).key for name in read_stored_maps(store.attributes)}
+    mapped_keys = {get_array(name).key for name in read_stored_maps(store.metadata)}
     for key in sorted(mapped_keys.intersection(given_flow.KEYS)):
         options += ["--map", f"{key}=FOLDER"]
-    for table in read_tables(store.url, store.attributes)[-1:]:
+    for table in read_tables(store.url, store.metadata)[-1:]:
         options += ["--segments", shorten_location(table.file)]
-    options += map(str, read_mask_reading(store.attributes).reading_flags)
+    options += map(str, read_mask_reading(store.metadata).reading_flags)
     for array in store.maps.values():
         if array.is_own:
             options += ["--map", f"{array.key}:{array.role.name}=FOLDER"]

@@ -254,7 +254,7 @@ def _trace_store(path: Path) -> Iterator[Step]:
     """Yield a store, then its dataset: the folder beside the store, or else the store's content."""
     store = Store(str(path))
     has_folder = catalogue.is_dataset(path.with_name(store.dataset))
-    reading = read_mask_reading(store.attributes)
+    reading = read_mask_reading(store.metadata)
     if is_decoded(store):  # its values may be those of other masks than the folder's
         reading = MaskReading(masks_as=reading.masks_as)
     source = open_source(store.dataset if has_folder else path, data=path.parent, reading=reading)

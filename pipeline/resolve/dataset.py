@@ -153,7 +153,7 @@ class Dataset:
         if not of_vectors:
             return self.split.flow
         if self.is_stored:
-            record: dict[str, Any] | None = self.store.attributes["flow_vectors"]["record"]
+            record: dict[str, Any] | None = self.store.metadata["flow_vectors"]["record"]
             return record
         with suppress(DataError, UsageError):  # vectors are often deleted once they are packed
             return self.vector_folders.record

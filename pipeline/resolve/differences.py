@@ -213,17 +213,17 @@ def list_pixel_changes(store: Store, names: Collection[str] | None = None) -> It
     """
     if size := store.find_resized_size():
         yield Difference(Kind.RESIZED, ("x".join(map(str, size)),))
-    if store.attributes["has_lossy_source"]:
+    if store.metadata["has_lossy_source"]:
         yield Difference(Kind.LOSSY_SOURCE)
     elif store.is_lossy(names):
-        yield Difference(Kind.LOSSY, (store.attributes["compression"],))
+        yield Difference(Kind.LOSSY, (store.metadata["compression"],))
     if store.may_lack_soft_masks:
         yield Difference(Kind.BINARY_MASKS)
 
 
 def _has_other_flow_images(store: Store, split: Split) -> bool:
     """Return whether the flow images of a store, stored or rendered, are not those of `split`."""
-    stored_flow = store.attributes.get("flow") or {}
+    stored_flow = store.metadata.get("flow") or {}
     renders_from_vectors = store.name_source("flow_picture") == "flow"
     if renders_from_vectors and split.flow is not None:
         is_same_colour = stored_flow.get("colour", "frame") == split.flow.get("colour", "frame")

@@ -59,7 +59,7 @@ def read_inputs(store: Store, dataset: Dataset) -> InputHashes:
 
     # How mask values are interpreted, and the settings of the flow, count as inputs too.
     mask_encoding = dataset.mask_encoding
-    reading = store_inputs.read_mask_reading(store.attributes)
+    reading = store_inputs.read_mask_reading(store.metadata)
     if not is_decoded(store):
         current_hashes[MASK_READING] = str(mask_encoding)
         current_hashes[FLOW_KIND] = str((split.flow or {}).get("fingerprint"))
@@ -109,10 +109,10 @@ def fingerprint_files(store: Store, files: Files, split: Split, root: str) -> In
     packed_hashes = _select_videos(_read_recorded_hashes(store), files)
     # Flow images (the kind "flow") count only if the store was packed from them.
     has_only_vectors = "flow" in store.arrays and "flow_picture" not in store.arrays
-    has_own_flow = is_decoded(store) or store_inputs.has_mapped_flow(store.attributes)
+    has_own_flow = is_decoded(store) or store_inputs.has_mapped_flow(store.metadata)
     ignored_kinds = ("flow",) if has_only_vectors or has_own_flow else ()
     files_by_input: dict[str, dict[str, Path | str]] = {}
-    void = class_values.parse_void(store_inputs.read_mask_reading(store.attributes))
+    void = class_values.parse_void(store_inputs.read_mask_reading(store.metadata))
     for video_index, video in enumerate(store.videos):
         if video not in files:
             continue
@@ -196,7 +196,7 @@ def _read_copied_inputs(store: Store, original: Store, split: Split) -> InputHas
     indices_by_video = np.split(view.locate_frames(original, split), video_stops[:-1])
     current_hashes = {}
     for array in store.arrays:
-        if get_array(array).origin == "engine" and store_inputs.has_mapped_flow(store.attributes):
+        if get_array(array).origin == "engine" and store_inputs.has_mapped_flow(store.metadata):
             continue
         if original.name_source(array) not in original.arrays:
             continue
@@ -210,7 +210,7 @@ def _read_copied_inputs(store: Store, original: Store, split: Split) -> InputHas
 
 
 def _read_recorded_hashes(store: Store) -> Mapping[str, str]:
-    return pack_record.require_record(store.attributes, store.url).inputs
+    return pack_record.require_record(store.metadata, store.url).inputs
 
 
 def _select_videos(inputs: Mapping[str, str], videos: Container[str]) -> dict[str, str]:

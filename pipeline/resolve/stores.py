@@ -91,7 +91,7 @@ def _open_unless_copy(name: str, path: Path) -> Store | None:
         raise
     except DataError:  # commands that name its path report this
         return None
-    is_derived = inheritance.ATTRIBUTE in store.attributes or store_names.is_sized(store.url)
+    is_derived = inheritance.METADATA_KEY in store.metadata or store_names.is_sized(store.url)
     if is_derived and name.startswith(f"{store.dataset}."):
         return None
     if catalogue.is_dataset(path.with_name(store.dataset)):
@@ -130,8 +130,8 @@ def find_split_name(store: Store, root: Path) -> str | None:
     training data by accident.
     """
     named_split = catalogue.get_group_and_split(card.load_cards(root), store.dataset)[1]
-    packed_as = store.attributes.get("split")
-    is_renamed = store.dataset != store.attributes["dataset"]
+    packed_as = store.metadata.get("split")
+    is_renamed = store.dataset != store.metadata["dataset"]
     if named_split:
         return named_split
     if not isinstance(packed_as, str) or (is_renamed and packed_as == "train"):
@@ -145,8 +145,8 @@ def describe_store(store: Store, data: Path | None = None) -> Source:
     Its `root` is the store. `data` is the data root, whose cards name the splits.
     """
     location = store.url if "://" in store.url else os.path.realpath(store.url)
-    packed_as = store.attributes["dataset"]
-    part = inheritance.read_part(store.attributes, store.url)
+    packed_as = store.metadata["dataset"]
+    part = inheritance.read_part(store.metadata, store.url)
     origin = part.origin or packed_as
     with valid(f"{store.url}: corrupt store", "Pack it again."):
         split = Split(
@@ -154,7 +154,7 @@ def describe_store(store: Store, data: Path | None = None) -> Source:
             split=find_split_name(store, catalogue.data_root(data)),
             origin=origin if origin != store.dataset else None,
             arrays=store.arrays,
-            flow=store.attributes["flow"] if store.holds("flow") else None,
+            flow=store.metadata["flow"] if store.holds("flow") else None,
             masks=str(WHITE_ON_BLACK) if "gt" in store.arrays else None,
             selections=part.selections,
             videos=tuple(describe_videos(store)),
@@ -179,7 +179,7 @@ def describe_videos(store: Store, only: Collection[str] | None = None) -> Iterat
         if kind in FILE_KINDS or is_map_kind(kind)
     }
     checksums = {kind: store.checksums(array) for kind, array in arrays.items()}
-    part = inheritance.read_part(store.attributes, store.url)
+    part = inheritance.read_part(store.metadata, store.url)
     presence = {kind: store.has(array) for kind, array in arrays.items()}
     # Reduce `presence`, a flag per frame, to a flag per video. `offsets` are the video boundaries.
     starts = store.offsets[:-1]
@@ -203,7 +203,7 @@ def describe_videos(store: Store, only: Collection[str] | None = None) -> Iterat
                 kind: hashlib.sha256(checksums[kind][start:stop].tobytes()).hexdigest()[:16]
                 for kind in video_presence
             },
-            cuts=tuple(store.cuts(video_index)) if store.attributes["has_cuts"] else None,
+            cuts=tuple(store.cuts(video_index)) if store.metadata["has_cuts"] else None,
             ends=part.ends.get(video),
             **part.find_extent(video, frames.list_names).as_fields(),
             fingerprint=fingerprints[video_index],

@@ -39,7 +39,7 @@ def choose_flow(dataset: Dataset) -> FlowChoice:
         if "flow" not in dataset.store.arrays:
             return FlowChoice()
         fits = all(_is_consecutive(video, dataset.locate_rows(video)) for video in dataset.videos)
-        return _judge_vectors(dataset.store.attributes["flow_vectors"]["record"] or {}, fits)
+        return _judge_vectors(dataset.store.metadata["flow_vectors"]["record"] or {}, fits)
     # not all videos have vectors, or they are in no data root; the job says which flow it uses
     with suppress(DataError, UsageError):
         vectors = dataset.vector_folders

@@ -37,7 +37,7 @@ _WINDOWS_CRASH = 0xC0000000
 
 def assemble(
     target: Path,
-    attributes: dict[str, Any],
+    metadata: dict[str, Any],
     tables: schema.Tables,
     attribute_arrays: video_attributes.Arrays,
     folder: Path,
@@ -45,10 +45,10 @@ def assemble(
     """Write the file from the shards of a pack in `folder`, copying their encoded frames."""
     import h5py
 
-    about = schema.check_attributes(attributes, "pack")
+    about = schema.parse_metadata(metadata, "pack")
     # programs with HDF5 1.14 can read it, too
     with h5py.File(target, "w", libver=("v110", "v114")) as file:
-        file.attrs["vsodpipe"] = json.dumps(attributes)
+        file.attrs["vsodpipe"] = json.dumps(metadata)
         for name in schema.compute_table_shapes(about):
             dataset = file.create_dataset(name, data=tables[name], track_times=False)
             _label_dimensions(dataset, schema.table_kind(name)[1])
@@ -68,16 +68,16 @@ def assemble(
                     track_times=False,
                 )
                 _label_dimensions(dataset, ("frame", *role.dimensions))
-                array_attributes = schema.array_attributes(array, attributes["flow_vectors"])
-                for key, value in array_attributes.items():
+                array_metadata = schema.array_metadata(array, metadata["flow_vectors"])
+                for key, value in array_metadata.items():
                     dataset.attrs[key] = value
                 _copy_chunks(dataset, group, folder)
 
 
 def replace_attributes(
-    path: Path, attributes: dict[str, Any], attribute_arrays: video_attributes.Arrays
+    path: Path, metadata: dict[str, Any], attribute_arrays: video_attributes.Arrays
 ) -> None:
-    """Give the file other attributes of its videos, and the root `attributes` that list them."""
+    """Give the file other attributes of its videos, and the root `metadata` that lists them."""
     import h5py
 
     with h5py.File(path, "r+", libver=("v110", "v114")) as file:
@@ -85,7 +85,7 @@ def replace_attributes(
             file.pop(name, None)
         if video_attributes.GROUP in file and not len(file[video_attributes.GROUP]):
             del file[video_attributes.GROUP]
-        file.attrs["vsodpipe"] = json.dumps(attributes)
+        file.attrs["vsodpipe"] = json.dumps(metadata)
         _write_attribute_group(file, attribute_arrays)
 
 
@@ -135,11 +135,11 @@ def has_other_content(path: str) -> bool:
     import h5py
 
     with h5py.File(path, "r") as file:
-        attributes = json.loads(file.attrs["vsodpipe"])
-        about = schema.check_attributes(attributes, path)
+        metadata = json.loads(file.attrs["vsodpipe"])
+        about = schema.parse_metadata(metadata, path)
         names = {group.named(array) for group in about.groups for array in about.arrays}
         names |= {*schema.compute_table_shapes(about), *(group.path for group in about.groups)}
-        names.update(video_attributes.list_paths(attributes))
+        names.update(video_attributes.list_paths(metadata))
         other_name = file.visit(lambda name: None if name in names else name)
         return other_name is not None or set(file.attrs) != {"vsodpipe"}
 
@@ -200,14 +200,12 @@ def _read_metadata(files: Files) -> schema.Parts:
     """Do the work of `load`, without the test for crashes."""
     with _open_file(files) as file:
         try:
-            attributes = json.loads(file.attrs.get("vsodpipe", "null"))
+            metadata = json.loads(file.attrs.get("vsodpipe", "null"))
         except (ValueError, TypeError, RecursionError) as error:
-            raise schema.corrupt(files.url, "its attributes are not JSON") from error
-        if isinstance(attributes, dict) and video_attributes.GROUP not in file:
-            attributes.pop(
-                video_attributes.GROUP, None
-            )  # an earlier version has rewritten the file
-        about = schema.check_attributes(attributes, files.url)
+            raise schema.corrupt(files.url, "its metadata is not JSON") from error
+        if isinstance(metadata, dict) and video_attributes.GROUP not in file:
+            metadata.pop(video_attributes.GROUP, None)  # an earlier version has rewritten the file
+        about = schema.parse_metadata(metadata, files.url)
         about, tables = optional_tables.read_fitting_tables(
             files.url, about, partial(_read_tables, file, files.url)
         )
@@ -262,7 +260,7 @@ def _get_dataset(file: Any, name: str, where: str) -> Any:
 
 
 def _index_pixels(
-    file: Any, array: str, about: schema.Attributes, group: schema.SizeGroup, files: Files
+    file: Any, array: str, about: schema.Metadata, group: schema.SizeGroup, files: Files
 ) -> schema.PixelArray:
     """Check the layout of a pixel array, and return where each of its frames lies in the file."""
     role = get_array(array).role

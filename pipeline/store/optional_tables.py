@@ -1,7 +1,7 @@
 """Whether the optional tables of a store, `schema.FACT_TABLES`, still describe its frames.
 
 A version that knows these tables rewrites them in every update. An earlier version leaves them as
-they are, together with the attributes that announce them. So a store records a fingerprint of each
+they are, together with the metadata that announces them. So a store records a fingerprint of each
 table and its frames, which is compared once such a version has written the store.
 """
 
@@ -24,14 +24,14 @@ from vsodpipe.store import pack_record, schema
 
 log = logging.getLogger(__name__)
 
-ATTRIBUTE = "table_fingerprints"
+METADATA_KEY = "table_fingerprints"
 FIRST_VERSION = (0, 8)
 """The first version of vsodpipe that has these tables."""
 
 
-def fingerprint_tables(attributes: Mapping[str, Any], tables: schema.Tables) -> dict[str, str]:
-    """Return the value of `ATTRIBUTE`: a hash for each optional table among `tables`."""
-    videos, arrays = attributes["videos"], attributes["arrays"]
+def fingerprint_tables(metadata: Mapping[str, Any], tables: schema.Tables) -> dict[str, str]:
+    """Return the value of `METADATA_KEY`: a hash for each optional table among `tables`."""
+    videos, arrays = metadata["videos"], metadata["arrays"]
     names = (name for name in schema.FACT_TABLES if name in tables)
     return {name: _fingerprint_table(name, videos, arrays, tables) for name in names}
 
@@ -52,34 +52,34 @@ def _fingerprint_table(
     return digest.hexdigest()[:16]
 
 
-def is_from_earlier_version(attributes: Mapping[str, Any]) -> bool:
+def is_from_earlier_version(metadata: Mapping[str, Any]) -> bool:
     """Return whether a store has optional tables that its last writer did not know."""
-    version = re.fullmatch(r"vsodpipe (\d+)\.(\d+).*", str(attributes.get("created_with")))
+    version = re.fullmatch(r"vsodpipe (\d+)\.(\d+).*", str(metadata.get("created_with")))
     is_earlier = version is not None and tuple(map(int, version.groups())) < FIRST_VERSION
-    return is_earlier and any(map(attributes.get, schema.FACT_TABLES.values()))
+    return is_earlier and any(map(metadata.get, schema.FACT_TABLES.values()))
 
 
 def has_ignored_tables(recorded: Mapping[str, Any], opened: Mapping[str, Any]) -> bool:
-    """Return whether the `recorded` attributes announce a table that the `opened` store lacks."""
+    """Return whether the `recorded` metadata announces a table that the `opened` store lacks."""
     return any(recorded.get(flag) and not opened[flag] for flag in schema.FACT_TABLES.values())
 
 
 def read_fitting_tables(
     url: str,
-    about: schema.Attributes,
+    about: schema.Metadata,
     read_tables: Callable[[Mapping[str, list[int]]], dict[str, NDArray[Any]]],
-) -> tuple[schema.Attributes, schema.Tables]:
-    """Return the attributes and tables of a store, without optional tables that no longer fit.
+) -> tuple[schema.Metadata, schema.Tables]:
+    """Return the metadata and tables of a store, without optional tables that no longer fit.
 
     `read_tables` returns the tables with these names and shapes, or raises DataError.
     """
     shapes = schema.compute_table_shapes(about)
-    attributes = dict(about)
-    if not is_from_earlier_version(attributes):
+    metadata = dict(about)
+    if not is_from_earlier_version(metadata):
         return about, read_tables(shapes)
     doubtful_shapes = {name: shapes.pop(name) for name in schema.FACT_TABLES if name in shapes}
     tables = read_tables(shapes)
-    recorded = attributes.get(ATTRIBUTE)
+    recorded = metadata.get(METADATA_KEY)
     for name, shape in doubtful_shapes.items():
         with suppress(DataError):  # it has another length, or is missing
             candidates = tables | read_tables({name: shape})
@@ -88,8 +88,8 @@ def read_fitting_tables(
                 tables = candidates
     ignored = tuple(name for name in doubtful_shapes if name not in tables)
     if ignored:
-        is_from_arrays = pack_record.read_record(attributes).is_from_arrays
-        _warn_once(url, about.fingerprint, ignored, attributes["created_with"], is_from_arrays)
+        is_from_arrays = pack_record.read_record(metadata).is_from_arrays
+        _warn_once(url, about.fingerprint, ignored, metadata["created_with"], is_from_arrays)
     return about.model_copy(update={schema.FACT_TABLES[name]: False for name in ignored}), tables
 
 

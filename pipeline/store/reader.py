@@ -325,7 +325,7 @@ class Store(StoreTables):
             store = self.open_current()
             try:
                 return containers.read_attributes(
-                    store._files, store.container, store.attributes, names
+                    store._files, store.container, store.metadata, names
                 )
             except DataError:
                 if store._is_current():
@@ -521,7 +521,7 @@ class Store(StoreTables):
 
         video = self._find_video(index)
         motion = flow_images.decode_motion(chunk, codec, self.stored_size(index), self.size(video))
-        rule = str((self.attributes.get("flow") or {}).get("colour", "frame"))
+        rule = str((self.metadata.get("flow") or {}).get("colour", "frame"))
         flow_images.render_motion(motion, rule, lambda: self._measure_motion(video), out)
 
     def _measure_motion(self, video: int) -> float:

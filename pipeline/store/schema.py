@@ -48,7 +48,7 @@ TABLES: dict[str, tuple[str, list[str]]] = read_toml(Path(__file__).with_name("t
 TIME = "time"
 FLOW_STATUS = "flow_status"
 FACT_TABLES = {TIME: "has_times", FLOW_STATUS: "has_flow_status"}
-"""The tables of `frame_facts.py`, each with the attribute that announces it."""
+"""The tables of `frame_facts.py`, each with the key that announces it."""
 
 
 def codec(array: str, compression: str, container: str) -> Codec:
@@ -118,8 +118,8 @@ class Vectors(_ExtensibleModel):
     """With the compression `video`: no vector is further from the computed one, in stored px."""
 
 
-class Attributes(_ExtensibleModel):
-    """Required attributes of the root group."""
+class Metadata(_ExtensibleModel):
+    """The metadata of a store: what zarr calls the attributes of the root group."""
 
     dataset: str
     compression: str
@@ -153,8 +153,8 @@ class Attributes(_ExtensibleModel):
         return has_only_vectors and is_same_flow(self.flow, self.flow_vectors.record)
 
 
-def check_attributes(values: Any, where: str) -> Attributes:
-    """Validate the attributes `values` of the store at `where`. Raises DataError."""
+def parse_metadata(values: Any, where: str) -> Metadata:
+    """Validate the metadata `values` of the store at `where`. Raises DataError."""
     schema = values.get("schema") if isinstance(values, dict) else None
     if not isinstance(schema, dict) or schema.get("name") != SCHEMA:
         raise DataError(f"{where}: not a store. Make one with vsodpipe pack.")
@@ -167,7 +167,7 @@ def check_attributes(values: Any, where: str) -> Attributes:
             f"{where}: store format version {schema.get('version')}, expected {version}. {REPACK}"
         )
     with valid(f"{where}: corrupt store", REPACK):
-        about = Attributes.model_validate(values)
+        about = Metadata.model_validate(values)
     unknown = not all(map(arrays.find_array, about.arrays))
     if unknown or about.compression not in COMPRESSIONS or "img" not in about.arrays:
         raise corrupt(
@@ -231,7 +231,7 @@ class PixelArray:
 class Parts:
     """Content of a store in either container."""
 
-    about: Attributes
+    about: Metadata
     tables: Tables
     pixels: dict[tuple[str, str], PixelArray]
     """By path of the group and name of the array."""
@@ -244,8 +244,8 @@ def table_kind(name: str) -> tuple[str, list[str]]:
     return ("bool", ["frame"]) if name.startswith("has_") else TABLES[name]
 
 
-def compute_table_shapes(about: Attributes) -> dict[str, list[int]]:
-    """Return the shape of each table of a store with the attributes `about`, by name."""
+def compute_table_shapes(about: Metadata) -> dict[str, list[int]]:
+    """Return the shape of each table of a store with the metadata `about`, by name."""
     lengths = {
         "video_edge": len(about.videos) + 1,
         "video": len(about.videos),
@@ -262,11 +262,11 @@ def compute_table_shapes(about: Attributes) -> dict[str, list[int]]:
     return shapes | {group.named("order"): [group.frames] for group in about.groups if group.path}
 
 
-def array_attributes(array: str, attributes: dict[str, Any]) -> dict[str, Any]:
-    """Return the attributes of a pixel array, with the CF names that xarray uses for decoding."""
+def array_metadata(array: str, metadata: dict[str, Any]) -> dict[str, Any]:
+    """Return the metadata of a pixel array, with the CF names that xarray uses for decoding."""
     if array not in arrays.VECTOR_ARRAYS:
         return {}
-    pairs = {key: attributes[key] for key in ("direction", "last_frame")}
+    pairs = {key: metadata[key] for key in ("direction", "last_frame")}
     if array == "flow_backward":
         pairs = {"direction": "t -> t-1", "first_frame": "forward"}
     return {

@@ -61,15 +61,15 @@ class FrameNames(Sequence[str]):
 
 
 class StoreTables:
-    """The attributes and tables of the store at `url`; `Store` explains the arguments of methods.
+    """The metadata and tables of the store at `url`; `Store` explains the arguments of methods.
 
     Raises DataError if they are inconsistent.
     """
 
-    def __init__(self, url: str, about: schema.Attributes, tables: schema.Tables) -> None:
+    def __init__(self, url: str, about: schema.Metadata, tables: schema.Tables) -> None:
         self.url = url
-        self.attributes = about.model_dump(mode="json")
-        self.record = pack_record.read_record(self.attributes)
+        self.metadata = about.model_dump(mode="json")
+        self.record = pack_record.read_record(self.metadata)
         """How the store was made."""
         self.dataset = about.dataset
         """Name of the dataset, such as DAVIS_train."""
@@ -108,6 +108,11 @@ class StoreTables:
         self._group, self._row = self._locate_frames(tables)
         self._orders = [tables.get(group.named("order")) for group in self.groups]
 
+    @property
+    def attributes(self) -> dict[str, Any]:
+        """The name that `metadata` had up to version 0.9.0."""
+        return self.metadata
+
     @cached_property
     def video_numbers(self) -> dict[str, int]:
         """The position of each video in `videos`, by the name that manifests give it."""
@@ -124,7 +129,7 @@ class StoreTables:
         starts = self.offsets[numbers]
         stored_sizes = np.array([group.size for group in self.groups])[self._group[starts]]
         sizes = np.hstack([self._sizes[numbers], stored_sizes]).astype("<i4")
-        rule = (self.attributes.get("flow") or {}).get("colour", "frame")
+        rule = (self.metadata.get("flow") or {}).get("colour", "frame")
         columns = [
             (
                 f"{name} {rule}" if name == "flow" and self._renders_flow else name,
@@ -206,10 +211,10 @@ class StoreTables:
 
         JPEG changes nothing where a chunk is its source file, which equal checksums show.
         """
-        if self.attributes["has_lossy_source"]:
+        if self.metadata["has_lossy_source"]:
             return True
         for name in self.arrays if names is None else set(names).intersection(self.arrays):
-            if get_array(name).codecs[self.attributes["compression"]] in shards.LOSSY_CODECS:
+            if get_array(name).codecs[self.metadata["compression"]] in shards.LOSSY_CODECS:
                 source_checksums = self.source_crc32c[:, self.arrays.index(name)]
                 if not np.array_equal(self.checksums(name), source_checksums):
                     return True
@@ -229,7 +234,7 @@ class StoreTables:
     @property
     def may_lack_soft_masks(self) -> bool:
         """Whether some masks were packed by a version that made all masks binary."""
-        return "gt" in self.arrays and not self.attributes["keeps_soft_masks"]
+        return "gt" in self.arrays and not self.metadata["keeps_soft_masks"]
 
     @property
     def is_exact(self) -> bool:
@@ -279,9 +284,7 @@ class StoreTables:
     @property
     def is_still(self) -> bool:
         """Whether these are still images: videos of one frame, with zero flow or none."""
-        has_motion = (
-            self.holds("flow") and (self.attributes.get("flow") or {}).get("tail") != "zero"
-        )
+        has_motion = self.holds("flow") and (self.metadata.get("flow") or {}).get("tail") != "zero"
         return not has_motion and len(self) == len(self.videos)
 
     def holds(self, key: str) -> bool:

@@ -92,9 +92,9 @@ def _is_flow(key: str) -> bool:
 
 def _write_records(store: Store, folder: Path, stills: bool) -> None:
     """Write beside the frames what they do not show: cuts, split, selections and extents."""
-    part = inheritance.read_part(store.attributes, store.url)
+    part = inheritance.read_part(store.metadata, store.url)
     by_name = catalogue.get_group_and_split(catalogue.load_cards(folder.parent), store.dataset)[1]
-    packed_as = store.attributes.get("split")
+    packed_as = store.metadata.get("split")
     side = packed_as if by_name is None and packed_as in ("val", "test") else None
     for video, name in enumerate([""] if stills else store.videos):
         frames = store.frames(video)
@@ -174,11 +174,11 @@ def _write_flow_metadata(
     store: Store, key: str, folder: Path, is_jpeg: bool, at_cuts: FlowAtCuts
 ) -> None:
     """Write `flow.json` if array `key` is flow and the store knows how it was computed."""
-    vectors = store.attributes["flow_vectors"]["record"]
+    vectors = store.metadata["flow_vectors"]["record"]
     records = {
         "flow": vectors,
         "flow_backward": vectors and {**vectors, "direction": "backward"},
-        "flow_picture": store.attributes.get("flow"),
+        "flow_picture": store.metadata.get("flow"),
     }
     record = records.get(key)
     if record is not None:

@@ -20,7 +20,7 @@ from vsodpipe.io.attribute_table import AttributeTable, Kind, Value
 from vsodpipe.store import schema, shards
 
 GROUP = "video_attributes"
-"""The name of the group, and of the attribute of the root that describes it."""
+"""The name of the group, and the key of the metadata that describes it."""
 VIDEO = "video"
 DTYPES: dict[Kind, str] = {"bool": "bool", "integer": "int64", "float": "float64", "text": "string"}
 FILL_VALUES: dict[Kind, Value] = {"bool": False, "integer": -100, "float": float("nan"), "text": ""}
@@ -32,7 +32,7 @@ Arrays = dict[str, tuple[Kind, Sequence[Any]]]
 
 
 class Description(BaseModel):
-    """The attribute `GROUP` of the root."""
+    """The entry `GROUP` in the metadata of a store."""
 
     videos: int
     types: dict[str, Kind]
@@ -47,9 +47,9 @@ class Description(BaseModel):
         return values
 
 
-def read_description(attributes: Mapping[str, Any], url: str) -> Description | None:
+def read_description(metadata: Mapping[str, Any], url: str) -> Description | None:
     """Return what the root says of the group; None if the store has none. Raises DataError."""
-    if not isinstance(values := attributes.get(GROUP), dict) or "crc32c" not in values:
+    if not isinstance(values := metadata.get(GROUP), dict) or "crc32c" not in values:
         return None
     try:
         return Description.model_validate(values)
@@ -57,9 +57,9 @@ def read_description(attributes: Mapping[str, Any], url: str) -> Description | N
         raise schema.corrupt(url, f"invalid {GROUP}") from error
 
 
-def list_paths(attributes: Mapping[str, Any]) -> list[str]:
+def list_paths(metadata: Mapping[str, Any]) -> list[str]:
     """Return the paths of the group and its arrays; none if the store has no attributes."""
-    values = attributes.get(GROUP)
+    values = metadata.get(GROUP)
     arrays = values.get("crc32c") if isinstance(values, dict) else None
     return [GROUP, *(f"{GROUP}/{name}" for name in arrays)] if isinstance(arrays, dict) else []
 
@@ -78,7 +78,7 @@ def build_arrays(table: AttributeTable, videos: Sequence[str]) -> Arrays:
 
 
 def describe_arrays(table: AttributeTable, arrays: Arrays) -> dict[str, Any]:
-    """Return the attributes that the root gets; none for an empty table."""
+    """Return the entries that the metadata gets; none for an empty table."""
     if not table:
         return {}
     checksums = {name: shards.crc32c(encode_values(*array)) for name, array in arrays.items()}

@@ -1,6 +1,6 @@
 """zarr stores: writing their metadata and tables, and loading them without zarr.
 
-The attributes of the root say all that the reader has to know; the rest of the metadata is for
+The metadata of the root says all that the reader has to know; that of the arrays is for
 other programs. Opening reads zarr.json, and then all tables in parallel.
 """
 
@@ -24,7 +24,7 @@ if TYPE_CHECKING:
     from zarr.abc.buffer import Buffer
 
 METADATA_FILE = "zarr.json"
-"""The file with the attributes of a store."""
+"""The file with the metadata of a store."""
 
 
 def name_shard_file(array: str, number: int) -> str:
@@ -34,7 +34,7 @@ def name_shard_file(array: str, number: int) -> str:
 
 
 def encode_metadata_files(
-    attributes: dict[str, Any],
+    metadata: dict[str, Any],
     tables: schema.Tables,
     user_nodes: Mapping[str, Any],
     attribute_arrays: video_attributes.Arrays,
@@ -44,7 +44,7 @@ def encode_metadata_files(
     The root's zarr.json comes last and completes the store. It also lists the `user_nodes`, the
     metadata of further arrays and groups by path.
     """
-    about = schema.check_attributes(attributes, "pack")
+    about = schema.parse_metadata(metadata, "pack")
     files: dict[str, bytes] = {}
     for group in about.groups:
         if group.path:
@@ -59,7 +59,7 @@ def encode_metadata_files(
                 dtype=role.dtype,
                 **_choose_codecs(schema.codec(array, about.compression, "zarr"), about),
                 dimension_names=("frame", *role.dimensions),
-                attributes=schema.array_attributes(array, attributes["flow_vectors"]),
+                attributes=schema.array_metadata(array, metadata["flow_vectors"]),
             )
     for name in schema.compute_table_shapes(about):
         table, dimensions = tables[name], schema.table_kind(name)[1]
@@ -69,7 +69,7 @@ def encode_metadata_files(
         files[_name_table_file(name)] = _encode_table(table)
     files |= _encode_attribute_group(attribute_arrays)
     members = _consolidate_metadata(files, user_nodes)
-    files[METADATA_FILE] = _encode_json(_describe_group(attributes, members))
+    files[METADATA_FILE] = _encode_json(_describe_group(metadata, members))
     return list(files.items())
 
 
@@ -78,15 +78,15 @@ def _encode_attribute_group(arrays: video_attributes.Arrays) -> dict[str, bytes]
     files = {f"{group}/{METADATA_FILE}": _encode_json(_describe_group({}))} if arrays else {}
     for name, (kind, values) in arrays.items():
         dtype = video_attributes.DTYPES[kind]
-        metadata = _describe_chunk((len(values),), dtype, ["video"])
-        files[f"{group}/{name}/{METADATA_FILE}"] = _encode_json(metadata)
+        node = _describe_chunk((len(values),), dtype, ["video"])
+        files[f"{group}/{name}/{METADATA_FILE}"] = _encode_json(node)
         files[f"{group}/{name}/c/0"] = _add_checksum(video_attributes.encode_values(kind, values))
     return files
 
 
-def list_attribute_files(attributes: Mapping[str, Any]) -> list[str]:
+def list_attribute_files(metadata: Mapping[str, Any]) -> list[str]:
     """Return the files that the attributes of the videos have in a store with this root."""
-    paths = video_attributes.list_paths(attributes)
+    paths = video_attributes.list_paths(metadata)
     return [*(f"{path}/{METADATA_FILE}" for path in paths), *(f"{path}/c/0" for path in paths[1:])]
 
 
@@ -98,7 +98,7 @@ def read_attribute_arrays(files: Files, kinds: Mapping[str, Kind]) -> list[bytes
 def encode_array_metadata(**arguments: Any) -> bytes:
     """Return the zarr.json of an array with these arguments of `zarr.create_array`.
 
-    The array is created alone. In a group, zarr would parse the root's attributes for each array,
+    The array is created alone. In a group, zarr would parse the root's metadata for each array,
     which takes quadratic time if the videos have many sizes.
     """
     import zarr
@@ -109,12 +109,12 @@ def encode_array_metadata(**arguments: Any) -> bytes:
 
 
 def _describe_group(
-    attributes: dict[str, Any], members: dict[str, Any] | None = None
+    metadata: dict[str, Any], members: dict[str, Any] | None = None
 ) -> dict[str, Any]:
     """Return the metadata of a group; with `members`, it is consolidated."""
     inline = {"kind": "inline", "must_understand": False, "metadata": members}
     consolidated = {} if members is None else {"consolidated_metadata": inline}
-    return {"attributes": attributes, "zarr_format": 3, **consolidated, "node_type": "group"}
+    return {"attributes": metadata, "zarr_format": 3, **consolidated, "node_type": "group"}
 
 
 def _consolidate_metadata(files: dict[str, bytes], user_nodes: Mapping[str, Any]) -> dict[str, Any]:
@@ -174,7 +174,7 @@ def _add_checksum(body: bytes) -> bytes:
     return body + shards.crc32c(body).to_bytes(shards.CRC_BYTES, "little")
 
 
-def _choose_codecs(codec: shards.Codec, about: schema.Attributes) -> dict[str, Any]:
+def _choose_codecs(codec: shards.Codec, about: schema.Metadata) -> dict[str, Any]:
     """Return the arguments of zarr for an array with this encoding."""
     from zarr.codecs import BloscCodec
 
@@ -214,8 +214,8 @@ def load(files: Files) -> schema.Parts:
         root = json.loads(bytes(data))
     except (ValueError, RecursionError) as error:
         raise schema.corrupt(where, f"not JSON, {summarise_error(error)}") from error
-    attributes = root.get("attributes") if isinstance(root, dict) else None
-    about = schema.check_attributes(attributes, files.url)
+    metadata = root.get("attributes") if isinstance(root, dict) else None
+    about = schema.parse_metadata(metadata, files.url)
     pixels = {
         (group.path, array): _index_pixels(array, about, group)
         for group in about.groups
@@ -236,9 +236,7 @@ def check_shard_sizes(files: Files, parts: schema.Parts) -> None:
                 raise shards.corruption_error(files.path(name), reason)
 
 
-def _index_pixels(
-    array: str, about: schema.Attributes, group: schema.SizeGroup
-) -> schema.PixelArray:
+def _index_pixels(array: str, about: schema.Metadata, group: schema.SizeGroup) -> schema.PixelArray:
     """Return the shards of a pixel array."""
     role = get_array(array).role
     sizes = group.bytes[array]

@@ -254,7 +254,7 @@ class StageStore:
 
     def _has_other_settings(self, url: str) -> bool:
         with suppress(DataError):  # there is no store, or packing says what is wrong with it
-            return parse_settings(store_record.read_attributes(url) or {}, url) != self._settings
+            return parse_settings(store_record.read_metadata(url) or {}, url) != self._settings
         return False
 
     def _pack(self, url: str) -> Store:

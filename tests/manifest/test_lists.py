@@ -191,7 +191,7 @@ def test_a_list_is_packed_with_flow(run, columns, line):
     write_list(columns, "val.txt")
     run(f"{line} --size native --out s.zarr")
     store = Store("s.zarr")
-    assert (store.videos, store.attributes["split"]) == (["cat", "dog"], "val")
+    assert (store.videos, store.metadata["split"]) == (["cat", "dog"], "val")
     assert len(store) == store.has("gt").sum() == 2 * FRAMES
     flow = VideoDataset(store, flow="vectors")[1]["flow"]
     assert flow[0].median().round() == SPEEDS[1]

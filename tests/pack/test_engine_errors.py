@@ -135,7 +135,7 @@ def test_write_store_skips_the_video(wrap):
     write_store({name: {"img": wrap(render(LEVELS[name]))} for name in "abc"}, skip_bad=True)
     write_store({name: {"img": render(LEVELS[name])} for name in "ac"}, "good.zarr")
     assert read_store("s.zarr") == read_store("good.zarr")
-    assert [bad["video"] for bad in vp.Store("s.zarr").attributes["skipped"]] == ["b"]
+    assert [bad["video"] for bad in vp.Store("s.zarr").metadata["skipped"]] == ["b"]
 
 
 @pytest.mark.slow

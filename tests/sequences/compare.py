@@ -45,7 +45,7 @@ def compare_store(store: Store, expected: Dataset, result: Result) -> Dataset:
     """
     size = store.stored
     require(size == expected.size, "size lost", f"{store.url} has {size}, not {expected.size}")
-    compression = store.attributes["compression"]
+    compression = store.metadata["compression"]
     require(compression == expected.compression, "compression lost", f"{store.url}: {compression}")
     require("gt" in store.arrays, "masks lost", store.url)
     has_vectors = "flow" in store.arrays
@@ -54,7 +54,7 @@ def compare_store(store: Store, expected: Dataset, result: Result) -> Dataset:
     has_backward = "flow_backward" in store.arrays
     is_wanted = expected.has_backward_flow and has_vectors  # a copy of only the images has none
     require(has_backward == is_wanted, "backward flow differs", f"{store.url}: {store.arrays}")
-    preset = store.attributes["flow"]["engine"]["preset"] if store.holds("flow") else None
+    preset = store.metadata["flow"]["engine"]["preset"] if store.holds("flow") else None
     require(preset or not expected.preset, "flow lost", store.url)
     is_kept = preset == expected.preset
     require(is_kept or result.names("engine"), "flow differs", f"{preset}, not {expected.preset}")

@@ -100,10 +100,10 @@ def test_a_map_is_added_without_computing_flow_and_outlives_its_folder(monkeypat
     write_edges()
     succeed(f"{PACK} --engine {ENGINE}")
     url = "datasets/toy_train.zarr"
-    assert Store(url).attributes["schema"]["version"] == 1
+    assert Store(url).metadata["schema"]["version"] == 1
     monkeypatch.setattr(footage, "render_flow", None)
     succeed(f"pack toy_train --engine {ENGINE} --map edge=edges")
-    assert Store(url).attributes["schema"]["version"] == 3
+    assert Store(url).metadata["schema"]["version"] == 3
     save_map("edges/dog/00002.png", np.uint8(BLOCKS % 2))
     succeed(f"pack toy_train --engine {ENGINE}")
     shutil.rmtree("edges")

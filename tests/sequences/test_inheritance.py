@@ -23,10 +23,10 @@ def test_force_changes_only_what_is_given() -> None:
     assert "--force" in refuse("pack ./clips --compression jpeg").error
     succeed("pack ./clips --compression jpeg --force")
     store = Store("datasets/clips.zarr")
-    assert (store.attributes["compression"], store.stored) == ("jpeg", (16, 32))
+    assert (store.metadata["compression"], store.stored) == ("jpeg", (16, 32))
     assert set(store.arrays) == {"img", "gt", "flow", "flow_picture"}
     assert store.frames(0) == ["00000", "00002", "00004", "00006"]
-    assert store.attributes["flow"]["engine"]["preset"] == "fast"
+    assert store.metadata["flow"]["engine"]["preset"] == "fast"
 
 
 def test_a_copy_of_a_store_keeps_its_size_vectors_and_cuts() -> None:
@@ -52,7 +52,7 @@ def test_a_dataset_with_flow_files_keeps_flow_and_cuts(
     succeed(f"pack A_train --size native {options}")
     store = Store(WHOLE)
     assert (len(store), store.cuts(0)) == (frames, cuts)
-    assert store.attributes["flow"]["engine"]["preset"] == preset
+    assert store.metadata["flow"]["engine"]["preset"] == preset
 
 
 @pytest.mark.slow
@@ -121,8 +121,8 @@ def test_a_store_gets_a_stride_by_the_advised_commands() -> None:
     for command in refuse(f"pack {WHOLE} --stride 2 --out s.zarr").list_remedies():
         succeed(shlex.join(command))
     store = Store("s.zarr")
-    assert (len(store), store.stored, store.attributes["compression"]) == (4, (16, 32), "jpeg")
-    assert store.attributes["flow"]["engine"]["preset"] == "fast"
+    assert (len(store), store.stored, store.metadata["compression"]) == (4, (16, 32), "jpeg")
+    assert store.metadata["flow"]["engine"]["preset"] == "fast"
     assert store.arrays == Store(WHOLE).arrays
 
 
@@ -142,7 +142,7 @@ def test_a_store_whose_masks_are_gone_gets_new_settings_in_a_copy() -> None:
     shutil.rmtree("datasets/A_train/v0/GT")
     (remedy,) = refuse("pack A_train --compression jpeg --force").list_remedies()
     copy = Store(succeed(shlex.join(remedy)).value["path"])
-    assert (copy.arrays, copy.attributes["compression"]) == (("img", "gt"), "jpeg")
+    assert (copy.arrays, copy.metadata["compression"]) == (("img", "gt"), "jpeg")
 
 
 @pytest.mark.slow

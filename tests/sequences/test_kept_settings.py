@@ -396,9 +396,7 @@ def test_a_setting_of_a_store_is_given_once(lab, field):
     lab.run(f"{pack} --out grown/s.zarr {STORE_SETTINGS[field]}")
     lab.run(f"{pack} --out fresh/s.zarr --engine dis {STORE_SETTINGS[field]}")
     grown, fresh = Store("grown/s.zarr"), Store("fresh/s.zarr")
-    assert (
-        grown.attributes["packed_from"]["settings"] == fresh.attributes["packed_from"]["settings"]
-    )
+    assert grown.metadata["packed_from"]["settings"] == fresh.metadata["packed_from"]["settings"]
     assert grown.arrays == fresh.arrays and grown.frames(1) == fresh.frames(1)
     for array in ("gt",) if field == "flow_error" else fresh.arrays:
         assert np.array_equal(grown.read(1, 1, array), fresh.read(1, 1, array))

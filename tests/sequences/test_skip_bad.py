@@ -60,7 +60,7 @@ def test_a_bad_video_file_is_skipped(fault: str, names: str) -> None:
     succeed(f"{command} --skip-bad")
     store = Store("s.zarr")
     assert store.videos == ["a"]
-    assert [Path(bad["video"]).name for bad in store.attributes["skipped"]] == ["b.avi"]
+    assert [Path(bad["video"]).name for bad in store.metadata["skipped"]] == ["b.avi"]
 
 
 @pytest.mark.slow
@@ -81,12 +81,12 @@ def test_a_bad_video_of_a_dataset_is_skipped_until_it_is_repaired(fault: str, op
     assert "v1" in refuse(command).error
     store = Store(succeed(f"{command} --skip-bad").value["path"])
     assert store.videos == ["v0", "v2"]
-    assert [Path(bad["video"]).parts.count("v1") for bad in store.attributes["skipped"]] == [1]
+    assert [Path(bad["video"]).parts.count("v1") for bad in store.metadata["skipped"]] == [1]
     del store
     shutil.rmtree(BAD)
     files.add_video("datasets/A_train", "v1", Video(1))
     store = Store(succeed(command).value["path"])
-    assert (sorted(store.videos), store.attributes.get("skipped") or []) == (["v0", "v1", "v2"], [])
+    assert (sorted(store.videos), store.metadata.get("skipped") or []) == (["v0", "v1", "v2"], [])
 
 
 def test_a_video_of_a_manifest_whose_files_are_gone_is_skipped() -> None:
@@ -95,4 +95,4 @@ def test_a_video_of_a_manifest_whose_files_are_gone_is_skipped() -> None:
     shutil.rmtree(BAD)
     store = Store(succeed("pack manifests/a.json --size 16 --skip-bad").value["path"])
     assert store.videos == ["v0", "v2"]
-    assert [bad["video"] for bad in store.attributes["skipped"]] == ["A_train/v1"]
+    assert [bad["video"] for bad in store.metadata["skipped"]] == ["A_train/v1"]

@@ -41,7 +41,9 @@ def update_as_earlier_version(update, monkeypatch, has_fingerprints=True):
     metadata = json.loads(root.read_text())
     metadata["attributes"] |= {
         "has_times": True,
-        optional_tables.ATTRIBUTE: before[optional_tables.ATTRIBUTE] if has_fingerprints else None,
+        optional_tables.METADATA_KEY: before[optional_tables.METADATA_KEY]
+        if has_fingerprints
+        else None,
     }
     root.write_text(json.dumps(metadata))
     Path("s.zarr", record_files.SPARE_METADATA).unlink()

@@ -97,7 +97,7 @@ def test_frames_without_a_mask_are_read_as_zeros(store):
 
 @pytest.mark.parametrize("rule", ["frame", "video", "radius:0.3"])
 def test_flow_images_follow_the_colour_rule(store, rule):
-    store.attributes["flow"]["colour"] = rule
+    store.metadata["flow"]["colour"] = rule
     for number, video in enumerate(VIDEOS.values()):
         longest = float(np.linalg.norm(video["flow"], axis=3).max())
         radius = {"frame": None, "video": longest, "radius:0.3": 0.3}[rule]

@@ -175,5 +175,5 @@ def test_the_advice_for_vectors_keeps_the_settings_of_the_store(vsodpipe, with_f
     for advice in str(caught.value).rpartition("run: ")[2].split(" && "):
         code, _, err = vsodpipe(*shlex.split(advice)[1:])
         assert code == 0, err
-    assert Store("datasets/TINY_test.zarr").attributes["compression"] == "lossless"
+    assert Store("datasets/TINY_test.zarr").metadata["compression"] == "lossless"
     assert vp.VideoDataset("TINY_test", flow="vectors")[0]["flow"].shape == (2, 24, 32)

@@ -31,7 +31,7 @@ from vsodpipe.pack.features.feature_index import (
     read_array_metadata,
     register_array,
 )
-from vsodpipe.provenance.records.store_record import read_attributes
+from vsodpipe.provenance.records.store_record import read_metadata
 from vsodpipe.redaction import redact
 from vsodpipe.runtime import cluster, locks
 from vsodpipe.runtime.progress import Reporter
@@ -161,7 +161,7 @@ def _is_settled(store: Store) -> bool:
     """Return whether the store is still as it was opened, and in the last step of no update."""
     if OutputFolder(store.url).read(COMMIT) is not None:
         return False
-    return (read_attributes(store.url) or {}).get("fingerprint") == store.fingerprint
+    return (read_metadata(store.url) or {}).get("fingerprint") == store.fingerprint
 
 
 @dataclass

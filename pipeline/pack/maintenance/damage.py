@@ -47,7 +47,7 @@ def has_signs_of_damage(store: Store) -> bool:
 
 
 def find_wrong_sizes(
-    attributes: Mapping[str, Any], layout: ShardLayout[Any], sizes: Mapping[str, int | None]
+    metadata: Mapping[str, Any], layout: ShardLayout[Any], sizes: Mapping[str, int | None]
 ) -> set[str]:
     """Return the shard files that are missing, or have another size than the metadata says.
 
@@ -55,12 +55,12 @@ def find_wrong_sizes(
     """
     wrong_size_files = set()
     arrays = layout.arrays
-    if SOFT_MASKS in attributes.get("arrays", ()):
+    if SOFT_MASKS in metadata.get("arrays", ()):
         arrays = (*arrays, SOFT_MASKS)
     for shard in layout.shards:
         for array, file in zip(arrays, shard.name_files(arrays), strict=True):
             try:
-                (group,) = (g for g in attributes["groups"] if g["path"] == shard.group.path)
+                (group,) = (g for g in metadata["groups"] if g["path"] == shard.group.path)
                 if sizes[file] not in (None, group["bytes"][array][shard.number]):
                     wrong_size_files.add(file)
             except (LookupError, TypeError, ValueError):  # also damaged metadata

@@ -108,7 +108,7 @@ def describe(store: Store) -> StoreDescription:
     return {
         "store": store.url,
         "dataset": store.dataset,
-        "compression": store.attributes["compression"],
+        "compression": store.metadata["compression"],
         "exact": store.is_exact,
         "changes": [str(change) for change in differences.list_pixel_changes(store)],
         "videos": len(store.videos),
@@ -119,12 +119,12 @@ def describe(store: Store) -> StoreDescription:
         "frames_a_shard": [group.shard for group in store.groups],
         "bytes": store.nbytes,
         "fingerprint": store.fingerprint,
-        "flow": store.attributes.get("flow"),
+        "flow": store.metadata.get("flow"),
         "flow_error": store.flow_error,
         "renders_flow_images": store.name_source("flow_picture") == "flow",
         "cuts": sum(len(store.cuts(video)) for video in range(len(store.videos))),
         "skipped": [
-            cast(SkippedRecord, dict(entry)) for entry in store.attributes.get("skipped", ())
+            cast(SkippedRecord, dict(entry)) for entry in store.metadata.get("skipped", ())
         ],
         "features": {
             name: {"shape": array.get("shape", [])[1:], "provenance": array["provenance"]}
@@ -206,9 +206,9 @@ def has_stored_secrets(store: Store) -> bool:
 
     Earlier versions did not redact them. Only stores of decoded videos record such URLs.
     """
-    if "skipped" not in store.attributes or store.container == "hdf5":
+    if "skipped" not in store.metadata or store.container == "hdf5":
         return False
-    texts = [json.dumps(store.attributes["skipped"])]
+    texts = [json.dumps(store.metadata["skipped"])]
     with suppress(DataError, ValueError, KeyError, TypeError):  # `pack` reports these
         files_class = ZipFiles if store.container == "zip" else Files
         files = files_class(store.url, cache=None, cache_bytes=0)

@@ -133,7 +133,7 @@ def choose_tables(
 
 def _recall_tables(command: PackCommand, target: Target) -> list[SegmentTable]:
     """Return the tables of the store, with the new paths of recordings that the command names."""
-    tables = read_tables(target.url, target.attributes)
+    tables = read_tables(target.url, target.metadata)
     urls = (url for table in tables for url in table.recordings or ())
     if all("://" in url or os.path.exists(url) for url in urls):
         return tables

@@ -57,7 +57,7 @@ def add_maps(
     source: PackSource[Any],
     given: Mapping[MapName, Path],
     url: str,
-    attributes: Mapping[str, Any],
+    metadata: Mapping[str, Any],
     reporter: Reporter,
 ) -> PackSource[Any]:
     """Wrap `source` so that its videos get maps. Without any map, return it unchanged.
@@ -66,10 +66,10 @@ def add_maps(
         source: The videos to pack.
         given: The folder or pattern of each `--map` of this command.
         url: The store.
-        attributes: The attributes of the existing store, which record its earlier maps.
+        metadata: The metadata of the existing store, which records its earlier maps.
         reporter: Gets notes on how the files were matched.
     """
-    stored = mapped_flow.drop_replaced(read_stored_maps(attributes), source.context)
+    stored = mapped_flow.drop_replaced(read_stored_maps(metadata), source.context)
     if MapName("flow") in given or any(get_array(name).key == "flow" for name in stored):
         source = mapped_flow.hide_own_flow(source)
     if not given and not stored:

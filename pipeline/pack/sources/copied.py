@@ -124,7 +124,7 @@ class CopiedSource(FileSource):
     @cached_property
     def _needs_status(self) -> bool:
         is_selection = self.listed.split.is_filtered or self._stored_flow.may_be_partial
-        return is_selection or bool(self._store.attributes["has_flow_status"])
+        return is_selection or bool(self._store.metadata["has_flow_status"])
 
     def _classify_flow(self, video: Video, key: str) -> ClassifiedFlow:
         number = self._view.video_numbers[video.name]
@@ -143,7 +143,7 @@ class CopiedSource(FileSource):
     @cached_property
     def _can_copy_vectors(self) -> bool:
         """Whether the flow vectors keep their size and error bound, and so need no re-encoding."""
-        error = parse_settings(self._store.attributes, self._store.url).flow_error
+        error = parse_settings(self._store.metadata, self._store.url).flow_error
         return error == self.settings.flow_error and set(self._resize_factors) == {1}
 
     def plan_readers(
@@ -172,7 +172,7 @@ class CopiedSource(FileSource):
 
     @property
     def _vector_record(self) -> dict[str, Any] | None:
-        record = self._store.attributes["flow_vectors"]["record"]
+        record = self._store.metadata["flow_vectors"]["record"]
         return record if self.settings.has_vectors else None
 
     def _read_flow_at_cuts(self) -> FlowAtCuts:

@@ -35,9 +35,9 @@ from vsodpipe.store import pack_record, shards, view
 from vsodpipe.store.reader import Store
 
 
-def read_image_hash(attributes: Mapping[str, Any], name: str) -> str:
+def read_image_hash(metadata: Mapping[str, Any], name: str) -> str:
     """Return what the record of a dataset's store says of a video's images; else ""."""
-    return pack_record.read_record(attributes).inputs.get(f"{name}/img", "")
+    return pack_record.read_record(metadata).inputs.get(f"{name}/img", "")
 
 
 @dataclass(frozen=True)
@@ -45,7 +45,7 @@ class OldSources:
     """Looks for the sources of stored videos. What cannot be read counts as gone."""
 
     request: PackRequest[Any]
-    attributes: Mapping[str, Any]
+    metadata: Mapping[str, Any]
 
     @property
     def is_from_arrays(self) -> bool:
@@ -119,7 +119,7 @@ class OldSources:
 
     def is_removed_from_dataset(self, name: str) -> bool:
         """Return whether `import --remove` has given up exactly the stored frames of a video."""
-        stored_hash = read_image_hash(self.attributes, name)
+        stored_hash = read_image_hash(self.metadata, name)
         content = self._removed_contents.get(name) if stored_hash else None
         return content is not None and content.frames == stored_hash
 
@@ -139,7 +139,7 @@ class OldSources:
 
     @cached_property
     def _dataset_name(self) -> str:
-        return inheritance.read_part(self.attributes, "").origin or self.store.dataset
+        return inheritance.read_part(self.metadata, "").origin or self.store.dataset
 
     @cached_property
     def is_cache(self) -> bool:
@@ -156,7 +156,7 @@ class OldSources:
     @cached_property
     def stored_maps(self) -> dict[str, StoredMap]:
         """The arrays of the store that are from `--map`."""
-        return read_stored_maps(self.attributes)
+        return read_stored_maps(self.metadata)
 
     @cached_property
     def _scans(self) -> dict[str, ScannedVideo]:
@@ -172,7 +172,7 @@ class OldSources:
 
     def _is_in_store(self, name: str, original: Store) -> bool:
         rows = original.rows(*view.locate_names(original, name, self.store.frames(name)))
-        recorded_hash = read_image_hash(self.attributes, name)
+        recorded_hash = read_image_hash(self.metadata, name)
         return bool(hash_stored_frames(original, "img", rows) == recorded_hash)
 
     def _find_frames_without_file(self, name: str, array: str, frames: Sequence[int]) -> list[int]:

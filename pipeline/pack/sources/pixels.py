@@ -58,9 +58,9 @@ def warn_of_pixels(source: PackSource[Any], result: PackResult, reporter: Report
 
 def warn_of_flow(result: PackResult, reporter: Reporter) -> None:
     """Warn if a store has flow of two sources, or given vectors that do not fit its frames."""
-    if warning := store_inputs.describe_mixed_flow(result.attributes):
+    if warning := store_inputs.describe_mixed_flow(result.metadata):
         reporter.warn(warning)
-    record = result.attributes["flow_vectors"]["record"]
+    record = result.metadata["flow_vectors"]["record"]
     if result.written_arrays and {"img", *VECTOR_ARRAYS}.isdisjoint(result.written_arrays):
         return  # only labels have changed
     if is_given(record) and "made_from" not in record:  # else they were checked in their dataset

@@ -54,7 +54,7 @@ class RemainderSource:
         videos = [video for video in context.stored if not context.is_removed(video.name)]
         skipped = [
             BadVideo(entry["video"], entry["reason"])
-            for entry in context.attributes.get("skipped", ())
+            for entry in context.metadata.get("skipped", ())
         ]
         names = [video.name for video in context.stored if context.is_removed(video.name)]
         removed = {*context.removed_earlier, *map(RemovedVideo, self._drop_deleted(names))}
@@ -81,7 +81,7 @@ class RemainderSource:
 
     def list_whole_video(self, video: FileVideo) -> Sequence[str] | None:
         """Return the names of all frames of the original video; None if only a part is known."""
-        return None if inheritance.ATTRIBUTE in self.store.attributes else video.names
+        return None if inheritance.METADATA_KEY in self.store.metadata else video.names
 
     def plan_readers(
         self, video: FileVideo, start: int, stop: int, arrays: Collection[str]
@@ -100,27 +100,27 @@ class RemainderSource:
 
     def describe(self, listing: Listing[FileVideo]) -> Provenance:
         """Return the store's present metadata, without the entries of the removed videos."""
-        attributes = self.store.attributes
-        record = pack_record.require_record(attributes, self.store.url)
-        part = inheritance.read_part(attributes, self.store.url)
+        metadata = self.store.metadata
+        record = pack_record.require_record(metadata, self.store.url)
+        part = inheritance.read_part(metadata, self.store.url)
         return Provenance(
             dataset=self.dataset,
-            split=attributes.get("split"),
-            flow=attributes["flow"],
-            vectors=attributes["flow_vectors"]["record"],
-            flow_error=attributes["flow_vectors"]["max_error"],
+            split=metadata.get("split"),
+            flow=metadata["flow"],
+            vectors=metadata["flow_vectors"]["record"],
+            flow_error=metadata["flow_vectors"]["max_error"],
             is_colored_first=file_source.is_colored_first(self.store),
-            part=part.keep_videos([video.name for video in listing.videos]).as_attribute(),
+            part=part.keep_videos([video.name for video in listing.videos]).as_metadata(),
             record=replace(record, inputs=file_source.collect_input_hashes(listing.videos)),
             skipped=listing.skipped or None,
-            has_lossy_source=attributes["has_lossy_source"],
+            has_lossy_source=metadata["has_lossy_source"],
         )
 
     def collect_attributes(
         self, videos: Sequence[FileVideo], reporter: Reporter
     ) -> SourceAttributes:
         """Return only the names of the videos, whose attributes stay as they are."""
-        recordings = inheritance.read_part(self.store.attributes, self.store.url).recordings
+        recordings = inheritance.read_part(self.store.metadata, self.store.url).recordings
         places = [VideoPlace(v.name, "", recordings.get(v.name, "")) for v in videos]
         folders = [root / self.dataset for root in self._list_data_roots()]
         return SourceAttributes(places, dataset_folders=folders)

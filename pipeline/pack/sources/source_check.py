@@ -51,10 +51,10 @@ class SourceChecker:
 
     def __init__(self, store: Store, root: Path, reporter: Reporter) -> None:
         self._store = store
-        self._added_maps = stored_maps.read_stored_maps(store.attributes).keys()
+        self._added_maps = stored_maps.read_stored_maps(store.metadata).keys()
         self._file_source: FileSource | None = None
         self._decoded_videos: dict[str, ScannedVideo] = {}
-        if isinstance(parse_settings(store.attributes, store.url), DecodeSettings):
+        if isinstance(parse_settings(store.metadata, store.url), DecodeSettings):
             self._decoded_videos = _find_decoded_videos(store, reporter)
         elif is_copy(store):
             reporter.say("note: it was packed from another store, so no source files are compared")
@@ -139,24 +139,24 @@ def _find_file_source(store: Store, root: Path, reporter: Reporter) -> FileSourc
 
     Raises DataError if the dataset's videos or frame names differ from the store's.
     """
-    settings = parse_settings(store.attributes, store.url)
-    part = inheritance.read_part(store.attributes, store.url)
+    settings = parse_settings(store.metadata, store.url)
+    part = inheritance.read_part(store.metadata, store.url)
     try:
         dataset = catalogue.find(part.origin or store.dataset, root)
     except (UsageError, DataError) as error:
         reporter.warn(f"checking only the store, without its source files: {error}")
         return None
-    split = build_folder_split(dataset, root, reporter, read_mask_reading(store.attributes))
-    if part.as_attribute():  # the store holds only a part of the dataset
+    split = build_folder_split(dataset, root, reporter, read_mask_reading(store.metadata))
+    if part.as_metadata():  # the store holds only a part of the dataset
         split = _select_stored_frames(split, store)
-    with_flow = not has_mapped_flow(store.attributes)
+    with_flow = not has_mapped_flow(store.metadata)
     source = FileSource(Dataset.from_folder(split, root), settings, with_flow=with_flow)
     try:
         source.list_files(split.videos[0].name)  # raises if flow vectors are missing
     except DataError as error:  # raw flow is often deleted after packing
         reporter.warn(f"checking only the store, without its source files: {error}")
         return None
-    skipped = {bad["video"] for bad in store.attributes.get("skipped", ())}
+    skipped = {bad["video"] for bad in store.metadata.get("skipped", ())}
     listed = [
         (video.name, [frame.name for frame in video.frames])
         for video in split.videos

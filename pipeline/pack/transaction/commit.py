@@ -8,7 +8,7 @@
 If step 4 is interrupted, the next job repeats it. `abandon_work` undoes a job that will not commit.
 Readers see the new store from step 3 on; see `store/updates.py`.
 
-The metadata has two parts. The *attributes* are the JSON in the root of the store. The *tables* are
+The *metadata* is the JSON in the root of the store, which zarr calls attributes. The *tables* are
 arrays with a row for each frame or video, such as names and checksums; see `store/tables.toml`.
 """
 
@@ -72,16 +72,16 @@ _METADATA_NAMES = (
 )
 """The files that an array may have besides its chunks."""
 NOT_CONTENT = (pack_record.KEY, "created_with")
-"""Attributes that the fingerprint leaves out: it covers the content, not where that came from."""
-_OF_VIDEO_ATTRIBUTES = (video_attributes.GROUP, attribute_sources.RECORD_KEY)
-_OPTIONAL_ATTRIBUTES = (
+"""The keys that the fingerprint leaves out: it covers the content, not where that came from."""
+_ATTRIBUTE_KEYS = (video_attributes.GROUP, attribute_sources.RECORD_KEY)
+_OPTIONAL_KEYS = (
     *("has_cuts", "keeps_soft_masks", "has_lossy_source", "skipped"),
     *schema.FACT_TABLES.values(),
-    optional_tables.ATTRIBUTE,
-    inheritance.ATTRIBUTE,
-    *_OF_VIDEO_ATTRIBUTES,
+    optional_tables.METADATA_KEY,
+    inheritance.METADATA_KEY,
+    *_ATTRIBUTE_KEYS,
 )
-"""Attributes that `_build_attributes` may leave out. An update keeps all other old attributes that
+"""The keys that `_build_metadata` may leave out. An update keeps all other old keys that
 it does not write, as the user has added them."""
 
 
@@ -98,7 +98,7 @@ class Commit:
     """The files that were written. All other shard files stay as they are."""
     is_resumed: bool
     """Whether an earlier job has left a journal, and so perhaps other files."""
-    old_attributes: Mapping[str, Any]
+    old_metadata: Mapping[str, Any]
     """Empty for a new store."""
     user_nodes: Mapping[str, Any]
     """The metadata of the arrays and groups that the user has added, by path."""
@@ -118,27 +118,27 @@ def commit_store(commit: Commit) -> None:
     stored_rows = {}
     if stored.layout.videos and stored.occupied:  # an existing zarr store is updated
         old_store = Store(stored.url, allow_damage=True)
-        if not optional_tables.has_ignored_tables(commit.old_attributes, old_store.attributes):
+        if not optional_tables.has_ignored_tables(commit.old_metadata, old_store.metadata):
             stored_rows = _read_unchanged_tables(old_store, stored.layout, layout)
     notes = _collect_notes(commit, old_store)
-    attributes, tables = _describe_store(layout, commit.provenance, notes, stored_rows)
-    attributes |= commit.attribute_entries
-    for key, value in commit.old_attributes.items():
-        if key not in _OPTIONAL_ATTRIBUTES:
-            attributes.setdefault(key, value)
+    metadata, tables = _describe_store(layout, commit.provenance, notes, stored_rows)
+    metadata |= commit.attribute_entries
+    for key, value in commit.old_metadata.items():
+        if key not in _OPTIONAL_KEYS:
+            metadata.setdefault(key, value)
     if layout.settings.container == "hdf5":
-        _commit_hdf5(commit, attributes, tables)
+        _commit_hdf5(commit, metadata, tables)
     else:
-        _commit_zarr(commit, attributes, tables, old_store)
+        _commit_zarr(commit, metadata, tables, old_store)
 
 
-def _commit_hdf5(commit: Commit, attributes: dict[str, Any], tables: schema.Tables) -> None:
+def _commit_hdf5(commit: Commit, metadata: dict[str, Any], tables: schema.Tables) -> None:
     """Assemble the shards into one HDF5 file, which replaces the store with one rename."""
     output = commit.journal.output
-    for name, data in _build_empty_files(attributes, commit.layout.shards):
+    for name, data in _build_empty_files(metadata, commit.layout.shards):
         output.write(name, data)
     folder = Path(output.url)
-    hdf5_format.assemble(folder / HDF5_FILE, attributes, tables, commit.attribute_arrays, folder)
+    hdf5_format.assemble(folder / HDF5_FILE, metadata, tables, commit.attribute_arrays, folder)
     move_into_place(folder / HDF5_FILE, Path(commit.stored.url))
     commit.journal.discard()
 
@@ -146,13 +146,13 @@ def _commit_hdf5(commit: Commit, attributes: dict[str, Any], tables: schema.Tabl
 def commit_hdf5_attributes(
     journal: PackJournal,
     file: Path,
-    old_attributes: Mapping[str, Any],
+    old_metadata: Mapping[str, Any],
     entries: Mapping[str, Any],
     arrays: video_attributes.Arrays,
 ) -> None:
     """Replace an HDF5 store with a copy in which only the attributes of the videos differ."""
     copy = Path(journal.output.url, HDF5_FILE)
-    kept = {key: value for key, value in old_attributes.items() if key not in _OF_VIDEO_ATTRIBUTES}
+    kept = {key: value for key, value in old_metadata.items() if key not in _ATTRIBUTE_KEYS}
     try:
         shutil.copyfile(file, copy)
         hdf5_format.replace_attributes(copy, {**kept, **entries}, arrays)
@@ -164,27 +164,27 @@ def commit_hdf5_attributes(
 
 
 def _commit_zarr(
-    commit: Commit, attributes: dict[str, Any], tables: schema.Tables, old_store: Store | None
+    commit: Commit, metadata: dict[str, Any], tables: schema.Tables, old_store: Store | None
 ) -> None:
     """Stage the metadata, write `commit.json`, and finish the commit."""
     output = commit.journal.output
     layout = commit.layout
     stored = commit.stored
     has_leftovers = commit.is_resumed or optional_tables.is_from_earlier_version(
-        commit.old_attributes
+        commit.old_metadata
     )
     if old_store is None or has_leftovers or not _only_appends_videos(stored.layout, layout):
         existing_files = output.list_files()
     else:  # no shard becomes obsolete, and listing a large store is slow
         existing_files = output.match_files(f"{features.PREFIX}*/*")
-        existing_files = [*existing_files, *zarr_format.list_attribute_files(commit.old_attributes)]
+        existing_files = [*existing_files, *zarr_format.list_attribute_files(commit.old_metadata)]
     kept_files, feature_markers = outgrown_features.plan_kept_features(
-        output, existing_files, old_store, attributes["videos"], tables
+        output, existing_files, old_store, metadata["videos"], tables
     )
 
     new_files = dict(
         zarr_format.encode_metadata_files(
-            attributes, tables, commit.user_nodes, commit.attribute_arrays
+            metadata, tables, commit.user_nodes, commit.attribute_arrays
         )
     )
     new_files |= commit.provenance.files
@@ -194,19 +194,19 @@ def _commit_zarr(
     shards_to_fill = layout.shards
     if old_store is not None and SOFT_MASKS in old_store.arrays:  # old shards have their file
         shards_to_fill = [change.shard for change in commit.changes if "gt" in change.arrays]
-    new_files.update(_build_empty_files(attributes, shards_to_fill))
+    new_files.update(_build_empty_files(metadata, shards_to_fill))
 
     # The staged files are listed, because an abandoned plan may have staged other shards.
-    staged_files = _list_changed_files(output, new_files, attributes, old_store)
+    staged_files = _list_changed_files(output, new_files, metadata, old_store)
     for name in staged_files:
         commit.journal.staging.write(name, new_files[name])
     kept_files.update(new_files)
-    kept_files |= user_arrays.select_user_files(existing_files, commit.old_attributes)
+    kept_files |= user_arrays.select_user_files(existing_files, commit.old_metadata)
     for shard in layout.shards:
-        kept_files.update(shard.name_files(attributes["arrays"]))
+        kept_files.update(shard.name_files(metadata["arrays"]))
     for change in commit.changes:
         if stored.is_occupied(change.shard):
-            arrays = (a for a in add_soft_array(change.arrays) if a in attributes["arrays"])
+            arrays = (a for a in add_soft_array(change.arrays) if a in metadata["arrays"])
             staged_files += change.shard.name_files(arrays)
     obsolete_files = [
         name for name in existing_files if name not in kept_files and _is_store_file(name)
@@ -218,15 +218,15 @@ def _commit_zarr(
 def _list_changed_files(
     output: OutputFolder,
     files: Mapping[str, bytes],
-    attributes: Mapping[str, Any],
+    metadata: Mapping[str, Any],
     old_store: Store | None,
 ) -> list[str]:
     """Return the names of `files`, except those that an unchanged group of one size has already.
 
     A dataset of images may have hundreds of such groups, of which an update touches few.
     """
-    old_groups = {g["path"]: g for g in old_store.attributes["groups"]} if old_store else {}
-    same_groups = {g["path"] for g in attributes["groups"] if g == old_groups.get(g["path"])}
+    old_groups = {g["path"]: g for g in old_store.metadata["groups"]} if old_store else {}
+    same_groups = {g["path"] for g in metadata["groups"] if g == old_groups.get(g["path"])}
     candidates = [name for name in files if name.partition("/")[0] in same_groups]
     old_files = dict(zip(candidates, output.read_many(candidates), strict=True))
     return [name for name, data in files.items() if old_files.get(name) != data]
@@ -247,23 +247,23 @@ def finish_commit(journal: PackJournal) -> None:
     journal.discard()
 
 
-def abandon_work(journal: PackJournal, attributes: Mapping[str, Any]) -> None:
+def abandon_work(journal: PackJournal, metadata: Mapping[str, Any]) -> None:
     """Delete the journal and all uncommitted shards.
 
-    `attributes` describe the committed store, whose shards stay. They are empty for a new store.
+    `metadata` describes the committed store, whose shards stay. It is empty for a new store.
     """
     try:
         committed_files = {
             zarr_format.name_shard_file(group.named(array), number)
-            for group in (schema.SizeGroup(**values) for values in attributes.get("groups", ()))
-            for array in attributes["arrays"]
+            for group in (schema.SizeGroup(**values) for values in metadata.get("groups", ()))
+            for array in metadata["arrays"]
             for number in range(group.shards)
         }
-    except (ValueError, TypeError, KeyError):  # corrupt attributes: any shard may be needed
+    except (ValueError, TypeError, KeyError):  # corrupt metadata: any shard may be needed
         journal.discard()
         return
     files = journal.output.list_files()
-    committed_files |= user_arrays.select_user_files(files, attributes)
+    committed_files |= user_arrays.select_user_files(files, metadata)
     journal.discard(
         [name for name in files if _is_shard_file(name) and name not in committed_files]
     )
@@ -367,7 +367,7 @@ def _describe_store(
     notes: Iterable[ShardNote],
     stored_rows: Mapping[str, schema.Tables],
 ) -> tuple[dict[str, Any], schema.Tables]:
-    """Return the attributes and the tables of a store whose shards are all written.
+    """Return the metadata and the tables of a store whose shards are all written.
 
     `notes` are in the order of `layout.shards`. `stored_rows` has the rows of each unchanged video
     in the old tables, by its name.
@@ -412,22 +412,22 @@ def _describe_store(
     for group, _ in layout.groups:
         shard_sizes = {array: tuple(shard_bytes[group.path, array]) for array in arrays}
         groups.append(group.model_copy(update={"bytes": shard_sizes}))
-    return _build_attributes(layout, arrays, provenance, groups, tables), tables
+    return _build_metadata(layout, arrays, provenance, groups, tables), tables
 
 
-def _build_attributes(
+def _build_metadata(
     layout: ShardLayout[Any],
     arrays: Sequence[str],
     provenance: Provenance,
     groups: list[schema.SizeGroup],
     tables: schema.Tables,
 ) -> dict[str, Any]:
-    """Return the JSON attributes of the store, with its fingerprint."""
+    """Return the metadata of the store, with its fingerprint."""
     vectors = provenance.vectors
     compression = layout.settings.compression
     flow_error = provenance.flow_error if "flow" in layout.arrays else None
     coloring = "before" if provenance.is_colored_first else "after"
-    attributes: dict[str, Any] = {
+    metadata: dict[str, Any] = {
         "schema": {
             "name": schema.SCHEMA,
             "version": schema.choose_version(compression, arrays),
@@ -454,27 +454,27 @@ def _build_attributes(
             **({} if flow_error is None else {"max_error": flow_error}),
         },
         **({"has_cuts": True} if "cut" in tables else {}),
-        **({inheritance.ATTRIBUTE: provenance.part} if provenance.part else {}),
+        **({inheritance.METADATA_KEY: provenance.part} if provenance.part else {}),
         pack_record.KEY: asdict(provenance.record),
         "created_with": f"vsodpipe {__version__}",
     }
-    attributes["fingerprint"] = _hash_content(attributes, tables)
-    attributes |= {flag: True for name, flag in schema.FACT_TABLES.items() if name in tables}
-    if table_fingerprints := optional_tables.fingerprint_tables(attributes, tables):
-        attributes[optional_tables.ATTRIBUTE] = table_fingerprints
+    metadata["fingerprint"] = _hash_content(metadata, tables)
+    metadata |= {flag: True for name, flag in schema.FACT_TABLES.items() if name in tables}
+    if table_fingerprints := optional_tables.fingerprint_tables(metadata, tables):
+        metadata[optional_tables.METADATA_KEY] = table_fingerprints
     if provenance.keeps_soft_masks:
-        attributes["keeps_soft_masks"] = True
+        metadata["keeps_soft_masks"] = True
     if provenance.has_lossy_source:
-        attributes["has_lossy_source"] = True
+        metadata["has_lossy_source"] = True
     if provenance.skipped is not None:
-        attributes["skipped"] = [video.as_record() for video in provenance.skipped]
-    return attributes
+        metadata["skipped"] = [video.as_record() for video in provenance.skipped]
+    return metadata
 
 
-def _hash_content(attributes: Mapping[str, Any], tables: schema.Tables) -> str:
+def _hash_content(metadata: Mapping[str, Any], tables: schema.Tables) -> str:
     """Return the fingerprint of a store. The tables cover the pixels through their checksums."""
     digest = hashlib.sha256()
-    content = {key: value for key, value in attributes.items() if key not in NOT_CONTENT}
+    content = {key: value for key, value in metadata.items() if key not in NOT_CONTENT}
     digest.update(json.dumps(content, sort_keys=True).encode())
     for name in sorted(set(tables) - {"source_crc32c", *schema.FACT_TABLES}):
         digest.update(np.ascontiguousarray(tables[name]).tobytes())
@@ -561,15 +561,15 @@ def _complete_note(note: ShardNote, capacity: int) -> ShardNote:
 
 
 def _build_empty_files(
-    attributes: Mapping[str, Any], candidates: Iterable[Shard]
+    metadata: Mapping[str, Any], candidates: Iterable[Shard]
 ) -> Iterator[tuple[str, bytes]]:
     """Yield (path, content) of an empty `gt.soft` file for each candidate without soft masks.
 
-    `attributes` describe the new store. If it has no soft masks at all, nothing is yielded.
+    `metadata` describes the new store. If it has no soft masks at all, nothing is yielded.
     """
-    if SOFT_MASKS not in attributes["arrays"]:
+    if SOFT_MASKS not in metadata["arrays"]:
         return
-    sizes = {group["path"]: group["bytes"][SOFT_MASKS] for group in attributes["groups"]}
+    sizes = {group["path"]: group["bytes"][SOFT_MASKS] for group in metadata["groups"]}
     for shard in candidates:
         capacity = shard.group.shard
         # An empty shard consists of its index alone.

@@ -36,7 +36,7 @@ from vsodpipe.pack.transaction.journal import (
     is_journal_file,
     select_notes,
 )
-from vsodpipe.provenance.records.store_record import read_attributes
+from vsodpipe.provenance.records.store_record import read_metadata
 from vsodpipe.runtime import locks
 from vsodpipe.store import hdf5_format
 from vsodpipe.store.settings import Container
@@ -56,18 +56,18 @@ class Destination:
     is_hdf5: bool = False
     """Whether `url` is an HDF5 file, which is assembled from the shards in `output`."""
 
-    def read_attributes(self, files: Collection[str]) -> dict[str, Any]:
-        """Return the attributes of the existing store; empty if there is no finished store yet.
+    def read_metadata(self, files: Collection[str]) -> dict[str, Any]:
+        """Return the metadata of the existing store; empty if there is no finished store yet.
 
         `files` is the result of `PackJournal.list_files`. Raises DataError if the path holds
         something other than a store.
         """
         if self._is_free(files):
             return {}
-        attributes = read_attributes(self.url)
-        if attributes is None:
+        metadata = read_metadata(self.url)
+        if metadata is None:
             raise _make_occupied_error(self.name)
-        return attributes
+        return metadata
 
     def _is_free(self, files: Collection[str]) -> bool:
         """Return whether the path holds nothing, or only the work of an unfinished job."""
@@ -83,7 +83,7 @@ class Destination:
     def has_store_tables(self) -> bool:
         """Return whether the folder has the index tables that every zarr store has.
 
-        If `read_attributes` fails for such a folder, it is a store with a damaged `zarr.json`.
+        If `read_metadata` fails for such a folder, it is a store with a damaged `zarr.json`.
         """
         tables = ("video_offset", "stored_crc32c")
         return all(self.output.read(f"{table}/{METADATA_FILE}") is not None for table in tables)
@@ -97,7 +97,7 @@ def check_name(url: str, container: Container) -> None:
     if container == "zarr" and is_hdf5:
         raise UsageError(f"{url}: HDF5 suffix. Add --format hdf5, or name it NAME.zarr.")
     # Earlier versions have written folders of such a name, which can still be updated.
-    if url.lower().endswith(".zip") and (os.path.isfile(url) or read_attributes(url) is None):
+    if url.lower().endswith(".zip") and (os.path.isfile(url) or read_metadata(url) is None):
         raise UsageError(
             f"{url}: a store is written as a folder, so name it NAME.zarr. To get one file, then "
             "zip that folder (zip -0 -r NAME.zarr.zip NAME.zarr), or convert it: "
@@ -111,7 +111,7 @@ def check_vacant(url: str, container: Container) -> None:
     if os.path.isfile(url) and not target.is_hdf5:
         raise _make_occupied_error(url)
     if target.is_hdf5 or not target.has_store_tables():
-        target.read_attributes(() if target.is_hdf5 else PackJournal(target.output).list_files())
+        target.read_metadata(() if target.is_hdf5 else PackJournal(target.output).list_files())
 
 
 @contextmanager

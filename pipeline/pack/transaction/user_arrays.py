@@ -1,6 +1,6 @@
 """The arrays and groups that a user has added to a store with zarr, which an update keeps.
 
-Arrays and groups are *nodes*. A node is the user's if the `attributes` of the existing store do not
+Arrays and groups are *nodes*. A node is the user's if the `metadata` of the existing store does not
 account for it.
 """
 
@@ -17,35 +17,35 @@ from vsodpipe.store import features, schema, video_attributes
 from vsodpipe.store.zarr_format import METADATA_FILE
 
 
-def select_user_nodes(paths: Iterable[str], attributes: Mapping[str, Any]) -> list[str]:
+def select_user_nodes(paths: Iterable[str], metadata: Mapping[str, Any]) -> list[str]:
     """Return the user's nodes among `paths`; none if the store is new or corrupt."""
     try:
-        about = schema.check_attributes(attributes, "")
+        about = schema.parse_metadata(metadata, "")
     except DataError:
         return []
     own_paths = {
         record_files.SOURCE_LIST.partition("/")[0],
         *schema.compute_table_shapes(about),
-        *video_attributes.list_paths(attributes),
+        *video_attributes.list_paths(metadata),
         *(group.path for group in about.groups),
         *(group.named(array) for group in about.groups for array in about.arrays),
     }
     return [p for p in paths if p not in own_paths and not p.startswith(features.PREFIX)]
 
 
-def select_user_files(files: Iterable[str], attributes: Mapping[str, Any]) -> set[str]:
+def select_user_files(files: Iterable[str], metadata: Mapping[str, Any]) -> set[str]:
     """Return those of a store's `files` that belong to the user's nodes, whatever their names."""
     files = list(files)
     suffix = f"/{METADATA_FILE}"
     paths = (file.removesuffix(suffix) for file in files if file.endswith(suffix))
-    folders = tuple(f"{path}/" for path in select_user_nodes(paths, attributes))
+    folders = tuple(f"{path}/" for path in select_user_nodes(paths, metadata))
     return {file for file in files if file.startswith(folders)}
 
 
 def check_names_free(
     store: str,
     output: OutputFolder,
-    attributes: Mapping[str, Any],
+    metadata: Mapping[str, Any],
     layout: ShardLayout[Any],
     further_paths: Iterable[str],
 ) -> None:
@@ -54,7 +54,7 @@ def check_names_free(
     paths += (f"has_{array}" for array in layout.arrays if array != "img")
     if any(video.facts.times for video in layout.videos):
         paths.append(schema.TIME)
-    paths = select_user_nodes([*paths, *further_paths], attributes)
+    paths = select_user_nodes([*paths, *further_paths], metadata)
     files = output.read_many(f"{path}/{METADATA_FILE}" for path in paths)
     for path, data in zip(paths, files, strict=True):
         if data is not None and not _is_table(data):

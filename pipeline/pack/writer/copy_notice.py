@@ -20,7 +20,7 @@ MAX_NAMED_VIDEOS = 5
 
 def report_copies(
     store: str,
-    attributes: Mapping[str, Any],
+    metadata: Mapping[str, Any],
     stored: StoredState[Any],
     layout: ShardLayout[Any],
     changes: Iterable[ShardChange],
@@ -40,7 +40,7 @@ def report_copies(
             for array, indices in stored.locate_copies(video, span, change.arrays).items():
                 (read_frames if indices is None else copied_frames)[array] += span.stop - span.start
 
-    groups = attributes["groups"]
+    groups = metadata["groups"]
     total_frames = stored.layout.offsets[-1]
 
     def estimate_bytes(frames_by_array: Mapping[str, int]) -> float:

@@ -278,13 +278,13 @@ class StoredState(Generic[V]):
 
 
 def describe_stored(
-    url: str, attributes: Mapping[str, Any], videos: list[V], settings: PackSettings
+    url: str, metadata: Mapping[str, Any], videos: list[V], settings: PackSettings
 ) -> StoredState[V]:
     """Return the state of a store. `videos` is empty if nothing of it is to be reused."""
     try:
-        groups = [schema.SizeGroup(**values) for values in attributes.get("groups", ())]
+        groups = [schema.SizeGroup(**values) for values in metadata.get("groups", ())]
     except (ValueError, TypeError):  # a corrupt store can be replaced
         groups = []
     layout = ShardLayout(videos, settings, read_capacities(groups if videos else ()))
     occupied = {group.path: group.shards for group in groups if settings.container == "zarr"}
-    return StoredState(url, str(attributes.get("fingerprint")), layout, occupied)
+    return StoredState(url, str(metadata.get("fingerprint")), layout, occupied)

@@ -46,11 +46,11 @@ def write_manifest(url: str, reporter: Reporter | None = None) -> Path:
 def _format_manifest(head: dict[str, Any], store: Store) -> Iterator[str]:
     split = {
         "dataset": store.dataset,
-        "split": store.attributes["split"],
+        "split": store.metadata["split"],
         "arrays": store.arrays,
-        "flow": store.attributes["flow"],
+        "flow": store.metadata["flow"],
         "masks": str(WHITE_ON_BLACK) if "gt" in store.arrays else None,
-        "selections": store.attributes.get(inheritance.ATTRIBUTE, {}).get("selections"),
+        "selections": store.metadata.get(inheritance.METADATA_KEY, {}).get("selections"),
     }
     # Both JSON objects stay open, so that the videos can be appended one by one.
     open_head = json.dumps(head).removesuffix("}")

@@ -50,7 +50,7 @@ def list_outgoing(
 
     `stored_videos` is empty if the store is damaged, or was packed from another kind of source.
     """
-    request, attributes = sources.request, sources.attributes
+    request, metadata = sources.request, sources.metadata
     settings = layout.settings
     old_hashes = {video.name: video.hash_arrays(settings)["img"] for video in stored_videos}
     new_hashes = {video.name: video.hash_arrays(settings)["img"] for video in layout.videos}
@@ -59,9 +59,9 @@ def list_outgoing(
     # `--force` agrees to replace videos. It is often given for new settings, and not to lose any.
     may_replace = request.force or isinstance(settings, MemorySettings)
     outgoing = []
-    for name in list_stored_names(attributes):
+    for name in list_stored_names(metadata):
         is_removed = removal.is_removed(name)
-        old_hash = old_hashes.get(name) or read_image_hash(attributes, name)
+        old_hash = old_hashes.get(name) or read_image_hash(metadata, name)
         stays = old_hash in staying_hashes if old_hash else name in new_hashes
         if is_removed or not stays:
             is_replaced = may_replace and name in new_hashes
@@ -86,7 +86,7 @@ def copy_aside(
     # Under the name of its old dataset, the copy would count as an outdated store of it.
     part = whole.replace_entry(videos=videos, dataset=PurePath(aside_url).stem, origin=None)
     part.store = store
-    stored_settings = parse_settings(store.attributes, url)
+    stored_settings = parse_settings(store.metadata, url)
     settings = PackSettings(
         **settings_to_dict(stored_settings), container=stored_settings.container
     )
@@ -108,7 +108,7 @@ def release_edited_files(sources: OldSources, stored: StoredState[Any], reporter
     These are an HDF5 file with further content, and the shards of labels that count as damaged.
     """
     url = sources.request.url.rstrip("/")
-    if "://" in url or not sources.attributes or sources.is_cache:
+    if "://" in url or not sources.metadata or sources.is_cache:
         return
     files = []
     if os.path.isfile(url):

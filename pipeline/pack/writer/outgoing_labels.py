@@ -60,7 +60,7 @@ def list_dropped_labels(
     outgoing: Sequence[OutgoingVideo],
 ) -> list[DroppedLabels]:
     """Return the labels that the planned `layout` lacks, except those that go with their video."""
-    if not sources.attributes:
+    if not sources.metadata:
         return []
     try:
         store = sources.store

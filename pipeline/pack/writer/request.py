@@ -44,7 +44,7 @@ class PackResult:
     """The store after a job."""
 
     path: str
-    attributes: dict[str, Any]
+    metadata: dict[str, Any]
     layout: ShardLayout[Any]
     listing: Listing[Any]
     computed: int
@@ -71,5 +71,5 @@ class PackResult:
         """Size of all shards, or of the HDF5 file."""
         if self.layout.settings.container == "hdf5":
             return os.path.getsize(self.path)
-        groups = self.attributes["groups"]
+        groups = self.metadata["groups"]
         return sum(sum(sizes) for group in groups for sizes in group["bytes"].values())

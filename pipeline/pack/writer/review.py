@@ -2,7 +2,7 @@
 
 Users may delete their files after packing, so a store can hold the only copy of an array. Whole
 videos are protected by `outgoing`, and single masks and maps by `outgoing_labels`. `layout`
-is always the planned content, `attributes` describe the existing store, and `store` is its path for
+is always the planned content, `metadata` describes the existing store, and `store` is its path for
 messages.
 """
 
@@ -37,11 +37,11 @@ def check_not_empty(store: str, listing: Listing[Any]) -> None:
 
 
 def check_recorded_options(
-    request: PackRequest[Any], attributes: Mapping[str, Any], reporter: Reporter
+    request: PackRequest[Any], metadata: Mapping[str, Any], reporter: Reporter
 ) -> None:
     """Raise DataError if an update would forget options of the store; with `force`, warn."""
     store = request.url.rstrip("/")
-    if options := list_damaged_options(store, attributes):
+    if options := list_damaged_options(store, metadata):
         problem = f"{store}: its record of {' and '.join(options)} is corrupt"
         if not (request.force or request.is_disposable):
             raise DataError(f"{problem}. Name its videos and these options again, and add --force.")
@@ -50,7 +50,7 @@ def check_recorded_options(
 
 def check_lost_arrays(
     request: PackRequest[Any],
-    attributes: Mapping[str, Any],
+    metadata: Mapping[str, Any],
     stored_videos: Sequence[PackVideo],
     layout: ShardLayout[Any],
     outgoing: Sequence[OutgoingVideo],
@@ -60,11 +60,11 @@ def check_lost_arrays(
     store = request.url.rstrip("/")
     if not request.force:
         _check_arrays(store, stored_videos, layout, outgoing)
-    elif lost_arrays := _find_lost_arrays(attributes, stored_videos, layout):
+    elif lost_arrays := _find_lost_arrays(metadata, stored_videos, layout):
         lost_content = f"all its {' and '.join(lost_arrays)}, whose files are gone"
         settings = layout.settings
         try:
-            check_settings(store, attributes, request.source.dataset, settings)
+            check_settings(store, metadata, request.source.dataset, settings)
         except DataError:
             # The user has given `--force` for the new settings, and has not agreed to the loss.
             options = ("--size", format_size(settings.size), "--compression", settings.compression)
@@ -117,7 +117,7 @@ def _list_unplanned_arrays(names: Iterable[str], layout: ShardLayout[Any]) -> li
 
 
 def _find_lost_arrays(
-    attributes: Mapping[str, Any], stored_videos: Sequence[PackVideo], layout: ShardLayout[Any]
+    metadata: Mapping[str, Any], stored_videos: Sequence[PackVideo], layout: ShardLayout[Any]
 ) -> list[str]:
     """Return the arrays that `--force` would drop, and that no engine can compute again.
 
@@ -128,8 +128,8 @@ def _find_lost_arrays(
         staying = [video for video in stored_videos if video.name in names]
         arrays = ShardLayout(staying, layout.settings).arrays
     else:
-        keeps_all_videos = names.issuperset(list_stored_names(attributes))
-        recorded_arrays = attributes.get("arrays")
+        keeps_all_videos = names.issuperset(list_stored_names(metadata))
+        recorded_arrays = metadata.get("arrays")
         arrays = (
             tuple(recorded_arrays) if keeps_all_videos and isinstance(recorded_arrays, list) else ()
         )
@@ -140,6 +140,6 @@ def _find_lost_arrays(
     lost_arrays = _list_unplanned_arrays(label_arrays, layout)
     has_flow = any(name in arrays for name in _FLOW)
     gets_flow = any(name in layout.arrays for name in _FLOW)
-    if has_flow and not gets_flow and not has_computed_flow(attributes):
+    if has_flow and not gets_flow and not has_computed_flow(metadata):
         lost_arrays.append("flow")
     return lost_arrays

@@ -100,8 +100,8 @@ def pack_store(request: PackRequest[V], cluster: Cluster, reporter: Reporter) ->
 
 def _read_skip_reasons(target: Destination) -> set[str]:
     """Return why the existing store has skipped videos. The reason of an engine names its video."""
-    attributes = store_record.read_attributes(target.url) or {}
-    return {redact(entry["reason"]) for entry in attributes.get("skipped", ())}
+    metadata = store_record.read_metadata(target.url) or {}
+    return {redact(entry["reason"]) for entry in metadata.get("skipped", ())}
 
 
 def _update_store(
@@ -116,39 +116,39 @@ def _update_store(
     settings = request.source.context.settings
     # Read the existing store, list the videos that it is to have, and assign them to shards.
     update = _StoreUpdate(request, target, failed, cluster, reporter)
-    attributes = update.attributes
-    review.check_recorded_options(request, attributes, reporter)
+    metadata = update.metadata
+    review.check_recorded_options(request, metadata, reporter)
     stored_videos, stored = update.load_stored()
     listing = update.list_videos(stored_videos, is_rebuilt=not stored.layout.videos)
     layout = ShardLayout(listing.videos, settings, stored.layout.capacities)
 
     review.check_not_empty(name, listing)
     check_frame_count(layout.offsets[-1])
-    sources = OldSources(request, attributes)
+    sources = OldSources(request, metadata)
     outgoing = list_outgoing(sources, stored_videos, layout)
     planned_names = {video.name for video in layout.videos}
     removed = [video.name for video in outgoing if video.name not in planned_names]
     if not request.is_disposable:
-        review.check_lost_arrays(request, attributes, stored_videos, layout, outgoing, reporter)
+        review.check_lost_arrays(request, metadata, stored_videos, layout, outgoing, reporter)
 
     given = update.source.collect_attributes(listing.videos, reporter)
-    table = plan_attributes(request, attributes, given, layout.arrays, reporter)
+    table = plan_attributes(request, metadata, given, layout.arrays, reporter)
 
     # At a URL, listing all shards takes many requests; so do it only if no video has changed.
     stored = update.find_damage(stored, compare_sizes=listing.is_stored or target.output.is_local)
     has_all_arrays = layout.arrays == stored.layout.arrays  # older stores lack object IDs
-    needs_repair = stored.damage.shards or optional_tables.is_from_earlier_version(attributes)
+    needs_repair = stored.damage.shards or optional_tables.is_from_earlier_version(metadata)
     has_frames = listing.is_stored and has_all_arrays and not needs_repair
     is_up_to_date = has_frames and table.is_stored
     changes = [] if has_frames else stored.plan_changes(layout)
     if is_up_to_date:
         update.remove_leftovers(layout)
     elif has_frames and target.is_hdf5:
-        attributes = update.replace_hdf5_attributes(layout, table)
+        metadata = update.replace_hdf5_attributes(layout, table)
     else:
         if not has_frames:
             ledger.check_not_being_read(name)
-        copy_notice.report_copies(name, attributes, stored, layout, changes, reporter)
+        copy_notice.report_copies(name, metadata, stored, layout, changes, reporter)
         dropped_labels = []
         if not request.is_disposable:
             dropped_labels = list_dropped_labels(sources, stored_videos, layout, outgoing)
@@ -161,7 +161,7 @@ def _update_store(
             aside_labels = release_labels(sources, dropped_labels, reporter)
             release_edited_files(sources, stored, reporter)
         report_labels(sources, aside_labels, reporter)
-        attributes = store_record.read_attributes(target.url) or {}
+        metadata = store_record.read_metadata(target.url) or {}
 
     kept_tables.report_changes(name, table.old, table.new, reporter)
     update.source.report_videos(layout.videos, reporter)
@@ -170,7 +170,7 @@ def _update_store(
     new_count = len(new_videos - old_videos)
     return PackResult(
         name,
-        attributes,
+        metadata,
         layout,
         listing,
         new_count,
@@ -206,14 +206,14 @@ class _StoreUpdate(Generic[V]):
             self._files = self._journal.list_files()
         if request.is_disposable:  # other stores were repaired while they were planned
             damage.restore_metadata(target.output, reporter.say)
-        self.attributes = self._read_attributes()
-        self.source = add_maps(request.source, request.maps, target.name, self.attributes, reporter)
+        self.metadata = self._read_metadata()
+        self.source = add_maps(request.source, request.maps, target.name, self.metadata, reporter)
 
-    def _read_attributes(self) -> dict[str, Any]:
-        """Return the attributes of the store; empty if it is new, or has lost them."""
+    def _read_metadata(self) -> dict[str, Any]:
+        """Return the metadata of the store; empty if it is new, or has lost it."""
         target = self._target
         try:
-            return target.read_attributes(self._files)
+            return target.read_metadata(self._files)
         except DataError:
             if not target.has_store_tables():
                 raise
@@ -230,17 +230,17 @@ class _StoreUpdate(Generic[V]):
         """
         name = self._target.name
         url = self._target.url
-        attributes = self.attributes
-        empty_state: StoredState[V] = describe_stored(url, attributes, [], self._settings)
-        if not attributes:
+        metadata = self.metadata
+        empty_state: StoredState[V] = describe_stored(url, metadata, [], self._settings)
+        if not metadata:
             return [], empty_state
         if not self._request.force:
-            check_settings(name, attributes, self.source.dataset, self._settings)
+            check_settings(name, metadata, self.source.dataset, self._settings)
         videos: list[V] = []
         try:
             videos = self.source.load_stored(url)
             if not self._request.force:
-                return videos, describe_stored(url, attributes, videos, self._settings)
+                return videos, describe_stored(url, metadata, videos, self._settings)
         except DataError:
             if not self._request.force:
                 if not self.source.is_cheap:
@@ -250,13 +250,13 @@ class _StoreUpdate(Generic[V]):
 
     def list_videos(self, stored_videos: Sequence[V], is_rebuilt: bool) -> Listing[V]:
         removal = Removal(self._request.remove)
-        stored_names = store_record.list_stored_names(self.attributes)
+        stored_names = store_record.list_stored_names(self.metadata)
         removed = self._read_removed()
         # A pattern counts as used if it matches a stored video, or one that it has removed before.
         for name in (*stored_names, *(video.name for video in removed)):
             removal.is_removed(name)
         context = ListContext(
-            attributes=self.attributes,
+            metadata=self.metadata,
             stored=stored_videos,
             is_rebuilt=is_rebuilt,
             is_removed=removal.is_removed,
@@ -276,7 +276,7 @@ class _StoreUpdate(Generic[V]):
     def _read_removed(self) -> set[RemovedVideo]:
         """Return the videos that earlier commands have removed, with their current paths."""
         locate = Relocator(self._target.name).locate
-        videos = removed_videos.read_removed(self.attributes)
+        videos = removed_videos.read_removed(self.metadata)
         return {replace(video, url=video.url and locate(video.url)) for video in videos}
 
     def find_damage(self, stored: StoredState[V], compare_sizes: bool) -> StoredState[V]:
@@ -290,7 +290,7 @@ class _StoreUpdate(Generic[V]):
         wrong_size_files = set()
         if compare_sizes:
             sizes = self._target.output.measure_files()
-            wrong_size_files = damage.find_wrong_sizes(self.attributes, stored.layout, sizes)
+            wrong_size_files = damage.find_wrong_sizes(self.metadata, stored.layout, sizes)
         suspects = self._journal.load_damaged() if journal_files.DAMAGED in self._files else set()
         faults = damage.verify_shards(stored.url, stored.layout, wrong_size_files, suspects)
         if faults.shards:
@@ -305,7 +305,7 @@ class _StoreUpdate(Generic[V]):
         notes = journal_files.select_notes(self._files)
         other_notes = [note for note in notes if journal_files.read_shard_key(note) not in own_keys]
         if self._failed:  # the journal is that of this job's earlier attempt
-            commit.abandon_work(self._claim_store(), self.attributes)
+            commit.abandon_work(self._claim_store(), self.metadata)
         elif other_notes:
             self._reporter.say(
                 f"note: {self._target.name} keeps the work of an interrupted pack "
@@ -314,7 +314,7 @@ class _StoreUpdate(Generic[V]):
         elif journal_files.ORDER in self._files:
             return  # that command has scanned its videos
         elif any(map(journal_files.is_journal_file, self._files)):
-            commit.abandon_work(self._claim_store(), self.attributes)
+            commit.abandon_work(self._claim_store(), self.metadata)
         elif not self._target.is_hdf5 and self._target.output.is_local:
             with suppress(OSError):
                 self._journal.discard()
@@ -327,11 +327,11 @@ class _StoreUpdate(Generic[V]):
         if listing.removed:
             details[removed_videos.RECORD_KEY] = list(map(asdict, sorted(listing.removed)))
         provenance = replace(provenance, record=replace(provenance.record, made=details))
-        if "gt" in stored.layout.arrays and not self.attributes.get("keeps_soft_masks"):
+        if "gt" in stored.layout.arrays and not self.metadata.get("keeps_soft_masks"):
             # Masks are copied from an older store, which may have lost their grey levels.
             provenance = replace(provenance, keeps_soft_masks=False)
         if stored.layout.videos:
-            inputs = pack_record.read_record(self.attributes).inputs
+            inputs = pack_record.read_record(self.metadata).inputs
             if changed := derived.list_changed_keys(inputs, provenance.record.inputs):
                 self._reporter.say(
                     f"{self._target.name}: updating it, because the input has changed: "
@@ -396,11 +396,11 @@ class _StoreUpdate(Generic[V]):
         output = self._target.output
         nodes = feature_index.read_nodes(output)
         feature_arrays = feature_index.select_feature_arrays(nodes)
-        user_nodes = {p: nodes[p] for p in user_arrays.select_user_nodes(nodes, self.attributes)}
+        user_nodes = {p: nodes[p] for p in user_arrays.select_user_nodes(nodes, self.metadata)}
         entries, arrays = table.encode([video.name for video in layout.videos])
         if not self._target.is_hdf5:
             paths = video_attributes.list_paths(entries)
-            user_arrays.check_names_free(self._target.name, output, self.attributes, layout, paths)
+            user_arrays.check_names_free(self._target.name, output, self.metadata, layout, paths)
         is_resumed = any(map(journal_files.is_journal_file, self._files))
         journal = self._claim_store()
         try:
@@ -410,7 +410,7 @@ class _StoreUpdate(Generic[V]):
             if self.source.is_cheap:  # no flow was computed, so the shards are not worth keeping
                 with suppress(VsodpipeError, OSError):
                     is_zarr = self._settings.container == "zarr"
-                    commit.abandon_work(journal, self.attributes if is_zarr else {})
+                    commit.abandon_work(journal, self.metadata if is_zarr else {})
             raise
         pending_commit = commit.Commit(
             journal,
@@ -419,7 +419,7 @@ class _StoreUpdate(Generic[V]):
             stored,
             changes,
             is_resumed,
-            self.attributes,
+            self.metadata,
             user_nodes,
             entries,
             arrays,
@@ -439,9 +439,9 @@ class _StoreUpdate(Generic[V]):
         """Change only the attributes of the videos of an HDF5 store; return its new root."""
         entries, arrays = table.encode([video.name for video in layout.videos])
         file = Path(self._target.url)
-        commit.commit_hdf5_attributes(self._claim_store(), file, self.attributes, entries, arrays)
+        commit.commit_hdf5_attributes(self._claim_store(), file, self.metadata, entries, arrays)
         view.forget_stores()
-        return store_record.read_attributes(self._target.url) or {}
+        return store_record.read_metadata(self._target.url) or {}
 
     def _claim_store(self) -> PackJournal:
         """Take ownership of the store, and return a journal that stops writing if that is lost.
@@ -451,7 +451,7 @@ class _StoreUpdate(Generic[V]):
         journal = PackJournal(destination.claim_store(self._target.output))
         if "://" in self._target.url:  # a URL has no lock, so another job may have written there
             commit.finish_commit(journal)
-            if (store_record.read_attributes(self._target.url) or {}) != self.attributes:
+            if (store_record.read_metadata(self._target.url) or {}) != self.metadata:
                 raise VsodpipeError(
                     f"{self._target.name}: another process has packed it meanwhile. Run again."
                 )

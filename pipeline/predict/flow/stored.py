@@ -59,7 +59,7 @@ class StoredVectors(VectorReader):
     """A dataset whose clips come from `store`. Sizes and masks stay those of its manifest."""
 
     def __init__(self, dataset: Dataset, store: Store) -> None:
-        super().__init__(dataset, store.attributes["flow_vectors"]["record"] or {})
+        super().__init__(dataset, store.metadata["flow_vectors"]["record"] or {})
         self.store = store
         self._clips = StoreReader(view.select_frames(store, dataset.split))
 

@@ -10,7 +10,7 @@ from vsodpipe.datasets.attributes.kept_tables import KeptTable
 from vsodpipe.provenance.records.relocation import Relocator
 
 RECORD_KEY = "attribute_sources"
-"""The attribute of the root of a store."""
+"""Its key in the metadata of a store."""
 
 
 class AttributeSources(BaseModel):
@@ -30,10 +30,10 @@ class AttributeSources(BaseModel):
         return {RECORD_KEY: values} if values else {}
 
 
-def read_sources(url: str, attributes: Mapping[str, Any]) -> AttributeSources:
+def read_sources(url: str, metadata: Mapping[str, Any]) -> AttributeSources:
     """Return the sources of the store at `url`, with their current paths."""
     try:
-        sources = AttributeSources.model_validate(attributes.get(RECORD_KEY, {}))
+        sources = AttributeSources.model_validate(metadata.get(RECORD_KEY, {}))
     except ValidationError:
         return AttributeSources()
     locate = Relocator(url).locate

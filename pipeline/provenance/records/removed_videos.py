@@ -7,7 +7,7 @@ from typing import Any
 from vsodpipe.store import pack_record
 
 RECORD_KEY = "removed"
-"""The key of the videos in `packed_from.made`, the store attribute with details of its packing."""
+"""The key of the videos in `packed_from.made`, the details of how a store was packed."""
 
 
 @dataclass(frozen=True, order=True)
@@ -21,10 +21,10 @@ class RemovedVideo:
     """The hash of its frames at that time."""
 
 
-def read_removed(attributes: Mapping[str, Any]) -> list[RemovedVideo]:
-    """Return the removed videos in the `attributes` of a store; empty without a record."""
-    return pack_record.read_record(attributes).read_detail(RECORD_KEY, list[RemovedVideo]) or []
+def read_removed(metadata: Mapping[str, Any]) -> list[RemovedVideo]:
+    """Return the removed videos in the `metadata` of a store; empty without a record."""
+    return pack_record.read_record(metadata).read_detail(RECORD_KEY, list[RemovedVideo]) or []
 
 
-def list_removed_names(attributes: Mapping[str, Any]) -> list[str]:
-    return [video.name for video in read_removed(attributes)]
+def list_removed_names(metadata: Mapping[str, Any]) -> list[str]:
+    return [video.name for video in read_removed(metadata)]

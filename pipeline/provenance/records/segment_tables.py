@@ -11,7 +11,7 @@ from vsodpipe.provenance.source_checksums import hash_file
 from vsodpipe.store import pack_record
 
 RECORD_KEY = "segment_tables"
-"""The key of the tables in `packed_from.made`, the store attribute with details of its packing."""
+"""The key of the tables in `packed_from.made`, the details of how a store was packed."""
 
 
 class SegmentTable(BaseModel):
@@ -37,9 +37,9 @@ class SegmentTable(BaseModel):
         return self.model_copy(update={"recordings": recordings, "sources": sources})
 
 
-def read_tables(url: str, attributes: Mapping[str, Any]) -> list[SegmentTable]:
+def read_tables(url: str, metadata: Mapping[str, Any]) -> list[SegmentTable]:
     """Return the tables of the store at `url`, from oldest to newest, with their current paths."""
-    tables = pack_record.read_record(attributes).read_detail(RECORD_KEY, list[SegmentTable]) or []
+    tables = pack_record.read_record(metadata).read_detail(RECORD_KEY, list[SegmentTable]) or []
     locate = Relocator(url).locate_argument
     for table in tables:
         table.file = locate(table.file)

@@ -6,7 +6,7 @@ purpose (`--remove`, `--skip-bad`), which must not count as added.
 
 `pack` builds the record with `merge_arguments` and `list_unpacked_videos`. The check for changes
 reads it with `read_arguments` and `find_added_videos`, and shortens the command that it proposes
-with `replace_with_folders`. The parameters `url` and `attributes` are always those of the store.
+with `replace_with_folders`. The parameters `url` and `metadata` are always those of the store.
 """
 
 import glob
@@ -23,22 +23,20 @@ from vsodpipe.provenance.records.relocation import Relocator
 from vsodpipe.store import pack_record
 
 RECORD_KEY = "places"
-"""The key of the arguments in `packed_from.made`, the store attribute with details of packing."""
+"""The key of the arguments in `packed_from.made`, the details of how a store was packed."""
 
 SourceArguments = Mapping[str, Sequence[str] | None]
 """Folder, glob or pattern -> the videos that were left out; None until `pack` has listed them."""
 _SUFFIXES = tuple(images.VIDEO_SUFFIXES)
 
 
-def merge_arguments(
-    url: str, attributes: Mapping[str, Any], names: Sequence[str]
-) -> SourceArguments:
+def merge_arguments(url: str, metadata: Mapping[str, Any], names: Sequence[str]) -> SourceArguments:
     """Return the recorded arguments together with `names`, the arguments of a new command.
 
     URLs and single files are not recorded. A new argument maps to None, since its left-out videos
     are not known yet.
     """
-    arguments: dict[str, Sequence[str] | None] = {**read_arguments(url, attributes)}
+    arguments: dict[str, Sequence[str] | None] = {**read_arguments(url, metadata)}
     for name in names:
         if "://" in name or os.path.isfile(name):
             continue
@@ -48,7 +46,7 @@ def merge_arguments(
 
 
 def find_added_videos(
-    url: str, attributes: Mapping[str, Any], video_urls: Collection[str]
+    url: str, metadata: Mapping[str, Any], video_urls: Collection[str]
 ) -> list[str]:
     """Return the video files that have appeared in the recorded folders and globs since packing.
 
@@ -56,20 +54,18 @@ def find_added_videos(
     """
     stored_urls = set(video_urls)
     added_files: set[str] = set()
-    for argument, left_out in read_arguments(url, attributes).items():
+    for argument, left_out in read_arguments(url, metadata).items():
         added_files |= set(list_unpacked_videos(argument, stored_urls)) - set(left_out)
     return sorted(file for file in added_files if not folders.is_mask_or_result(Path(file)))
 
 
-def replace_with_folders(
-    url: str, attributes: Mapping[str, Any], files: Sequence[str]
-) -> list[str]:
+def replace_with_folders(url: str, metadata: Mapping[str, Any], files: Sequence[str]) -> list[str]:
     """Shorten a list of video `files` by naming their recorded folder or glob instead.
 
     A folder with videos that were left out is not used, since packing it would add these videos.
     """
     arguments = []
-    for argument, left_out in read_arguments(url, attributes).items():
+    for argument, left_out in read_arguments(url, metadata).items():
         if left_out:
             continue
         covered_files = set(files).intersection(_list_files(argument, files))
@@ -79,9 +75,9 @@ def replace_with_folders(
     return [*arguments, *files]
 
 
-def read_arguments(url: str, attributes: Mapping[str, Any]) -> dict[str, list[str]]:
+def read_arguments(url: str, metadata: Mapping[str, Any]) -> dict[str, list[str]]:
     """Return each recorded argument with the videos that were left out; empty without a record."""
-    record = pack_record.read_record(attributes)
+    record = pack_record.read_record(metadata)
     arguments = record.read_detail(RECORD_KEY, dict[str, list[str]]) or {}
     locate = Relocator(url).locate_argument
     return {locate(argument): list(map(locate, files)) for argument, files in arguments.items()}

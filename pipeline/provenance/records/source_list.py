@@ -50,8 +50,8 @@ def encode_videos(videos: Sequence[ScannedVideo]) -> bytes:
                 if not values[key]:
                     del values[key]
     # The list is the metadata of a zarr group, so that zarr accepts it in a store.
-    attributes = {"videos": entries}
-    return json.dumps({"zarr_format": 3, "node_type": "group", "attributes": attributes}).encode()
+    metadata = {"videos": entries}
+    return json.dumps({"zarr_format": 3, "node_type": "group", "attributes": metadata}).encode()
 
 
 def load_videos(url: str) -> list[ScannedVideo]:
@@ -132,7 +132,7 @@ class VideoOrigin:
 
 def is_from_videos(store: Store) -> bool:
     """Return whether a store was packed from decoded videos, and so has a source list."""
-    settings = parse_settings(store.attributes, store.url)
+    settings = parse_settings(store.metadata, store.url)
     return isinstance(settings, DecodeSettings) and not store.is_from_arrays
 
 

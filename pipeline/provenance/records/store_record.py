@@ -1,6 +1,6 @@
 """The settings and the source of a store, as its record (`store.pack_record`) tells them.
 
-`read_attributes` loads the attributes, and `parse_settings` returns the settings in a class that
+`read_metadata` loads the metadata, and `parse_settings` returns the settings in a class that
 depends on the source: `PackSettings` for copied files, `DecodeSettings` for decoded videos, and
 `MemorySettings` for Python arrays. `check_settings` refuses an update with other settings.
 `has_computed_flow` and `is_copy` answer single questions about the source.
@@ -154,9 +154,9 @@ _SOURCE_DESCRIPTIONS = {
 }
 
 
-def parse_settings(attributes: Mapping[str, Any], url: str) -> PackSettings:
-    """Return the settings of the store at `url`, from its attributes. Raises DataError."""
-    values = pack_record.read_record(attributes).settings
+def parse_settings(metadata: Mapping[str, Any], url: str) -> PackSettings:
+    """Return the settings of the store at `url`, from its metadata. Raises DataError."""
+    values = pack_record.read_record(metadata).settings
     with suppress(ValidationError):
         # The class is not recorded, but each subclass adds a key that its base class lacks.
         if "has_given_flow" in values:
@@ -170,24 +170,24 @@ def parse_settings(attributes: Mapping[str, Any], url: str) -> PackSettings:
     )
 
 
-def read_cuts_setting(attributes: Mapping[str, Any]) -> str | None:
+def read_cuts_setting(metadata: Mapping[str, Any]) -> str | None:
     """Return `none` if a store was packed with `--cuts none`; else None."""
-    return pack_record.read_record(attributes).settings.get("cuts")
+    return pack_record.read_record(metadata).settings.get("cuts")
 
 
-def has_computed_flow(attributes: Mapping[str, Any]) -> bool:
+def has_computed_flow(metadata: Mapping[str, Any]) -> bool:
     """Return whether `pack` computed the flow of a store itself, instead of reading flow files."""
     with suppress(DataError):
-        settings = parse_settings(attributes, url="")  # the URL only serves the error message
+        settings = parse_settings(metadata, url="")  # the URL only serves the error message
         return isinstance(settings, DecodeSettings) and settings.engine is not None
     return False
 
 
 def check_settings(
-    name: str, attributes: Mapping[str, Any], dataset: str, settings: PackSettings
+    name: str, metadata: Mapping[str, Any], dataset: str, settings: PackSettings
 ) -> None:
     """Raise DataError if an update asks for other settings than the store at `name` has."""
-    stored_settings = parse_settings(attributes, name)
+    stored_settings = parse_settings(metadata, name)
     if type(stored_settings) is not type(settings):
         stored_source = _SOURCE_DESCRIPTIONS[type(stored_settings)]
         new_source = _SOURCE_DESCRIPTIONS[type(settings)]
@@ -195,7 +195,7 @@ def check_settings(
             f"{name}: was made with other settings: from {stored_source}, not from {new_source}. "
             "Use --force to replace it, or choose another with --out."
         )
-    record = pack_record.require_record(attributes, name)
+    record = pack_record.require_record(metadata, name)
     requested_settings = {"dataset": dataset, **settings.as_record()}
     if isinstance(stored_settings, DecodeSettings):
         # A store of videos is named after its folder, which may have been renamed: accept any name.
@@ -214,9 +214,9 @@ def _spell_values(settings: PackSettings) -> dict[str, str]:
     return {"size": format_size(settings.size), "flow": FLOW_WORDS[settings.flow]}
 
 
-def list_stored_names(attributes: Mapping[str, Any]) -> list[str]:
-    """Return the names of a store's videos; empty if its attributes are corrupt."""
-    names = attributes.get("videos")
+def list_stored_names(metadata: Mapping[str, Any]) -> list[str]:
+    """Return the names of a store's videos; empty if its metadata is corrupt."""
+    names = metadata.get("videos")
     return list(map(str, names)) if isinstance(names, list) else []
 
 
@@ -230,14 +230,14 @@ def is_packed_from_files(store: Store) -> bool:
     return not is_copy(store)
 
 
-def read_attributes(url: str) -> dict[str, Any] | None:
-    """Return the attributes of a store of any version, None if it is not a store."""
+def read_metadata(url: str) -> dict[str, Any] | None:
+    """Return the metadata of a store of any version, None if it is not a store."""
     try:
         if url.endswith(hdf5_format.SUFFIXES):
-            return reader.Store(url).attributes
+            return reader.Store(url).metadata
         # A missing file fails below, as invalid JSON.
         zarr_metadata = OutputFolder(url).read(METADATA_FILE) or b""
-        attributes = json.loads(zarr_metadata)["attributes"]
-        return dict(attributes) if attributes["schema"]["name"] == schema.SCHEMA else None
+        metadata = json.loads(zarr_metadata)["attributes"]
+        return dict(metadata) if metadata["schema"]["name"] == schema.SCHEMA else None
     except (DataError, ValueError, KeyError, TypeError, NotADirectoryError):
         return None

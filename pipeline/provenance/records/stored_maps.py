@@ -21,7 +21,7 @@ from vsodpipe.store import pack_record
 from vsodpipe.store.reader import Store
 
 RECORD_KEY = "maps"
-"""The key of the maps in `packed_from.made`, the store attribute with details of its packing."""
+"""The key of the maps in `packed_from.made`, the details of how a store was packed."""
 
 
 class StoredMap(BaseModel):
@@ -40,9 +40,9 @@ class StoredMap(BaseModel):
     """Video name -> the names that its files may use, as `a` for the renamed video `cat-a`."""
 
 
-def read_stored_maps(attributes: Mapping[str, Any]) -> dict[str, StoredMap]:
+def read_stored_maps(metadata: Mapping[str, Any]) -> dict[str, StoredMap]:
     """Return array name -> its record, for each `--map`; empty if missing or corrupt."""
-    maps = pack_record.read_record(attributes).read_detail(RECORD_KEY, dict[str, StoredMap]) or {}
+    maps = pack_record.read_record(metadata).read_detail(RECORD_KEY, dict[str, StoredMap]) or {}
     return {name: entry for name, entry in maps.items() if find_array(name)}
 
 
@@ -51,10 +51,10 @@ def find_changed_folders(store: Store) -> list[str]:
     changed_folders = []
     relocator = Relocator(store.url)
 
-    if not (stored_maps := read_stored_maps(store.attributes)):
+    if not (stored_maps := read_stored_maps(store.metadata)):
         return []
     # The files have the names of the recordings, or in a copy of the store those of the segments.
-    recordings = read_part(store.attributes, store.url).recordings
+    recordings = read_part(store.metadata, store.url).recordings
     numbers = {recordings.get(video, video): n for n, video in enumerate(store.videos)}
     numbers = store.video_numbers | numbers
 

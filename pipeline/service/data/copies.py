@@ -57,7 +57,7 @@ def read_references(dataset: Path) -> set[str]:
     is_store = dataset.name.endswith(folders.STORE_SUFFIXES)
     if not (is_store and stores.locate_metadata(dataset).is_file()):
         return set()
-    texts = [json.dumps(dict(Store(str(dataset), allow_damage=True).attributes), default=str)]
+    texts = [json.dumps(dict(Store(str(dataset), allow_damage=True).metadata), default=str)]
     for video in source_list.load_videos(str(dataset)) if stores.is_decoded(dataset) else ():
         texts += [video.url, *stores.list_label_files(video.labels)]
     return find_folder_names(texts)

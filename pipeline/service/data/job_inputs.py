@@ -88,7 +88,7 @@ def _plan_update(
         **{key: values[key] for key in ("masks", "masks_as", "segments") if key in values},
     )
     command = PackCommand(options, None, SilentReporter())
-    kept_tables = attribute_sources.read_sources(target.url, target.attributes).tables
+    kept_tables = attribute_sources.read_sources(target.url, target.metadata).tables
     inputs.attributes += (table.file for table in kept_tables)
     inputs.is_decoded = stores.is_decoded(Path(target.url))
     stored_videos = source_list.load_videos(target.url) if inputs.is_decoded else []
@@ -106,20 +106,20 @@ def _plan_update(
         inputs.segments = [table.file for table in tables.tables.values()]
         inputs.sources = list(tables.added)
         unread = (
-            t for t in read_tables(target.url, target.attributes) if t.file not in inputs.segments
+            t for t in read_tables(target.url, target.metadata) if t.file not in inputs.segments
         )
         unread_urls = {url for table in unread for url in table.recordings or ()}
         stored_videos = [v for v in stored_videos if v.segment and v.url not in unread_urls]
         inputs.recording_keys = sorted(set(map(recordings.get_search_key, stored_videos)))
     elif not (values.get("force") or inputs.segments):  # a recording may have further rows
-        removed = read_removed(target.attributes)
+        removed = read_removed(target.metadata)
         inputs.removed = [video.url for video in removed if str(settings.inputs) in video.url]
 
     choice = command.choose_masks(target)
     masks = command.locate_masks(choice)
     inputs.masks = os.path.abspath(masks) if masks and masks != mask_choices.NO_MASKS else masks
     inputs.classes = list(choice.reading.classes)
-    for array, stored_map in read_stored_maps(target.attributes).items():
+    for array, stored_map in read_stored_maps(target.metadata).items():
         inputs.maps += [f"{get_array(array).key}={folder}" for folder in stored_map.folders]
     for video in stored_videos:
         if any(

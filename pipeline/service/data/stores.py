@@ -61,7 +61,7 @@ def _open_version(path: Path, _inode: int, _mtime_ns: int) -> Store:
 def describe_store(metadata: Path) -> dict[str, Any]:
     """Return the counts and settings of the store with this file of `locate_metadata`."""
     store = Store(str(metadata.parent if metadata.name == "zarr.json" else metadata))
-    flow = store.attributes["flow"] or store.attributes["flow_vectors"]["record"] or {}
+    flow = store.metadata["flow"] or store.metadata["flow_vectors"]["record"] or {}
     return {
         "dataset": store.dataset,
         "bytes": store.nbytes,
@@ -69,7 +69,7 @@ def describe_store(metadata: Path) -> dict[str, Any]:
         "frames": len(store),
         "masks": int(store.has("gt").sum()),
         "size": store.stored if len(store.groups) == 1 else None,
-        "compression": store.attributes["compression"],
+        "compression": store.metadata["compression"],
         "fingerprint": flow.get("fingerprint"),
         "engine": name_engine(flow) if flow else None,
     }

@@ -108,7 +108,7 @@ def provide_keys(
             reader.check_current(with_flow=False)
         readers = [choose_vectors(reader) for reader in readers]
         for store in (reader.store for reader in readers if isinstance(reader, StoreReader)):
-            if warning := describe_mixed_flow(store.attributes):
+            if warning := describe_mixed_flow(store.metadata):
                 _warn_once(warning)
     chosen_keys = arguments.choose_keys(readers, keys, flow, with_backward, zero_flow=zero_flow)
     for reader in readers:

@@ -79,14 +79,14 @@ class StoreReader(Reader):
         """The store's sizes, compression and flow settings, which a training run records."""
         store = self.store
         sizes = ", ".join("x".join(map(str, group.size)) for group in store.groups)
-        compression = str(store.attributes["compression"])
+        compression = str(store.metadata["compression"])
         pixels = f"{sizes} {compression}" if compression in ("jpeg", "small") else sizes
         # The exact stores that `train` packs are described like the image files they replace.
         if ".exact." in os.path.basename(store.url) and store.is_exact:
             pixels = "original size"
         features = None if store.features is None else dict(store.features.layout.provenance)
-        attributes = store.attributes
-        records = {"picture": attributes["flow"], "vectors": attributes["flow_vectors"]["record"]}
+        metadata = store.metadata
+        records = {"picture": metadata["flow"], "vectors": metadata["flow_vectors"]["record"]}
         return StoreFacts(store.url, pixels, features, records, store.is_newer_than_manifest)
 
     def holds(self, key: str) -> bool:
@@ -226,7 +226,7 @@ class StoreReader(Reader):
 
     @cached_property
     def _tail(self) -> str | None:
-        return (self.store.attributes["flow_vectors"]["record"] or {}).get("tail")
+        return (self.store.metadata["flow_vectors"]["record"] or {}).get("tail")
 
     def read_features(self, clip: Clip) -> NDArray[np.float16]:
         """Read the cached network features of a clip. Raises DataError if there are none."""
@@ -263,7 +263,7 @@ class StoreReader(Reader):
             return False
         fits_cache = store.cache_bytes is None or store.nbytes <= store.cache_bytes
         # Older stores lack `keeps_soft_masks`. They keep the window, so that their runs resume.
-        replaces_files = needs_exact_store(data) and store.attributes["keeps_soft_masks"]
+        replaces_files = needs_exact_store(data) and store.metadata["keeps_soft_masks"]
         return not (replaces_files and fits_cache and store.is_exact)
 
     def warn_of_small_cache(self, window: int) -> None:

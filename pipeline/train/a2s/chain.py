@@ -292,7 +292,7 @@ def _pack_pseudo_dataset(
     video_starts = original_store.offsets[:-1].tolist()
     sizes = {original_store.stored_size(row) for row in video_starts}
     size = original_store.find_resized_size() if len(sizes) == 1 else None
-    options = PackSettings(size, original_store.attributes["compression"])
+    options = PackSettings(size, original_store.metadata["compression"])
     pack_job.pack(labelled, store, options, reporter)
 
 

@@ -222,7 +222,7 @@ def test_a_store_has_one_source_of_flow():
     with pytest.raises(UsageError, match="`engine` and force=True"):
         pack("clips", engine="dis")
     pack("clips", engine="dis", force=True)
-    assert Store("s.zarr").attributes["flow"]["engine"]["engine"] == "dis"
+    assert Store("s.zarr").metadata["flow"]["engine"]["engine"] == "dis"
 
 
 @pytest.mark.slow

@@ -234,6 +234,6 @@ def test_commands_advise_and_keep_their_setting(machine, tmp_path, monkeypatch, 
     assert "precision='bf16': 4 min, 5.0 times as fast; the flow differs by 0.300 px" in said
     value, said = run()
     assert "raft_small on this GPU will take about 20 min for 30 frames. precision='fp16'" in said
-    record = value["record"] if command == "flow" else Store("out.zarr").attributes["flow"]
+    record = value["record"] if command == "flow" else Store("out.zarr").metadata["flow"]
     assert record["engine"]["precision"] == "fp32" and "tolerance" not in record["engine"]
     assert "will take" not in run()[1]

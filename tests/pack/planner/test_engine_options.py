@@ -9,4 +9,4 @@ def test_an_option_of_an_engine_is_not_ignored_for_a_dataset_with_flow(tmp_path,
     write_video(tmp_path / "datasets/lab/cat", 1, 2)
     vp.commands.flow("lab", engine="dis")
     vp.commands.pack("lab", preset="fast", size=16)
-    assert vp.Store("datasets/lab.zarr").attributes["flow"]["engine"]["preset"] == "fast"
+    assert vp.Store("datasets/lab.zarr").metadata["flow"]["engine"]["preset"] == "fast"

@@ -81,7 +81,7 @@ def test_occlusion_shares_the_backward_flow(pack):
     assert len(Path("calls.txt").read_text()) == 2 * calls
     del together["flow_backward"]
     assert together == read_store(pack("occlusion.zarr", occlusion=True))["a"]
-    assert "direction" not in Store("occlusion.zarr").attributes["packed_from"]["settings"]
+    assert "direction" not in Store("occlusion.zarr").metadata["packed_from"]["settings"]
 
 
 @SLOW

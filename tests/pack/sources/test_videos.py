@@ -296,7 +296,7 @@ def test_skipped_videos_are_listed_with_their_reasons(pack, vsodpipe):
     assert [Path(bad["video"]).stem for bad in summary["skipped"]] == ["b", "empty", "short"]
     assert (
         Store("s.zarr").videos == ["a"]
-        and Store("s.zarr").attributes["skipped"] == summary["skipped"]
+        and Store("s.zarr").metadata["skipped"] == summary["skipped"]
     )
     assert vsodpipe("store", "s.zarr", "--check")[2].count("skipped:") == 3
     write_file("clips/short.mp4", render_shot(4, 3))

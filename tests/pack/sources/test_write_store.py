@@ -80,7 +80,7 @@ def test_every_key_keeps_its_values():
     flow = np.broadcast_to(np.float32([2.5, -1]), (6, *SIZE, 2))
     maps = {"ignore": ids == 0, "edge:mask": list(ids // 300), "height:float": ids / 8}
     result = write({"cat": {**video, "object_ids": {0: ids[0], 5: ids[5]}, "flow": flow, **maps}})
-    assert (result["frames"], result["computed"], Store(URL).attributes["split"]) == (6, 1, "train")
+    assert (result["frames"], result["computed"], Store(URL).metadata["split"]) == (6, 1, "train")
     assert Store(URL).annotated(0) == [True, False, False, False, False, True]
     assert np.array_equal(read("img"), video["img"])
     assert np.array_equal(read("object_ids")[[0, 5]], ids[[0, 5]])
@@ -344,7 +344,7 @@ def test_the_pixels_are_those_that_pack_makes_of_files(options):
     written, packed = Store(URL), Store("files.zarr")
     assert written.arrays == packed.arrays and written.frames(0) == packed.frames(0)
     assert written.cuts(0) == packed.cuts(0) != []
-    assert written.attributes["flow"] == packed.attributes["flow"]
+    assert written.metadata["flow"] == packed.metadata["flow"]
     for array in packed.arrays:
         assert np.array_equal(read(array), read(array, "files.zarr")), array
 

@@ -88,7 +88,7 @@ def test_updates_give_the_store_of_a_fresh_project(run):
             run("pack", "S_train", *NATIVE, "--out", out)
         check_masks("s.zarr")
         assert have_same_files(Path("s.zarr"), Path(f"{number}.zarr"))
-        assert Store("s.zarr").attributes["schema"]["version"] == (1 if number == 3 else 4)
+        assert Store("s.zarr").metadata["schema"]["version"] == (1 if number == 3 else 4)
 
 
 def test_soft_masks_are_copied_with_their_masks_and_with_nothing_else():

@@ -80,7 +80,7 @@ def test_frames_are_close_flow_is_bounded_and_masks_are_exact(pack, run, vsodpip
     store = Store("s.zarr")
     raw = Store("raw.zarr")
     assert store.arrays == ("img", "gt", "flow", "occlusion")
-    assert [s.attributes["schema"]["version"] for s in (store, raw)] == [2, 1]
+    assert [s.metadata["schema"]["version"] for s in (store, raw)] == [2, 1]
     assert store.nbytes < raw.nbytes / 8
     assert cv2.PSNR(read_all(store, "img"), read_all(raw, "img")) > 33
     for key in ("gt", "occlusion"):

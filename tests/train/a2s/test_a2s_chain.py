@@ -348,7 +348,7 @@ def test_the_chain_of_video_from_stores_and_files(
     assert reader.Store("of auto/pseudo-o/DAVIS_pseudo.exact.zarr").is_exact
     assert list(found["store"][1]["o"]) == ["pseudo labels", "stage 2"]
     stored = reader.Store("of store/pseudo-o/DAVIS_pseudo.zarr")
-    assert stored.attributes["compression"] == "lossless" and stored.stored == split.videos[0].size
+    assert stored.metadata["compression"] == "lossless" and stored.stored == split.videos[0].size
     # a store of another size; the store of the labels gets the same size
     pack_job.pack(
         Dataset(source, split),

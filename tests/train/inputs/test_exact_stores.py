@@ -65,7 +65,7 @@ SETTINGS = {
 @pytest.mark.parametrize("name", slow_except(["soft"], SETTINGS))
 def test_jpeg_files_are_copied(train, name):
     check_batches_of_files(train, *SETTINGS[name])
-    assert Store(STORE).is_exact and Store(STORE).attributes["compression"] == "jpeg"
+    assert Store(STORE).is_exact and Store(STORE).metadata["compression"] == "jpeg"
     stores = json.loads(Path("run0/run.json").read_text())["stores"]
     assert stores == {"TINY_train": "original size"}
 
@@ -88,7 +88,7 @@ def test_png_frames_turn_the_store_lossless(train, vsodpipe):
         frame.unlink()
     assert vsodpipe("flow", "TINY_train")[0] == 0
     check_batches_of_files(train, SOFT)
-    assert Store(STORE).attributes["compression"] == "lossless"
+    assert Store(STORE).metadata["compression"] == "lossless"
 
 
 @pytest.mark.slow

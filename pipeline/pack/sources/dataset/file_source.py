@@ -292,11 +292,11 @@ class FileSource:
         is_stored = (
             not context.is_rebuilt
             and self._make_comparison_key(videos) == self._make_comparison_key(context.stored)
-            and records == context.attributes.get("skipped", [])
-            and self._part_attribute == context.attributes.get(inheritance.ATTRIBUTE)
+            and records == context.metadata.get("skipped", [])
+            and self._part_metadata == context.metadata.get(inheritance.METADATA_KEY)
             and (
                 self.listed.is_stored
-                or self._reading.reads_like(read_mask_reading(context.attributes))
+                or self._reading.reads_like(read_mask_reading(context.metadata))
             )
         )
         return Listing(videos, list(skipped.values()), is_stored, removed=removed)
@@ -312,13 +312,13 @@ class FileSource:
     @cached_property
     def _reading(self) -> MaskReading:
         if self.listed.is_stored:
-            return read_mask_reading(self.listed.store.attributes)
+            return read_mask_reading(self.listed.store.metadata)
         return self.listed.split.chosen_reading
 
     @cached_property
-    def _part_attribute(self) -> dict[str, Any] | None:
-        """The store attribute that marks a selection or split; None for a whole dataset."""
-        return inheritance.make_stored_part(self.listed.split).as_attribute()
+    def _part_metadata(self) -> dict[str, Any] | None:
+        """The metadata that marks a selection or split; None for a whole dataset."""
+        return inheritance.make_stored_part(self.listed.split).as_metadata()
 
     def _make_comparison_key(self, videos: Sequence[FileVideo]) -> list[object]:
         """Return a value that is equal for two lists of videos if they give the same store."""
@@ -365,7 +365,7 @@ class FileSource:
 
     def list_whole_video(self, video: FileVideo) -> Sequence[str] | None:
         """Return the names of all frames of the original video; None if only a part is known."""
-        return None if self._part_attribute else video.names
+        return None if self._part_metadata else video.names
 
     def plan_readers(
         self, video: FileVideo, start: int, stop: int, arrays: Collection[str]
@@ -414,7 +414,7 @@ class FileSource:
             vectors=vectors,
             flow_error=self.settings.flow_error,
             is_colored_first=True,
-            part=self._part_attribute,
+            part=self._part_metadata,
             record=Record("vsodpipe pack", settings, collect_input_hashes(listing.videos), details),
             skipped=listing.skipped or None,
         )
@@ -479,12 +479,12 @@ class _FileChecker:
 
 def is_colored_first(store: Store) -> bool:
     """Return whether the flow images of a store were rendered before the flow was resized."""
-    return "after" not in str(store.attributes.get("resize"))
+    return "after" not in str(store.metadata.get("resize"))
 
 
 def load_file_videos(store: Store) -> list[FileVideo]:
     """Return the videos of a store that was packed from files. Raises DataError."""
-    record = pack_record.require_record(store.attributes, store.url)
+    record = pack_record.require_record(store.metadata, store.url)
     shared = {key: record.inputs.get(key, "") for key in (MASK_READING, FLOW_KIND)}
     tables = {array: store.has(array) for array in store.arrays if array != SOFT_MASKS}
     input_keys = [get_input_kind(array) for array in tables]
@@ -496,7 +496,7 @@ def load_file_videos(store: Store) -> list[FileVideo]:
         video = FileVideo(
             name=name,
             size=store.size(number),
-            cuts=tuple(store.cuts(number)) if store.attributes["has_cuts"] else None,
+            cuts=tuple(store.cuts(number)) if store.metadata["has_cuts"] else None,
             names=tuple(store.frames(number)),
             present={array: flags for array, flags in present.items() if any(flags)},
             inputs={key: record.inputs[f"{name}/{key}"] for key in keys},

@@ -157,15 +157,15 @@ class DecodedSource:
 
         if not self.videos and not self.unreadable:  # `pack STORE --remove` keeps the old list
             skipped = [
-                BadVideo(entry["video"], entry["reason"]) for entry in context.attributes["skipped"]
+                BadVideo(entry["video"], entry["reason"]) for entry in context.metadata["skipped"]
             ]
         skipped = [BadVideo(redact(bad.url), redact(bad.reason)) for bad in skipped]
         is_stored = (
             not context.is_rebuilt
             and not has_secrets
             and videos == context.stored
-            and read_cuts_setting(context.attributes) == self.settings.cuts
-            and [bad.as_record() for bad in skipped] == context.attributes.get("skipped")
+            and read_cuts_setting(context.metadata) == self.settings.cuts
+            and [bad.as_record() for bad in skipped] == context.metadata.get("skipped")
         )
 
         report_losses(checks.count_arrays(videos, self._by_url), context.reporter)
@@ -400,7 +400,7 @@ class DecodedSource:
             vectors=vectors,
             flow_error=settings.flow_error,
             is_colored_first=False,
-            part=_describe_selection(listing.videos, settings).as_attribute(),
+            part=_describe_selection(listing.videos, settings).as_metadata(),
             record=Record(
                 "vsodpipe pack", {"dataset": self.dataset, **settings.as_record()}, inputs
             ),

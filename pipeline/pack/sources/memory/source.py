@@ -53,7 +53,7 @@ from vsodpipe.store.reader import Store
 from vsodpipe.store.settings import MAX_VIDEO_FRAMES, Size, check_frame_count, check_video_count
 
 LENGTHS = "video_lengths"
-"""Key in the store attribute `packed_from.made`: the length of each video before a stride."""
+"""Key in `packed_from.made`: the length of each video before a stride."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -118,8 +118,8 @@ class MemorySource:
                 counter.advance(name not in self.scanned)
         videos = scan.complete_object_ids(list(by_name.values()))
         check_same_keys(videos)
-        has_same_skipped = [bad.as_record() for bad in skipped] == context.attributes.get("skipped")
-        has_same_cut_rule = read_cuts_setting(context.attributes) == self.settings.cuts
+        has_same_skipped = [bad.as_record() for bad in skipped] == context.metadata.get("skipped")
+        has_same_cut_rule = read_cuts_setting(context.metadata) == self.settings.cuts
         if unlisted and not has_same_cut_rule:
             context.reporter.warn(
                 f"the cuts and the flow of {few(sorted(unlisted))} stay as they are. For the new "
@@ -228,7 +228,7 @@ class MemorySource:
             vectors=vectors,
             flow_error=settings.flow_error,
             is_colored_first=False,
-            part=inheritance.StoredPart(selections=selections or None).as_attribute(),
+            part=inheritance.StoredPart(selections=selections or None).as_metadata(),
             record=derived.Record(
                 schema.WRITE_STORE, recorded_settings, inputs, {LENGTHS: lengths}
             ),
@@ -301,7 +301,7 @@ def _make_input_key(video: str, array: str) -> str:
 
 def load_memory_videos(store: Store) -> list[MemoryVideo]:
     """Return the videos of a store of `write_store`. Raises DataError."""
-    record = pack_record.require_record(store.attributes, store.url)
+    record = pack_record.require_record(store.metadata, store.url)
     try:
         return [_load_video(store, record, number) for number in range(len(store.videos))]
     except (LookupError, TypeError) as error:
