@@ -7,7 +7,7 @@ end with the block or iterator.
 import threading
 from collections import deque
 from collections.abc import Callable, Generator, Iterable, Iterator
-from concurrent.futures import CancelledError, Executor, Future, ThreadPoolExecutor
+from concurrent.futures import CancelledError, Executor, Future, ThreadPoolExecutor, wait
 from contextlib import closing, contextmanager
 from contextvars import copy_context
 from queue import SimpleQueue
@@ -80,12 +80,18 @@ def _prepare_threads(prepare: Callable[[], None] = lambda: None) -> Callable[[],
 class _LastingPool(ThreadPoolExecutor):
     """Once the main thread has ended, Python starts no task. This pool then runs them in place."""
 
-    _is_refused = False
+    def __init__(self, threads: int, name: str, initialize: Callable[[], None]) -> None:
+        super().__init__(threads, name, initialize)
+        self.unfinished: set[Future[Any]] = set()
+        self._is_refused = False
 
     def submit(self, fn: Callable[P, R], /, *args: P.args, **kwargs: P.kwargs) -> Future[R]:
         if not self._is_refused:
             try:
-                return super().submit(fn, *args, **kwargs)
+                started = super().submit(fn, *args, **kwargs)
+                self.unfinished.add(started)
+                started.add_done_callback(self.unfinished.discard)
+                return started
             except RuntimeError as error:
                 if "interpreter shutdown" not in str(error):
                     raise
@@ -102,12 +108,16 @@ class _LastingPool(ThreadPoolExecutor):
 @contextmanager
 def _open_pool(threads: int, name: str) -> Iterator[ThreadPoolExecutor]:
     """Yield a pool for a generator, which the garbage collector may close in any thread."""
+    owner = threading.get_ident()
     members: set[int] = set()
     pool = _LastingPool(threads, name, _prepare_threads(lambda: members.add(threading.get_ident())))
     try:
         yield pool
     finally:
-        pool.shutdown(wait=threading.get_ident() not in members, cancel_futures=True)
+        # A starting thread holds a lock that `join` needs, so other threads wait only for tasks.
+        pool.shutdown(wait=threading.get_ident() == owner, cancel_futures=True)
+        if threading.get_ident() not in members:
+            wait([future for future in pool.unfinished.copy() if not future.done()])
 
 
 @contextmanager

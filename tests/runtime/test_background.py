@@ -137,3 +137,27 @@ def test_ctrl_c_cancels_a_consumer_and_is_not_hidden_by_its_error() -> None:
     with pytest.raises(KeyboardInterrupt):
         background.Consumer(work_forever, 2).feed(interrupt())
     assert set(threading.enumerate()) <= before
+
+
+def test_another_thread_closes_a_pool_without_joining_its_threads(monkeypatch) -> None:
+    """The garbage collector may do so in a starting thread, where `join` never returns."""
+    started = threading.Event()
+    finished = []
+
+    def work(number):
+        if number == 1:
+            started.set()
+            threading.Event().wait(0.05)
+        finished.append(number)
+
+    results = background.map_lazily(work, range(2), threads=1, depth=1, name="test")
+    next(results)
+    started.wait()
+    closer = threading.Thread(target=results.close)
+    joined = []
+    with monkeypatch.context() as patch:
+        join = threading.Thread.join
+        patch.setattr(threading.Thread, "join", lambda thread: joined.append(thread))
+        closer.start()
+        join(closer)
+    assert finished == [0, 1] and not joined
