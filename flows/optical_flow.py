@@ -86,10 +86,12 @@ def optical_flow(
             stacklevel=3,
         )
     frames = read_frames(video)
-    if not isinstance(video, str | os.PathLike):  # the caller's frames may be live
-        return PairFlows(keep_keywords(iter(engine.clip(frames, direction, gap))))
     flows.check_clip(direction, gap)
-    recorded_flows = pipeline.compute_recorded_flows(
-        cast(flows.Engine, engine), frames, direction, gap
-    )
-    return PairFlows(keep_keywords(recorded_flows))
+    created = cast(flows.Engine, engine)
+    if isinstance(video, str | os.PathLike):
+        results = pipeline.compute_recorded_flows(created, frames, direction, gap)
+    else:  # the caller's frames may be live
+        results = pipeline.require_all_flows(
+            lambda given: created.clip(given, direction, gap), frames, gap
+        )
+    return PairFlows(keep_keywords(results))

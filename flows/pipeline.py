@@ -24,6 +24,7 @@ from typing import Any, TypeVar, cast
 
 import numpy as np
 
+from vsodpipe.errors import DataError, counted
 from vsodpipe.flows.interface import Engine, Flow, Image, check_clip, validate_frames
 from vsodpipe.runtime.background import map_lazily, postpone_error, read_ahead
 from vsodpipe.runtime.cores import choose_threads
@@ -194,11 +195,34 @@ def _compute_clip(
 ) -> Generator[PendingPair, None, None]:
     # a simple engine may lack the argument `gap`, or its default
     omits_gap = gap == 1 and _takes_two_arguments(engine.clip)
-    results = engine.clip(frames, direction) if omits_gap else engine.clip(frames, direction, gap)
-    for result in results:
+    arguments = (direction,) if omits_gap else (direction, gap)
+    for result in require_all_flows(lambda given: engine.clip(given, *arguments), frames, gap):
         flows = result if direction == "both" else [result]
         # copies, since the engine may reuse its arrays
         yield tuple(partial(np.asarray, np.array(flow)) for flow in flows)
+
+
+def require_all_flows(
+    clip: Callable[[Iterator[Image]], Iterable[T]], frames: Iterable[Image], gap: int
+) -> Generator[T, None, None]:
+    """Yield the results of `clip(frames)`. Raises DataError if they end before the frames do."""
+    frame_count = 0
+    flow_count = 0
+
+    def count_frames() -> Iterator[Image]:
+        nonlocal frame_count
+        for frame in frames:
+            frame_count += 1
+            yield frame
+
+    for result in clip(count_frames()):
+        flow_count += 1
+        yield result
+    if flow_count < frame_count - gap:
+        raise DataError(
+            f"flow engine: its clip has ended after {counted(flow_count, 'flow')} for "
+            f"{frame_count} frames. Yield one for each pair; a StopIteration ends an iterator."
+        )
 
 
 def _takes_two_arguments(function: Callable[..., Any]) -> bool:

@@ -2,6 +2,7 @@
 
 import os
 from collections.abc import Iterable, Iterator, Sequence
+from functools import partial
 from typing import Any
 
 import numpy as np
@@ -10,6 +11,7 @@ from numpy.typing import NDArray
 from vsodpipe.datasets import catalogue, file_model
 from vsodpipe.errors import UsageError, few
 from vsodpipe.io.image_arrays import to_rgb
+from vsodpipe.runtime.own_code import call_in_loop
 
 Video = str | os.PathLike[str] | Iterable[Any]
 
@@ -46,7 +48,7 @@ def read_frames(video: Video) -> Iterator[NDArray[np.uint8]]:
                 f"video: expected frames, got batches of shape {tuple(video[0].shape)}. For the "
                 "flow of batches of pairs, call vp.FlowEstimator(engine)(first, second)."
             )
-        return map(to_rgb, video)
+        return map(partial(call_in_loop, "a frame", to_rgb), video)
     return find_single_video(video).images()
 
 

@@ -60,7 +60,8 @@ def map_lazily(
 ) -> Generator[R, None, None]:
     """Do `map_ahead` in `threads` of its own, called `name`; with 0, in the caller's thread."""
     if threads == 0:
-        yield from map(function, items)
+        for item in items:  # `map` would end at a StopIteration of the function
+            yield function(item)
         return
     with _open_pool(threads, name) as pool:
         yield from map_ahead(function, items, pool, depth)

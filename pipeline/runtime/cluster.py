@@ -131,7 +131,8 @@ class Cluster(ExitStack):
         if self._where is None:
             run_task = _bind_advance(function, advance)
             if threads == 1:
-                yield from map(run_task, items)
+                for item in items:  # `map` would end at a StopIteration of the task
+                    yield run_task(item)
             else:
                 with map_in_threads(run_task, items, threads) as results:
                     yield from results

@@ -1,4 +1,4 @@
-"""Loading Python files that the user names on the command line (never files named by data)."""
+"""Loading Python files that the user names (never files named by data), and calling their code."""
 
 import ast
 import importlib.util
@@ -6,12 +6,15 @@ import re
 import sys
 import traceback
 import warnings
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from functools import cache, lru_cache
 from pathlib import Path
 from types import ModuleType
+from typing import TypeVar
 
 from vsodpipe.errors import UsageError
+
+R = TypeVar("R")
 
 _FILE_SPEC = re.compile(r"(?P<file>.+\.py)(?::(?P<name>\w*))?")
 _PREFIX = "vsodpipe_own_"
@@ -257,8 +260,21 @@ def _format_error_line(error: BaseException, file: Path) -> str:
     return f", line {lines[-1]}" if lines else ""
 
 
+def call_in_loop(name: str, function: Callable[..., R], *arguments: object) -> R:
+    """Call the user's function `name`; its StopIteration becomes a RuntimeError, as in a generator.
+
+    Otherwise a loop over a DataLoader or a `map` would take that error for its own end.
+    """
+    try:
+        return function(*arguments)
+    except StopIteration as error:
+        raise RuntimeError(f"{name} raised StopIteration") from error
+
+
 def locate_error(error: BaseException) -> str:
     """Return "FILE, line N" for the innermost frame of `error` in a user's file, else ""."""
+    if isinstance(error, RuntimeError) and isinstance(error.__cause__, StopIteration):
+        error = error.__cause__
     user_files = {
         getattr(m, "__file__", None) for n, m in sys.modules.items() if n.startswith(_PREFIX)
     }

@@ -27,6 +27,7 @@ from torch.utils.data import Dataset
 from vsodpipe.errors import UsageError, counted, few
 from vsodpipe.models.recipe import FLOW_FLAGS, Data
 from vsodpipe.resolve.names import NameOrPath
+from vsodpipe.runtime.own_code import call_in_loop
 from vsodpipe.runtime.python_call import name_keywords
 from vsodpipe.store.reader import Store
 from vsodpipe.stream import arguments
@@ -347,7 +348,7 @@ class VideoDataset(Dataset[Any]):
         if not self.overrides("__getitem__"):
             return self.finish(self.read(indices))
         with self._include_own_generators():
-            samples = [self[index] for index in indices]
+            samples = [call_in_loop("__getitem__", self.__getitem__, index) for index in indices]
         return [Fields(sample) if type(sample) is dict else sample for sample in samples]
 
     @name_keywords(advises_command=True)

@@ -157,7 +157,8 @@ def map_in_order(
     `threads`, each result is computed on demand.
     """
     if threads == 0:
-        yield from map(function, items)
+        for item in items:  # `map` would end at a StopIteration of the function
+            yield function(item)
         return
     with torch_thread_pool(threads, "batches") as pool:
         yield from map_ahead(function, items, pool, depth)

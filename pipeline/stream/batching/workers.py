@@ -26,6 +26,7 @@ from torch.utils.data import DataLoader, Dataset
 
 from vsodpipe.errors import UsageError, VsodpipeError
 from vsodpipe.runtime import allocator
+from vsodpipe.runtime.own_code import call_in_loop
 from vsodpipe.stream.batching.buffers import map_in_order, pin_batches
 from vsodpipe.stream.batching.handover import (
     MAX_VIEWED_BATCHES,
@@ -64,8 +65,8 @@ class _WorkerDataset(Dataset[_Result]):
         self._dataset.write_results_to(self._sender.allocate)
         try:
             self._sender.begin()
-            finish_batch = self._dataset.begin_batch(visits)
-            return self._sender.share(finish_batch())
+            finish_batch = call_in_loop("dataset", self._dataset.begin_batch, visits)
+            return self._sender.share(call_in_loop("dataset", finish_batch))
         except (VsodpipeError, SharedMemoryFull) as error:
             return error
 

@@ -17,6 +17,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from vsodpipe.errors import DataError, UsageError, counted, few, similar
+from vsodpipe.runtime.own_code import call_in_loop
 from vsodpipe.stream.reading.readers import Reader
 from vsodpipe.stream.sampling import clip_samplers
 from vsodpipe.stream.sampling.clip_samplers import Anchor, SampleFrames
@@ -158,7 +159,8 @@ class AnchorTable:
         frames: tuple[int, ...] = (frame,)
         if (sampler := self._samplers[dataset]) is not None:
             anchor = self.describe_anchor(visit.anchor, visit.epoch)
-            frames = self._parse_clip(sampler(anchor, rng()), anchor, dataset, video)
+            clip = call_in_loop("clip_sampler", sampler, anchor, rng())
+            frames = self._parse_clip(clip, anchor, dataset, video)
         valid = self._flag_valid(dataset, video, frames)
         # built-in samplers repeat a frame only to pad a short shot
         padding = 0 if self._has_user_sampler else len(frames) - len(set(frames))
