@@ -144,9 +144,7 @@ def _create_batch_type(names: tuple[str, ...]) -> type[TupleBatch]:
         fields = _restore_fields(values, layout)
         return batch_type(fields[name] for name in names)
 
-    _register_container(
-        batch_type, lambda batch: _flatten_fields(batch.name_parts()), restore_batch
-    )
+    register_container(batch_type, lambda batch: _flatten_fields(batch.name_parts()), restore_batch)
     return batch_type
 
 
@@ -227,25 +225,29 @@ def collate_samples(samples: list[Any]) -> Any:
     return default_collate(samples)  # a subclass of VideoDataset may return any type
 
 
-_Layout = list[tuple[str, bool]]
-"""The keys of a sample or batch, and whether each holds a plain tensor."""
+_Layout = list[tuple[str, type[Tensor] | None]]
+"""The keys of a sample or batch, each with the type that its tensor gets back, if any."""
 
 
 def _flatten_fields(fields: Batch) -> tuple[list[Any], _Layout]:
     """Return the values, typed as image, mask or flow for v2 transforms, and their layout."""
-    layout = [(key, type(value) is Tensor) for key, value in fields.items()]
-    if "torchvision.transforms.v2" not in sys.modules:  # it takes seconds to import
-        return list(fields.values()), layout
-    from vsodpipe.stream.transforms import loaded_types
+    values = list(fields.values())
+    if "torchvision.transforms.v2" in sys.modules:  # it takes seconds to import
+        from vsodpipe.stream.transforms import loaded_types
 
-    return loaded_types.add_types(fields), layout
+        values = loaded_types.add_types(fields)
+    layout: _Layout = [
+        (key, type(original) if type(original) is Tensor or typed is not original else None)
+        for (key, original), typed in zip(fields.items(), values, strict=False)
+    ]
+    return values, layout
 
 
 def _restore_fields(values: Iterable[Any], layout: _Layout) -> Fields:
-    """Undo `_flatten_fields`: rebuild the dict, with plain tensors where it had them."""
+    """Undo `_flatten_fields`: rebuild the dict, with the keys and tensor types that it had."""
     return Fields(
-        (key, value.as_subclass(Tensor) if is_plain and isinstance(value, Tensor) else value)
-        for (key, is_plain), value in zip(layout, values, strict=True)
+        (key, value.as_subclass(old_type) if old_type and isinstance(value, Tensor) else value)
+        for (key, old_type), value in zip(layout, values, strict=False)
     )
 
 
@@ -259,7 +261,7 @@ def _restore_tuple(values: Iterable[Any], context: Any) -> TupleSample:
     return TupleSample.pick(_restore_fields(values, layout), names)
 
 
-def _register_container(
+def register_container(
     container_type: type, flatten: Callable[..., Any], restore: Callable[..., Any]
 ) -> None:
     """Let v2 transforms look into a type of container, through a private registry of torch."""
@@ -276,6 +278,6 @@ with suppress(ImportError):
     default_collate_fn_map[TupleSample] = collate_tuples
     default_collate_fn_map[BatchSample] = collate
     default_collate_fn_map[Fields] = collate
-_register_container(TupleSample, _flatten_tuple, _restore_tuple)
-_register_container(BatchSample, _flatten_fields, _restore_fields)
-_register_container(Fields, _flatten_fields, _restore_fields)
+register_container(TupleSample, _flatten_tuple, _restore_tuple)
+register_container(BatchSample, _flatten_fields, _restore_fields)
+register_container(Fields, _flatten_fields, _restore_fields)

@@ -2,6 +2,7 @@
 
 clip_tensors, augmentation      resizing, normalisation and the augmentation of recipes
 typed_call, *_types, state      let torchvision's v2 transforms handle flow, masks and depth
+special_cases                   MixUp and CutMix, and random crops of flow without frames
 kernels                         the pixel operations, in OpenCV
 probe*, value_check, isolation  warn if a transform misaligns or destroys masks or flow
 random_state                    seed every random generator that a transform uses

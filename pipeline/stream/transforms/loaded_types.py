@@ -16,7 +16,7 @@ from torchvision import tv_tensors
 from torchvision.transforms.v2 import functional as F
 
 from vsodpipe.errors import UsageError
-from vsodpipe.stream.transforms import fast_types, tensor_types
+from vsodpipe.stream.transforms import fast_types, special_cases, tensor_types
 from vsodpipe.stream.transforms.state import TransformState, use_state
 from vsodpipe.stream.transforms.tensor_types import AuxiliaryImage, Flow
 
@@ -33,6 +33,29 @@ class Metadata(tv_tensors.TVTensor):
 
 def add_types(fields: Mapping[str, Any]) -> list[Any]:
     """Return the values of a sample or batch, with each plain tensor wrapped in a tensor type.
+
+    A further value may follow them; see `special_cases.add_size_reference`.
+    """
+    transform = special_cases.find_calling_transform()
+    values = _wrap_plain_tensors(fields)
+    if isinstance(transform, special_cases.FINDING_LABELS):
+        pairs = zip(fields.values(), values, strict=True)
+        values = [original if isinstance(typed, Metadata) else typed for original, typed in pairs]
+    if isinstance(transform, special_cases.MIXING):
+        values = [_wrap_for_mixing(value) for value in values]
+    return special_cases.add_size_reference(values, transform)
+
+
+def _wrap_for_mixing(value: Any) -> Any:
+    """Give a batch of frames, flow or depth the type in which MixUp and CutMix blend it."""
+    if not isinstance(value, (fast_types.Image, AuxiliaryImage)):
+        return value
+    has_time_axis = value.ndim == 5
+    return value.as_subclass(tv_tensors.Video if has_time_axis else tv_tensors.Image)
+
+
+def _wrap_plain_tensors(fields: Mapping[str, Any]) -> list[Any]:
+    """Return the values of a sample or batch in the types that all transforms can handle.
 
     A known key, such as `gt`, decides the type. An unknown key of the frame's size is flow if it
     has 2 channels, an image if it has 3, and else a mask. All other tensors are `Metadata`.

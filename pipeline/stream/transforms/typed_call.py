@@ -6,7 +6,7 @@ wrapped to restore the types first.
 """
 
 import copy
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from functools import partial
 from typing import Any
 
@@ -17,7 +17,9 @@ from torchvision import tv_tensors
 from torchvision.transforms import v2
 
 from vsodpipe.errors import UsageError
-from vsodpipe.stream.transforms import fast_types, tensor_types
+from vsodpipe.runtime.own_code import call_in_loop
+from vsodpipe.stream.batching.collate import register_container
+from vsodpipe.stream.transforms import fast_types, special_cases, tensor_types
 from vsodpipe.stream.transforms.state import TransformState, use_state
 from vsodpipe.stream.transforms.tensor_types import AuxiliaryImage, Flow
 
@@ -64,8 +66,17 @@ def call_with_types(
         key: value.clone().as_subclass(_Attribute) if isinstance(value, Tensor) else value
         for key, value in state.attributes.items()
     }
-    with use_state(state):
-        result = _wrap_steps(transform, _KeyTypes(types))(typed_sample)
+    typed_transform = _wrap_steps(transform, _KeyTypes(types))
+    try:
+        with use_state(state):
+            result = call_in_loop("transform", typed_transform, _mark_frameless(typed_sample))
+    except TypeError as error:
+        if "img" in sample or not str(error).startswith("No image"):  # the words of torchvision
+            raise
+        raise UsageError(
+            "transform: one of its steps needs frames, but the samples have none. Add 'img' to "
+            "VideoDataset(keys=...)."
+        ) from error
     if not isinstance(result, dict):
         raise UsageError(
             f"transform: expected it to return a dict, got {type(result).__name__}. "
@@ -75,6 +86,26 @@ def call_with_types(
         key: _remove_type(result.get(key, value)) for key, value in state.attributes.items()
     }
     return {k: torch.as_tensor(value) for k, value in result.items() if k not in state.attributes}
+
+
+class _FramelessSample(dict[str, Any]):
+    """A sample without `img`, which tells its size to the transforms that ask for it."""
+
+
+def _mark_frameless(sample: dict[str, Any]) -> dict[str, Any]:
+    return sample if "img" in sample else _FramelessSample(sample)
+
+
+def _flatten_frameless(sample: _FramelessSample) -> tuple[list[Any], list[str]]:
+    transform = special_cases.find_calling_transform()
+    return special_cases.add_size_reference(list(sample.values()), transform), list(sample)
+
+
+def _restore_frameless(values: Iterable[Any], keys: list[str]) -> _FramelessSample:
+    return _FramelessSample(zip(keys, values, strict=False))
+
+
+register_container(_FramelessSample, _flatten_frameless, _restore_frameless)
 
 
 class _Attribute(tv_tensors.TVTensor):
@@ -95,7 +126,9 @@ class _KeyTypes:
 
     def call_step(self, step: Step, sample: Any) -> Any:
         """Call `step` on the sample with its types restored."""
-        return step(self._restore_types(sample) if isinstance(sample, dict) else sample)
+        if isinstance(sample, dict):
+            sample = self._restore_types(sample)
+        return step(_mark_frameless(sample) if type(sample) is dict else sample)
 
     def _restore_types(self, sample: dict[str, Any]) -> dict[str, Any]:
         """Wrap plain tensors in their remembered types, and remember types that a step has set."""
