@@ -43,7 +43,8 @@ _COMPARISONS: dict[type[ast.cmpop], Callable[[Any, Any], Any]] = {
     ast.Eq: operator.eq,
     ast.NotEq: operator.ne,
 }
-_QUOTED = "'[^']*'|\"[^\"]*\""
+_QUOTED = "|".join(rf"{quote}(?:\\.|[^\\])*?{quote}" for quote in ("'''", '"""', "'", '"'))
+"""A text as Python reads it: in any quotes, and with escaped ones in it."""
 _DECIMAL_QUANTILE = re.compile(rf"({_QUOTED})|\b(p\d+)\.(?=\d)")
 """Matches `p99.` of `p99.5` outside of quotes, which becomes the name `p99_5`."""
 _KEYWORD = re.compile(rf"({_QUOTED})|\b(class|from|global|pass|return|break|with|as|del|try)\b")

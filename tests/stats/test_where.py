@@ -1,5 +1,7 @@
 """The expressions of `--where`, on a table of known values."""
 
+from dataclasses import replace
+
 import numpy as np
 import pytest
 
@@ -61,6 +63,24 @@ def evaluate(text, table):
 def test_selected_rows(table, text, rows):
     selected = np.logical_and.reduce([term.rows for term in evaluate(text, table)])
     assert np.flatnonzero(selected).tolist() == rows
+
+
+@pytest.mark.parametrize(
+    "literal",
+    [r"'it\'s class p9.5 #1'", '"it\\\'s class p9.5 #1"', "'''it's class p9.5 #1'''"],
+)
+def test_a_text_in_quotes_stays_as_it_is(table, literal):
+    dataset, video = table.videos[0]
+    renamed = video.model_copy(update={"name": "it's class p9.5 #1"})
+    table = replace(table, videos=[(dataset, renamed), table.videos[1]])
+    text = f"video == {literal} and motion < p99.5"
+    selected = np.logical_and.reduce([term.rows for term in evaluate(text, table)])
+    assert np.flatnonzero(selected).tolist() == [0, 1]
+
+
+def test_a_keyword_after_an_escaped_quote_is_a_column():
+    with pytest.raises(UsageError, match="unknown column 'class'"):
+        where.parse_expression(r"video == 'it\'s' and class == 'cat'")
 
 
 def test_quantiles_are_of_frames_or_of_videos(table):
