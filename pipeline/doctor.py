@@ -12,8 +12,8 @@ from io import StringIO
 from itertools import groupby
 from typing import Literal
 
-from rich.markup import escape
 from rich.table import Table
+from rich.text import Text
 
 from vsodpipe.runtime import opencv
 from vsodpipe.runtime.cores import count_cores
@@ -61,13 +61,13 @@ def tabulate_findings(findings: list[DoctorCheck]) -> Table:
     """Return `findings`, which are ordered by group, as a table with a heading for each group."""
     table = Table(box=None, show_header=False, padding=(0, 2, 0, 0))
     for group, members in groupby(findings, key=lambda finding: finding.group):
-        table.add_row(f"[bold]{group}[/]")
+        table.add_row(Text.assemble((group, "bold")))
         for finding in members:
-            status = "[green]ok[/]" if finding.fine else "[yellow]--[/]"
-            text = escape(escape_unprintable(finding.found))
+            status = ("ok", "green") if finding.fine else ("--", "yellow")
+            text = escape_unprintable(finding.found)
             if finding.remedy:
-                text += f"\n{escape(escape_unprintable(finding.remedy))}"
-            table.add_row(f"  {status} {escape(finding.name)}", text)
+                text += f"\n{escape_unprintable(finding.remedy)}"
+            table.add_row(Text.assemble("  ", status, f" {finding.name}"), text)
     return table
 
 

@@ -5,7 +5,6 @@ from dataclasses import asdict
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Literal
 
-from rich.markup import escape
 from rich.table import Table
 from typer import Argument, Option
 
@@ -72,8 +71,8 @@ def _tabulate_datasets(root: Path, states: Iterable["DatasetState"]) -> Table:
     table = make_table(str(root), ["dataset", "card", "state"], ["videos", "frames", "masks"])
     for state in states:
         table.add_row(
-            escape(escape_unprintable(state.dataset)),
-            escape(escape_unprintable(state.card or "-")),
+            escape_unprintable(state.dataset),
+            escape_unprintable(state.card or "-"),
             f"{state.state} (store)" if state.store else state.state,
             _format_count(state.videos, state.expected_videos),
             _format_count(state.frames, state.expected_frames),

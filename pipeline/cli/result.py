@@ -38,7 +38,14 @@ class Result(dict[str, Any]):
 
     def _repr_pretty_(self, printer: Any, cycle: bool) -> None:
         text = io.StringIO()
-        console = Console(file=text, width=_TEXT_WIDTH, force_jupyter=False, color_system=None)
+        console = Console(
+            file=text,
+            width=_TEXT_WIDTH,
+            force_jupyter=False,
+            color_system=None,
+            markup=False,
+            emoji=False,
+        )
         for part in self._list_parts():
             console.print(Text(part) if isinstance(part, str) else part)
         printer.text("\n".join(line.rstrip() for line in text.getvalue().splitlines()))
@@ -71,7 +78,7 @@ for _dumper in (yaml.SafeDumper, yaml.Dumper, *filter(None, [getattr(yaml, "CSaf
 def _tabulate_keys(value: Mapping[str, Any]) -> Table:
     table = make_table("", ["key", "value"], [])
     for key, item in value.items():
-        table.add_row(*(Text(escape_unprintable(text)) for text in (key, _summarise_value(item))))
+        table.add_row(escape_unprintable(key), escape_unprintable(_summarise_value(item)))
     return table
 
 
@@ -123,7 +130,7 @@ def _render_cell(cell: Any) -> str:
     """Return a cell as HTML. Its text stays text; a plot renders itself."""
     if hasattr(cell, "render_html"):
         return str(cell.render_html())
-    text = cell if isinstance(cell, Text) else Text.from_markup(str(cell), emoji=False)
+    text = cell if isinstance(cell, Text) else Text(str(cell))
     html = escape(text.plain).replace("\n", "<br>")
     styles = (text.style, *(span.style for span in text.spans))
     return f"<b>{html}</b>" if any("bold" in str(style) for style in styles) else html

@@ -4,7 +4,6 @@ import re
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 
-from rich.markup import escape
 from rich.table import Table
 
 from vsodpipe.errors import counted
@@ -101,7 +100,7 @@ def format_terminal(rows: Sequence[ResultRow]) -> list[Table | str]:
     for group in _group_by_dataset(rows):
         table = make_table(_format_title(group), TEXT_COLUMNS, NUMBER_COLUMNS)
         for row in group:
-            table.add_row(*map(escape, _format_cells(row)))
+            table.add_row(*_format_cells(row))
         parts += [table, *_list_footnotes(group)]
     return parts
 

@@ -16,7 +16,6 @@ from typing import Any, TypedDict
 
 from rich import progress
 from rich.console import Console, RenderableType
-from rich.markup import escape
 from rich.table import Column
 from rich.text import Text
 
@@ -166,9 +165,8 @@ class Reporter:
                 counter.show()
         elif self.console.is_terminal:
             with _TerminalBar(self.console) as bar:
-                title = escape(counter.title)
                 end = None if total == UNKNOWN_TOTAL else total
-                task = bar.add_task(title, total=end, completed=done, counter=counter)
+                task = bar.add_task(counter.title, total=end, completed=done, counter=counter)
                 counter.show = lambda: bar.update(task, completed=counter.done)
                 counter.every = 0
                 yield counter
@@ -245,7 +243,7 @@ class _TerminalBar(progress.Progress):
 
     def __init__(self, console: Console) -> None:
         super().__init__(
-            progress.TextColumn("{task.description}"),
+            progress.TextColumn("{task.description}", markup=False),
             progress.BarColumn(),
             progress.MofNCompleteColumn(table_column=Column(no_wrap=True)),
             progress.TimeElapsedColumn(table_column=Column(no_wrap=True)),

@@ -1,11 +1,10 @@
-"""Tables on stdout."""
+"""Tables on stdout. Their strings are shown as they are; a style needs rich's `Text`."""
 
 import sys
 from collections.abc import Sequence
 
 from rich import box
 from rich.console import Console
-from rich.markup import escape
 from rich.table import Table
 
 _UNLIMITED_WIDTH = 100_000
@@ -17,7 +16,7 @@ def make_table(title: str, texts: Sequence[str], numbers: Sequence[str]) -> Tabl
 
     In a narrow terminal, texts are wrapped and numbers stay whole.
     """
-    table = Table(title=escape(title), title_justify="left", box=box.SIMPLE, padding=(0, 1, 0, 0))
+    table = Table(title=title, title_justify="left", box=box.SIMPLE, padding=(0, 1, 0, 0))
     for heading in texts:
         table.add_column(heading, overflow="fold")
     for heading in numbers:
@@ -27,4 +26,5 @@ def make_table(title: str, texts: Sequence[str], numbers: Sequence[str]) -> Tabl
 
 def print_tables(*tables: Table) -> None:
     """Print tables as wide as the terminal, or as wide as needed in a file or pipe."""
-    Console(width=None if sys.stdout.isatty() else _UNLIMITED_WIDTH).print(*tables)
+    width = None if sys.stdout.isatty() else _UNLIMITED_WIDTH
+    Console(width=width, markup=False, emoji=False).print(*tables)

@@ -3,7 +3,6 @@
 from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
-from rich.markup import escape
 from rich.table import Table
 
 from vsodpipe.errors import few
@@ -85,10 +84,10 @@ def make_terminal_table(pair: RunComparison) -> Table | str:
     """Return a table of a pair of `compare_runs`, or a line if nothing differs."""
     if not pair["rows"]:
         return summarise_pair(pair)
-    names = [escape(escape_name(name)) for name in (pair["first"], pair["other"])]
+    names = [escape_name(name) for name in (pair["first"], pair["other"])]
     table = make_table("What differs", ["kind", "name", *names], [])
     for row in pair["rows"]:
-        table.add_row(*(escape(escape_name(text)) for text in row.values()))
+        table.add_row(*map(escape_name, row.values()))
     return table
 
 

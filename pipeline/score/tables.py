@@ -13,8 +13,8 @@ import unicodedata
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
-from rich.markup import escape
 from rich.table import Table
+from rich.text import Text
 
 from vsodpipe.errors import counted
 from vsodpipe.io.text import escape_csv
@@ -125,8 +125,8 @@ def make_metric_table(
     """Return a table with one row per name, and the `total` set apart."""
     result = make_table(escape_name(title), [first], [metric.heading for metric in metrics])
     for name, cells in _rank_cells(rows, metrics):
-        texts = (f"[bold]{text}[/]" if best and rank == 1 else text for text, rank in cells)
-        result.add_row(escape(escape_name(name)), *texts)
+        texts = (_make_bold(text) if best and rank == 1 else text for text, rank in cells)
+        result.add_row(escape_name(name), *texts)
     if total is not None:
         result.add_section()
         result.add_row("total", *_format_row(total, metrics))
@@ -324,14 +324,18 @@ def _label_totals(methods: ResultsByMethod) -> list[tuple[str, Row]]:
 
 def _compare_per_video(metric: Metric, methods: ResultsByMethod) -> Table:
     """Return a table of one metric per video, with one column per method."""
-    names = [escape(escape_name(method)) for method in methods]
+    names = [escape_name(method) for method in methods]
     result = make_table(f"{metric.heading} per video", ["video"], names)
     for video in dict.fromkeys(video for s in methods.values() for video in s["videos"]):
         rows = [(name, scored["videos"].get(video, {})) for name, scored in methods.items()]
         cells = [cell for _, (cell,) in _rank_cells(rows, [metric])]
-        texts = (f"[bold]{text}[/]" if rank == 1 else text for text, rank in cells)
-        result.add_row(escape(escape_name(video)), *texts)
+        texts = (_make_bold(text) if rank == 1 else text for text, rank in cells)
+        result.add_row(escape_name(video), *texts)
     return result
+
+
+def _make_bold(text: str) -> Text:
+    return Text.assemble((text, "bold"))
 
 
 def _rank_cells(

@@ -7,8 +7,8 @@ import shutil
 import sys
 from collections.abc import Callable, Sequence
 
-from rich.markup import escape
 from rich.table import Table
+from rich.text import Text
 
 from vsodpipe.io.text import escape_csv
 from vsodpipe.runtime.tables import make_table
@@ -63,11 +63,11 @@ def _make_terminal_table(table: WideTable, columns: Columns) -> Table:
     headings = []
     for position, (dataset, metric) in enumerate(columns):
         is_first = position == 0 or columns[position - 1][0] != dataset
-        headings.append(f"{_escape_terminal(dataset) if is_first else ''}\n{metric.heading}")
+        headings.append(f"{escape_name(dataset) if is_first else ''}\n{metric.heading}")
     result = make_table("", _list_label_headings(table), headings)
     for row in table.rows:
-        texts = [_format_cell(*entry, "[bold]{}[/]") for entry in _list_cells(row, columns)]
-        result.add_row(*_list_labels(table, row, _escape_terminal), *texts)
+        cells = [_format_cell(*entry, "[bold]{}[/]") for entry in _list_cells(row, columns)]
+        result.add_row(*_list_labels(table, row, escape_name), *map(Text.from_markup, cells))
     return result
 
 
@@ -171,7 +171,3 @@ def _list_footnotes(table: WideTable) -> list[str]:
     notes = [f"† {', '.join(names)}: quoted from {s}" for s, names in names_by_source.items()]
     notes += [f"* {row.name} on {note}" for row in table.rows for note in row.notes]
     return list(map(escape_name, notes))
-
-
-def _escape_terminal(name: str) -> str:
-    return escape(escape_name(name))

@@ -9,7 +9,6 @@ from pathlib import Path
 from typing import Any
 
 import numpy as np
-from rich.markup import escape
 from rich.table import Table
 
 from vsodpipe.datasets.attributes.dataset_file import format_cell
@@ -44,11 +43,11 @@ def tabulate_videos(videos: Sequence[Summary]) -> Iterator[Table]:
     for dataset, rows in by_dataset.items():
         names = [name for name in MEASURES if any(row[name] is not None for row in rows)]
         headings = ["frames", *map(_format_heading, names)]
-        title = f"{dataset}: the medians of each video (video.NAME in --where)"
+        title = f"{escape_unprintable(dataset)}: the medians of each video (video.NAME in --where)"
         table = make_table(title, ["video"], headings)
         for row in rows:
             numbers = (_format_value(name, row[name]) for name in names)
-            table.add_row(_escape_name(row["video"]), str(row["frames"]), *numbers)
+            table.add_row(escape_unprintable(row["video"]), str(row["frames"]), *numbers)
         yield table
 
 
@@ -77,7 +76,7 @@ def tabulate_frames(frames: Sequence[Summary], column: str) -> Table:
     """Return a table of the first frames by `column`."""
     table = make_table(f"The first frames by {column}", ["dataset", "video", "frame"], [column])
     for row in frames:
-        names = (_escape_name(row[key]) for key in ("dataset", "video", "frame"))
+        names = (escape_unprintable(row[key]) for key in ("dataset", "video", "frame"))
         table.add_row(*names, _format_value(column, row[column]))
     return table
 
@@ -171,7 +170,3 @@ def _format_heading(name: str) -> str:
 
 def _format_value(name: str, value: float | None) -> str:
     return "" if value is None else f"{value:.{DECIMALS[name]}f}"
-
-
-def _escape_name(name: str) -> str:
-    return escape(escape_unprintable(name))

@@ -15,6 +15,7 @@ import numpy as np
 import pytest
 import torch
 import yaml
+from rich.text import Text
 
 import vsodpipe as vp
 from vsodpipe.cli import parameters, python_calls, result, stub
@@ -134,7 +135,7 @@ def test_the_next_step_is_a_call_unless_it_is_no_function(data_root, capsys):
 def test_a_result_is_shown_as_tables_and_stays_a_dict():
     table = make_table("<i>$a$", ["video"], ["J"])
     for number in range(result.MAX_ROWS + 2):
-        table.add_row(f"<b>{number}", "[bold]0.5[/]")
+        table.add_row(f"<b>{number}", Text("0.5", "bold"))
     value = {"videos": list(range(500)), "file": "<a>"}
     shown = result.Result(value, [table, "<script>"])
     html = shown._repr_html_()

@@ -1,11 +1,18 @@
 """Tables print numbers and names in full, whatever the width."""
 
+import io
 import re
 import sys
+from types import SimpleNamespace
 
 import pytest
+from rich.console import Console
 
+from vsodpipe.cli.result import Result
+from vsodpipe.runtime.progress import Reporter
 from vsodpipe.runtime.tables import make_table, print_tables
+from vsodpipe.score.metrics.table import get_metric
+from vsodpipe.score.tables import make_metric_table
 
 NAME = "a_video_with_a_long_name_0017"
 
@@ -23,3 +30,20 @@ def test_no_text_is_truncated(
     assert "…" not in out and out.count("0.123") == 9
     assert (NAME in out) == (not terminal), "expected a line break in the name on a terminal only"
     assert (max(map(len, out.splitlines())) <= 80) == terminal
+
+
+@pytest.mark.parametrize("text", [":smile:", "[red]a[/]", "[/]", "a\\", "a\\[b]"])
+def test_the_text_of_a_user_stays_text(text: str, capsys: pytest.CaptureFixture[str]) -> None:
+    row = {"j_mean": 0.5}
+    table = make_metric_table(text, [(text, row)], [get_metric("J")], first=text)
+    print_tables(table)
+    assert capsys.readouterr().out.count(text) == 3
+    shown: list[str] = []
+    result = Result({}, [table])
+    result._repr_pretty_(SimpleNamespace(text=shown.append), cycle=False)
+    assert shown[0].count(text) == result._repr_html_().count(text) == 3
+    reporter = Reporter()
+    reporter.console = Console(file=io.StringIO(), force_terminal=True, width=200)
+    with reporter.task(f"eval {text} of", 1, "frame"):
+        pass
+    assert f"eval {text} of" in reporter.console.file.getvalue()
