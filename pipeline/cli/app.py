@@ -274,6 +274,8 @@ def command(
             form = options.get("form", "json")
             if as_json and form not in ("table", "json"):
                 raise UsageError(f"--json and --format {form} exclude each other. Remove one.")
+            if as_json and "form" in options and not outcome_receiver.get():  # Python shows tables
+                options["form"] = "json"
             reporter = Reporter(quiet)
             if job:
                 run_job, job_options = _load_job(name or function.__name__, job, options)

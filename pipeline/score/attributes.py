@@ -12,9 +12,10 @@ from typing import Any
 import numpy as np
 import yaml
 
-from vsodpipe.errors import DataError
+from vsodpipe.errors import DataError, few
 from vsodpipe.io.attribute_table import format_value
 from vsodpipe.io.text import make_name_key, read_text
+from vsodpipe.runtime.progress import Reporter
 from vsodpipe.score.results import EvalResult, MetricRow
 from vsodpipe.stats.video_attributes import VideoAttributes
 
@@ -30,8 +31,11 @@ def is_attribute_name(option: Path) -> bool:
     return str(option).isidentifier() and not has_list
 
 
-def add_value_means(result: EvalResult, name: str, attributes: VideoAttributes) -> None:
+def add_value_means(
+    result: EvalResult, name: str, attributes: VideoAttributes, reporter: Reporter
+) -> None:
     """Add to each dataset of `result` the mean metrics for each value of an attribute."""
+    datasets_without = set()
     for method in result["methods"].values():
         for dataset, scored in method["datasets"].items():
             groups = defaultdict(list)
@@ -45,6 +49,11 @@ def add_value_means(result: EvalResult, name: str, attributes: VideoAttributes) 
             if means:
                 rest = {f"no {name}": _average_videos(lacking)} if lacking else {}
                 scored["attributes"] = means | rest
+            else:
+                datasets_without.add(dataset)
+    if datasets_without:
+        names = few(sorted(datasets_without))
+        reporter.warn(f"--attributes {name}: no evaluated video of {names} has a value.")
 
 
 def read_attributes(path: Path) -> dict[str, tuple[str, ...]]:

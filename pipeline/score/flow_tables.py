@@ -6,7 +6,6 @@ Each method has a table of its videos and their total. Several methods also get 
 import csv
 import io
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
 
 from rich.table import Table
 
@@ -14,23 +13,12 @@ from vsodpipe.errors import counted, unknown
 from vsodpipe.score import tables
 from vsodpipe.score.protocols import Metric
 from vsodpipe.score.results import FlowEvalResult
+from vsodpipe.score.tables import MetricTable
 
 METRICS = (
     Metric("epe", "EPE", less=True),
     Metric("outlier_percent", "outliers %", less=True, latex=r"outliers (\%)"),
 )
-
-
-@dataclass(frozen=True)
-class FlowTable:
-    """The content of a table, in any format."""
-
-    title: str
-    first: str
-    """Heading of the column of names."""
-    rows: tables.Rows
-    total: tables.Row | None = None
-    """The total of a table of videos; a table without it compares methods."""
 
 
 def choose_metrics(names: Sequence[str]) -> Sequence[Metric]:
@@ -44,28 +32,17 @@ def choose_metrics(names: Sequence[str]) -> Sequence[Metric]:
 
 def make_terminal_tables(result: FlowEvalResult, metrics: Sequence[Metric]) -> list[Table]:
     """Return the tables for the terminal."""
-    return [
-        tables.make_metric_table(
-            t.title, t.rows, metrics, t.first, best=t.total is None, total=t.total
-        )
-        for t in _list_tables(result)
-    ]
+    return list(map(tables.make_metric_table, _list_tables(result, metrics)))
 
 
 def as_markdown(result: FlowEvalResult, metrics: Sequence[Metric]) -> str:
     """Return the tables in Markdown."""
-    return "\n".join(
-        tables.format_markdown_table(t.title, t.rows, metrics, t.first, t.total)
-        for t in _list_tables(result)
-    )
+    return "\n".join(map(tables.format_markdown_table, _list_tables(result, metrics)))
 
 
 def as_latex(result: FlowEvalResult, metrics: Sequence[Metric]) -> str:
     """Return the tables for `booktabs`."""
-    return "\n".join(
-        tables.format_latex_table(t.title, t.rows, metrics, t.first, t.total)
-        for t in _list_tables(result)
-    )
+    return "\n".join(map(tables.format_latex_table, _list_tables(result, metrics)))
 
 
 def as_csv(result: FlowEvalResult, metrics: Sequence[Metric]) -> str:
@@ -83,7 +60,7 @@ def as_csv(result: FlowEvalResult, metrics: Sequence[Metric]) -> str:
     return out.getvalue()
 
 
-def _list_tables(result: FlowEvalResult) -> Iterator[FlowTable]:
+def _list_tables(result: FlowEvalResult, metrics: Sequence[Metric]) -> Iterator[MetricTable]:
     totals = []
     for method, scored in result["methods"].items():
         total = scored["total"]
@@ -91,6 +68,7 @@ def _list_tables(result: FlowEvalResult) -> Iterator[FlowTable]:
         if total["missing_frames"]:
             frames = f"{total['frames']} of {frames}"
         totals.append((f"{method} ({frames})" if total["missing_frames"] else method, total))
-        yield FlowTable(f"{method}, {frames}", "video", list(scored["videos"].items()), total)
+        videos = list(scored["videos"].items())
+        yield MetricTable(f"{method}, {frames}", "video", videos, metrics, total)
     if len(totals) > 1:
-        yield FlowTable("all videos", "method", totals)
+        yield MetricTable("all videos", "method", totals, metrics)

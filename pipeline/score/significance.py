@@ -6,7 +6,7 @@ observed one, in either direction: of all patterns for up to 20 videos, else of 
 (with a fixed seed).
 """
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 
 import numpy as np
 from numpy.typing import NDArray
@@ -23,6 +23,7 @@ RANDOM_PATTERNS = 100_000
 """Sign patterns that are sampled for more videos."""
 _BATCHES = 100
 """They are sampled in this many batches, which bounds the memory."""
+_HEADINGS = ("metric", "first", "other", "difference", "better", "worse", "p")
 
 
 def compare_methods(
@@ -62,24 +63,47 @@ def compute_p_value(differences: NDArray[np.float64]) -> float:
     return hits / (RANDOM_PATTERNS + 1)
 
 
-def make_terminal_tables(
-    comparison: Mapping[str, list[MethodComparison]], percent: bool = False
-) -> list[Table]:
-    """Return one table per pair of methods."""
-    result = []
+def format_tables(
+    comparison: Mapping[str, list[MethodComparison]], form: str, percent: bool
+) -> Iterator[Table | str]:
+    """Yield a table for each pair of methods, for the terminal, or in markdown or latex."""
+    for title, rows in _list_pairs(comparison, percent):
+        if form == "markdown":
+            yield tables.join_markdown_rows(title, _HEADINGS, rows)
+        elif form == "latex":
+            escaped_rows = [[tables.escape_latex(cell) for cell in row] for row in rows]
+            yield tables.join_latex_rows(title, _HEADINGS, escaped_rows)
+        else:
+            table = make_table(title, _HEADINGS[:1], _HEADINGS[1:])
+            for row in rows:
+                table.add_row(*row)
+            yield table
+
+
+def summarise_pairs(comparison: Mapping[str, list[MethodComparison]], percent: bool) -> list[str]:
+    """Return a line for each pair of methods, as CSV has no room for a second table."""
+    lines = []
+    for title, rows in _list_pairs(comparison, percent):
+        tests = (f"{metric} differs by {gap}, p = {p}" for metric, _, _, gap, _, _, p in rows)
+        lines.append(f"{title}: {'; '.join(tests)}")
+    return lines
+
+
+def _list_pairs(
+    comparison: Mapping[str, list[MethodComparison]], percent: bool
+) -> Iterator[tuple[str, list[list[str]]]]:
+    """Yield the title of each pair of methods, and its rows of cells under `_HEADINGS`."""
     for dataset, pairs in comparison.items():
         for pair in pairs:
-            name, first, second = map(tables.escape_name, (dataset, pair["first"], pair["other"]))
-            headings = ("first", "other", "difference", "better", "worse", "p")
-            table = make_table(f"{name}: {first} vs {second}, per video", ["metric"], headings)
+            rows = []
             for row in pair["rows"]:
                 scale = tables.get_column(row["metric"], percent).scale
                 values = (row["first"], row["other"], row["difference"])
                 numbers = [tables.format_metric(value, scale) for value in values]
                 counts = (str(row["better"]), str(row["worse"]))
-                table.add_row(row["heading"], *numbers, *counts, f"{row['p']:.4f}")
-            result.append(table)
-    return result
+                rows.append([row["heading"], *numbers, *counts, f"{row['p']:.4f}"])
+            title = f"{dataset}: {pair['first']} vs {pair['other']}, per video"
+            yield tables.escape_name(title), rows
 
 
 def _compare_metric(

@@ -10,7 +10,8 @@ import csv
 import io
 import re
 import unicodedata
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass
 from typing import Any
 
 from rich.table import Table
@@ -54,6 +55,27 @@ Rows = Sequence[tuple[str, Row]]
 """Names and scores; names may repeat."""
 
 
+@dataclass(frozen=True)
+class MetricTable:
+    """The content of a table, in any format."""
+
+    title: str
+    first: str
+    """Heading of the column of names. Only in a table of `method`, values are ranked."""
+    rows: Rows
+    metrics: Sequence[Metric]
+    total: Row | None = None
+
+    def list_cells(self) -> Iterable[tuple[str, list[tuple[str, int]]]]:
+        """Return the rows as `_rank_cells` does."""
+        if self.first == "method":
+            return _rank_cells(self.rows, self.metrics)
+        return [
+            (name, [(text, 0) for text in _format_row(row, self.metrics)])
+            for name, row in self.rows
+        ]
+
+
 def group_by_dataset(result: EvalResult) -> dict[str, dict[str, DatasetResult]]:
     """Return dataset -> method -> scores, in the order of the result."""
     by_dataset: dict[str, dict[str, DatasetResult]] = {}
@@ -86,9 +108,8 @@ def make_terminal_tables(
         metrics = choose_columns(first, chosen, percent)
         title = make_title(dataset, methods)
         if len(methods) > 1:
-            tables.append(
-                make_metric_table(title, _label_totals(methods), metrics, "method", best=True)
-            )
+            totals = MetricTable(title, "method", _label_totals(methods), metrics)
+            tables.append(make_metric_table(totals))
             if _has_videos(first):
                 tables.append(_compare_per_video(metrics[0], methods))
         else:
@@ -99,13 +120,10 @@ def make_terminal_tables(
             if _list_remarks(first):
                 ((label, _),) = _label_totals(methods)
                 title = f"{title}; {escape_name(label)}"
-            tables.append(make_metric_table(title, rows, metrics, unit, total=first["total"]))
-        if "attributes" in first:
-            for method, scored in methods.items():
-                means = scored["attributes"].items()
-                rows = [(f"{name} ({row['videos']})", row) for name, row in means]
-                title = f"{dataset} by attribute, {escape_name(method)}"
-                tables.append(make_metric_table(title, rows, metrics, "attribute (videos)"))
+            tables.append(
+                make_metric_table(MetricTable(title, unit, rows, metrics, first["total"]))
+            )
+        tables += map(make_metric_table, _list_attribute_tables(dataset, methods, metrics))
     return tables
 
 
@@ -114,22 +132,16 @@ def _get_rows(scored: DatasetResult) -> Mapping[str, Row]:
     return scored.get("objects") or scored["videos"]
 
 
-def make_metric_table(
-    title: str,
-    rows: Rows,
-    metrics: Sequence[Metric],
-    first: str = "video",
-    best: bool = False,
-    total: Row | None = None,
-) -> Table:
-    """Return a table with one row per name, and the `total` set apart."""
-    result = make_table(escape_name(title), [first], [metric.heading for metric in metrics])
-    for name, cells in _rank_cells(rows, metrics):
-        texts = (_make_bold(text) if best and rank == 1 else text for text, rank in cells)
+def make_metric_table(table: MetricTable) -> Table:
+    """Return a table for the terminal; of methods, the best values are bold."""
+    headings = [metric.heading for metric in table.metrics]
+    result = make_table(escape_name(table.title), [table.first], headings)
+    for name, cells in table.list_cells():
+        texts = (_make_bold(text) if rank == 1 else text for text, rank in cells)
         result.add_row(escape_name(name), *texts)
-    if total is not None:
+    if table.total is not None:
         result.add_section()
-        result.add_row("total", *_format_row(total, metrics))
+        result.add_row("total", *_format_row(table.total, table.metrics))
     return result
 
 
@@ -163,7 +175,8 @@ def as_csv(result: EvalResult, chosen: Sequence[Metric] = (), percent: bool = Fa
     """Return a row per method, dataset and video, with the `chosen` metrics or `CSV_METRICS`.
 
     By object, a row is that of VIDEO_ID. The last row of a dataset is its total. There are
-    additional columns `coverage`, `notes` and `selection` if any total has them.
+    additional columns `coverage`, `notes` and `selection` if any total has them. Means by attribute
+    come before the total. They have no `video`, but the last two columns, `attribute` and `videos`.
     """
     sets = [
         (dataset, method, scored)
@@ -180,87 +193,109 @@ def as_csv(result: EvalResult, chosen: Sequence[Metric] = (), percent: bool = Fa
         "selection": describe_selection,
     }
     remarks = {name: of for name, of in remarks.items() if any(of(s) for _, _, s in sets)}
+    columns = ["method", "dataset", "protocol", "video", "frames", *keys, *remarks]
+    if any("attributes" in scored for _, _, scored in sets):
+        columns += ["attribute", "videos"]
     out = io.StringIO()
-    writer = csv.writer(out, lineterminator="\n")
-    writer.writerow(["method", "dataset", "protocol", "video", "frames", *keys, *remarks])
+    writer = csv.DictWriter(out, columns, lineterminator="\n")
+    writer.writeheader()
+
+    def write_row(row: Row, **texts: str) -> None:
+        numbers = {k: f"{row[k] * scales[k]:.6f}" for k in keys if row.get(k) is not None}
+        escaped = {column: escape_csv(text) for column, text in texts.items()}
+        writer.writerow({"frames": row.get("frames"), **numbers, **escaped})
+
     for dataset, method, scored in sets:
-        start = [*map(escape_csv, (method, dataset)), scored["protocol"]["name"]]
+        names = {"method": method, "dataset": dataset, "protocol": scored["protocol"]["name"]}
+        for video, row in _get_rows(scored).items():
+            write_row(row, **names, video=video)
+        for attribute, row in scored.get("attributes", {}).items():
+            write_row(row, **names, attribute=attribute, videos=str(row["videos"]))
         total = "total" if "total" not in scored["videos"] else "total of all videos"
-        for video, row in [*_get_rows(scored).items(), (total, scored["total"])]:
-            numbers = ["" if row.get(k) is None else f"{row[k] * scales[k]:.6f}" for k in keys]
-            texts = [of(scored) if row is scored["total"] else "" for of in remarks.values()]
-            writer.writerow([*start, escape_csv(video), row["frames"], *numbers, *texts])
+        notes = {column: describe(scored) for column, describe in remarks.items()}
+        write_row(scored["total"], **names, video=total, **notes)
     return out.getvalue()
 
 
 def as_markdown(result: EvalResult, chosen: Sequence[Metric] = (), percent: bool = False) -> str:
-    """Return one Markdown table per dataset, with the best values in bold."""
-    return "\n".join(
-        format_markdown_table(*content) for content in _list_totals(result, chosen, percent)
-    )
+    """Return one Markdown table per dataset, with the best values in bold, and any by attribute."""
+    return "\n".join(map(format_markdown_table, _list_paper_tables(result, chosen, percent)))
 
 
 def as_latex(result: EvalResult, chosen: Sequence[Metric] = (), percent: bool = False) -> str:
-    """Return one `booktabs` table per dataset: best values bold, second best underlined."""
-    return "\n".join(
-        format_latex_table(*content) for content in _list_totals(result, chosen, percent)
-    )
+    """Return the same for `booktabs`: best values bold, second best underlined."""
+    return "\n".join(map(format_latex_table, _list_paper_tables(result, chosen, percent)))
 
 
-def _list_totals(
+def _list_paper_tables(
     result: EvalResult, chosen: Sequence[Metric], percent: bool
-) -> Iterator[tuple[str, Rows, list[Metric]]]:
-    """Yield the title, the totals of all methods, and the columns of each dataset."""
+) -> Iterator[MetricTable]:
+    """Yield the totals of all methods on each dataset, and their means by attribute."""
     for dataset, methods in group_by_dataset(result).items():
         metrics = choose_columns(next(iter(methods.values())), chosen, percent)
-        yield make_title(dataset, methods), _label_totals(methods), metrics
+        yield MetricTable(make_title(dataset, methods), "method", _label_totals(methods), metrics)
+        yield from _list_attribute_tables(dataset, methods, metrics)
 
 
-def format_markdown_table(
-    title: str,
-    rows: Rows,
-    metrics: Sequence[Metric],
-    first: str = "method",
-    total: Row | None = None,
-) -> str:
-    """Return a Markdown table that ends with the `total`, or else has its best values in bold."""
-    lines = [
-        f"**{escape_markdown(title)}**",
-        "",
-        "| " + " | ".join([first, *(metric.heading for metric in metrics)]) + " |",
-        "| --- |" + " ---: |" * len(metrics),
+def _list_attribute_tables(
+    dataset: str, methods: ResultsByMethod, metrics: Sequence[Metric]
+) -> Iterator[MetricTable]:
+    for method, scored in methods.items():
+        if means := scored.get("attributes"):
+            rows = [(f"{name} ({row['videos']})", row) for name, row in means.items()]
+            yield MetricTable(
+                f"{dataset} by attribute, {method}", "attribute (videos)", rows, metrics
+            )
+
+
+def format_markdown_table(table: MetricTable) -> str:
+    """Return a table in Markdown; of methods, the best values are bold."""
+    rows = [
+        [escape_markdown(name), *(f"**{text}**" if rank == 1 else text for text, rank in cells)]
+        for name, cells in table.list_cells()
     ]
-    for name, cells in _rank_cells(rows, metrics):
-        texts = [f"**{text}**" if rank == 1 and total is None else text for text, rank in cells]
-        lines.append("| " + " | ".join([escape_markdown(name), *texts]) + " |")
-    if total is not None:
-        lines.append("| " + " | ".join(["**total**", *_format_row(total, metrics)]) + " |")
-    return "\n".join(lines) + "\n"
+    if table.total is not None:
+        rows.append(["**total**", *_format_row(table.total, table.metrics)])
+    headings = [table.first, *(metric.heading for metric in table.metrics)]
+    return join_markdown_rows(table.title, headings, rows)
 
 
-def format_latex_table(
-    title: str,
-    rows: Rows,
-    metrics: Sequence[Metric],
-    first: str = "method",
-    total: Row | None = None,
-) -> str:
-    """Return a `booktabs` table that ends with the `total`, or else marks its best values."""
+def join_markdown_rows(title: str, headings: Sequence[str], rows: Sequence[Sequence[str]]) -> str:
+    """Return a table of a column of names and columns of numbers, whose cells are Markdown."""
+    alignments = ["---", *["---:"] * (len(headings) - 1)]
+    lines = [f"| {' | '.join(cells)} |" for cells in (headings, alignments, *rows)]
+    return "\n".join([f"**{escape_markdown(title)}**", "", *lines]) + "\n"
+
+
+def format_latex_table(table: MetricTable) -> str:
+    """Return a table for `booktabs`; of methods, the two best values are marked."""
     styles = {0: "{}", 1: "\\textbf{{{}}}", 2: "\\underline{{{}}}"}
-    headings = map(format_latex_heading, metrics)
+    rows = [
+        [escape_latex(name), *(styles[rank].format(text) for text, rank in cells)]
+        for name, cells in table.list_cells()
+    ]
+    sections = [rows]
+    if table.total is not None:
+        sections.append([["total", *_format_row(table.total, table.metrics)]])
+    headings = [table.first.capitalize(), *map(format_latex_heading, table.metrics)]
+    return join_latex_rows(table.title, headings, *sections)
+
+
+def join_latex_rows(title: str, headings: Sequence[str], *sections: Sequence[Sequence[str]]) -> str:
+    """Return the same as `join_markdown_rows` in LaTeX, with a rule above each section of rows."""
     lines = [
         f"% {escape_name(title)}; \\usepackage{{booktabs}}",
-        f"\\begin{{tabular}}{{l{'c' * len(metrics)}}}",
+        f"\\begin{{tabular}}{{l{'c' * (len(headings) - 1)}}}",
         "\\toprule",
-        " & ".join([first.capitalize(), *headings]) + r" \\",
-        "\\midrule",
+        join_latex_cells(headings),
     ]
-    for name, cells in _rank_cells(rows, metrics):
-        texts = [styles[rank if total is None else 0].format(text) for text, rank in cells]
-        lines.append(" & ".join([escape_latex(name), *texts]) + r" \\")
-    if total is not None:
-        lines += ["\\midrule", " & ".join(["total", *_format_row(total, metrics)]) + r" \\"]
+    for rows in sections:
+        lines += ["\\midrule", *map(join_latex_cells, rows)]
     return "\n".join([*lines, "\\bottomrule", "\\end{tabular}"]) + "\n"
+
+
+def join_latex_cells(cells: Sequence[str]) -> str:
+    return " & ".join(cells) + r" \\"
 
 
 def format_latex_heading(metric: Metric) -> str:

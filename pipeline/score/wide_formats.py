@@ -15,7 +15,7 @@ from vsodpipe.runtime.tables import make_table
 from vsodpipe.runtime.wrapping import fit_to_terminal
 from vsodpipe.score import tables
 from vsodpipe.score.protocols import Metric
-from vsodpipe.score.tables import escape_latex, escape_markdown, escape_name
+from vsodpipe.score.tables import escape_latex, escape_markdown, escape_name, join_latex_cells
 from vsodpipe.score.wide_table import MetricCell, WideRow, WideTable
 
 Columns = Sequence[tuple[str, Metric]]
@@ -98,9 +98,11 @@ def _format_latex(table: WideTable) -> str:
         r"% \usepackage{booktabs}; to fit the page: \resizebox{\linewidth}{!}{...} of graphicx",
         rf"\begin{{tabular}}{{l{'c' * (last_column - 1)}}}",
         r"\toprule",
-        _join_latex(groups),
+        join_latex_cells(groups),
         " ".join(rules),
-        _join_latex([*labels, *(tables.format_latex_heading(metric) for _, metric in columns)]),
+        join_latex_cells(
+            [*labels, *(tables.format_latex_heading(metric) for _, metric in columns)]
+        ),
         r"\midrule",
     ]
     for row in table.rows:
@@ -109,15 +111,13 @@ def _format_latex(table: WideTable) -> str:
             _format_cell(*entry, r"\textbf{{{}}}", r"{{\scriptsize$\pm${}}}") for entry in cells
         ]
         texts = ["--" if text == "-" else text.replace("-", "$-$") for text in texts]
-        lines.append(_join_latex([*_list_labels(table, row, escape_latex), *texts]))
+        lines.append(join_latex_cells([*_list_labels(table, row, escape_latex), *texts]))
     lines.append(r"\bottomrule")
     for note in map(escape_latex, _list_footnotes(table)):
-        lines.append(_join_latex([rf"\multicolumn{{{last_column}}}{{l}}{{\footnotesize {note}}}"]))
+        lines.append(
+            join_latex_cells([rf"\multicolumn{{{last_column}}}{{l}}{{\footnotesize {note}}}"])
+        )
     return "\n".join([*lines, r"\end{tabular}"])
-
-
-def _join_latex(cells: Sequence[str]) -> str:
-    return " & ".join(cells) + r" \\"
 
 
 def _format_csv(table: WideTable) -> str:

@@ -12,7 +12,7 @@ from vsodpipe.cli.result import Result
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.runtime.tables import make_table, print_tables
 from vsodpipe.score.metrics.table import get_metric
-from vsodpipe.score.tables import make_metric_table
+from vsodpipe.score.tables import MetricTable, make_metric_table
 
 NAME = "a_video_with_a_long_name_0017"
 
@@ -35,7 +35,7 @@ def test_no_text_is_truncated(
 @pytest.mark.parametrize("text", [":smile:", "[red]a[/]", "[/]", "a\\", "a\\[b]"])
 def test_the_text_of_a_user_stays_text(text: str, capsys: pytest.CaptureFixture[str]) -> None:
     row = {"j_mean": 0.5}
-    table = make_metric_table(text, [(text, row)], [get_metric("J")], first=text)
+    table = make_metric_table(MetricTable(text, text, [(text, row)], [get_metric("J")]))
     print_tables(table)
     assert capsys.readouterr().out.count(text) == 3
     shown: list[str] = []

@@ -44,6 +44,6 @@ def test_only_videos_with_both_values_are_compared(key, better, worse):
     (row,) = comparison["A_test"][0]["rows"]
     assert (row["videos"], row["better"], row["worse"], row["p"]) == (4, better, worse, 0.5)
     assert (row["first"], row["other"], row["difference"]) == pytest.approx((0.5, 0.3, 0.2))
-    (table,) = significance.make_terminal_tables(comparison)
+    (table,) = significance.format_tables(comparison, "table", percent=False)
     cells = [next(iter(column.cells)) for column in table.columns[1:]]
     assert cells == ["0.500", "0.300", "0.200", str(better), str(worse), "0.5000"]
