@@ -20,6 +20,8 @@ from vsodpipe.runtime import locks
 
 MAX_JSON_BYTES = 2**26
 """Size limit of JSON files in bytes; manifests have their own."""
+_SMALL_FILE_BYTES = 2**22
+"""Bytes of a URL that are read before its size is compared with the limit."""
 BUSY_SECONDS = 5.0
 """Longest wait for another program to close a file that Windows cannot replace while it is open."""
 _PRIVILEGE_NOT_HELD = 1314
@@ -33,24 +35,37 @@ class BusyError(Exception):
 
 
 def read_bytes(path: str | Path, limit: int | None = None) -> bytes:
-    """Return the content of a path or URL, of up to `limit` bytes.
+    """Return the content of a path or URL, of up to `limit` bytes; a larger file is not read.
 
     Raises DataError, and RemoteError if the server of a URL fails or refuses.
     """
-    max_bytes = -1 if limit is None else limit + 1
     if isinstance(path, str) and "://" in path:
-        data = remote.read_file(path, None if limit is None else max_bytes)
+        data = remote.read_file(path) if limit is None else _read_url(path, limit)
     else:
         try:
             with open(path, "rb") as file:
-                # read(n) allocates n bytes, so ask for little more than the size; devices have 0
                 size = os.fstat(file.fileno()).st_size
-                data = file.read(min(max_bytes, size + 1) if size and limit else max_bytes)
+                _check_limit(path, size, limit)
+                # read(n) allocates n bytes, so ask for little more than the size; devices have 0
+                data = file.read(-1 if limit is None else (size or limit) + 1)
         except (OSError, ValueError) as error:
             raise make_read_error(path, error) from error
-    if limit is not None and len(data) > limit:
-        raise DataError(f"{path}: larger than the limit of {limit} bytes. Split it.")
+    _check_limit(path, len(data), limit)
     return data
+
+
+def _read_url(url: str, limit: int) -> bytes:
+    """Return up to `limit` + 1 bytes. Only for a large file, a further request asks the size."""
+    data = remote.read_file(url, min(limit, _SMALL_FILE_BYTES) + 1)
+    if not _SMALL_FILE_BYTES < len(data) <= limit:
+        return data
+    _check_limit(url, remote.read_status(url).size or 0, limit)
+    return remote.read_file(url, limit + 1)
+
+
+def _check_limit(path: str | Path, size: int, limit: int | None) -> None:
+    if limit is not None and size > limit:
+        raise DataError(f"{path}: larger than the limit of {limit} bytes. Split it.")
 
 
 def read_json(path: str | Path, remedy: str = "Restore the file and run again.") -> Any:
