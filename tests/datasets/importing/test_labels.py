@@ -305,6 +305,61 @@ def test_damaged_exports_are_named(frames: Path, text: str) -> None:
         imported(frames, frames.parent / "export")
 
 
+def write_coco_of_size(folder: Path, height: int, width: int) -> None:
+    coco(folder, lambda mask: {"size": [height, width], "counts": [0, height * width]})
+
+
+def write_cvat_of_size(folder: Path, height: int, width: int) -> None:
+    size = f'width="{width}" height="{height}"'
+    mask = f'<mask label="cat" left="0" top="0" {size} rle="0, {height * width}"/>'
+    image = f'<image id="0" name="{NAMES[0]}.png" width="{W}" height="{H}">{mask}</image>'
+    write_bytes(folder / "annotations.xml", f"<annotations><meta/>{image}</annotations>".encode())
+
+
+def write_labelme_of_size(folder: Path, height: int, width: int) -> None:
+    small = png(DOGS[0])
+    content = small[:16] + width.to_bytes(4) + height.to_bytes(4) + small[24:]
+    shape = {"label": "dog", "shape_type": "mask", "points": [[0, 0], [1, 1]]}
+    shape["mask"] = base64.b64encode(content).decode()
+    about = {"shapes": [shape], "imageHeight": H, "imageWidth": W}
+    write_bytes(folder / f"{NAMES[0]}.json", json.dumps(about).encode())
+
+
+def write_brush_of_size(folder: Path, height: int, width: int) -> None:
+    value = {"format": "rle", "rle": brush(DOGS[0])}
+    regions = [
+        {"original_height": size[0], "original_width": size[1], "value": value}
+        for size in ((H, W), (height, width))
+    ]
+    task = {"data": {"image": f"{NAMES[0]}.png"}, "annotations": [{"result": regions}]}
+    write_bytes(folder / "tasks.json", json.dumps([task]).encode())
+
+
+@pytest.mark.parametrize(
+    ("write", "height", "width"),
+    [
+        (write_coco_of_size, 2 * 10**6, 10**6),
+        (write_coco_of_size, W, H),
+        (write_coco_of_size, H // 2, W // 2),
+        (write_cvat_of_size, 2 * 10**6, 10**6),
+        (write_labelme_of_size, 2 * 10**6, 10**6),
+        (write_brush_of_size, W, H),
+    ],
+)
+def test_a_bitmap_is_compared_with_its_image_before_it_is_decoded(
+    frames: Path, write: Callable[[Path, int, int], None], height: int, width: int
+) -> None:
+    write(frames.parent / "export", height, width)
+    with pytest.raises(DataError, match=f"mask of {width}x{height} pixels in an image of {W}x{H}"):
+        imported(frames, frames.parent / "export")
+
+
+def test_a_damaged_bitmap_of_labelme_is_named(frames: Path) -> None:
+    write_labelme_of_size(frames.parent / "export", H, W + 1)
+    with pytest.raises(DataError, match=f"{NAMES[0]}.json: .*damaged PNG"):
+        imported(frames, frames.parent / "export")
+
+
 @pytest.mark.parametrize(
     ("vertices", "counts"),
     [

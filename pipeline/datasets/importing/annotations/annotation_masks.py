@@ -45,7 +45,7 @@ from vsodpipe.datasets.masks import mask_decoding
 from vsodpipe.datasets.naming import folders
 from vsodpipe.errors import DataError
 from vsodpipe.io import images, text
-from vsodpipe.io.files import read_bytes
+from vsodpipe.io.files import make_read_error, read_bytes
 from vsodpipe.io.video import stacks
 
 FOLDER = "drawn"
@@ -150,7 +150,12 @@ def write_masks(folder: Path, named_masks: Iterable[NamedMask]) -> dict[Path, li
 
 def _explain_table(file: Path) -> str:
     """Return why a table among the labels gives no masks."""
-    if VIA_COLUMN in read_bytes(file)[:VIA_HEADER_BYTES]:
+    try:
+        with file.open("rb") as stream:
+            header = stream.read(VIA_HEADER_BYTES)
+    except OSError as error:
+        raise make_read_error(file, error) from error
+    if VIA_COLUMN in header:
         return (
             "a table of VIA, such as MoCA's, whose boxes are not masks; use MoCA-Mask, or draw "
             "polygons and export them as COCO"

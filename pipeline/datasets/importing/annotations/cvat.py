@@ -85,4 +85,4 @@ def _add_cvat_shape(frame: LabelledFrame, shape: ElementTree.Element, label: Obj
         left, top, width, height = (int(values[k]) for k in ("left", "top", "width", "height"))
         runs = [int(run) for run in values["rle"].split(",")]
         decode = partial(decode_rle, runs, height, width, by_column=False)
-        frame.add_bitmap(label, decode, left, top)
+        frame.add_patch(label, decode, (height, width), left, top)

@@ -5,6 +5,7 @@ two more formats on to `cvat` and `label_studio`. Objects are polygons, or run-l
 bitmaps (RLE). Boxes, points and lines are left out.
 """
 
+import base64
 import json
 from collections.abc import Container, Iterator
 from contextlib import contextmanager
@@ -27,7 +28,7 @@ from vsodpipe.datasets.importing.annotations.export_shapes import (
 from vsodpipe.datasets.importing.annotations.image_names import AmbiguousExportError
 from vsodpipe.datasets.importing.annotations.label_studio import read_label_studio
 from vsodpipe.datasets.importing.annotations.labelled_frame import LabelledFrame, ObjectName
-from vsodpipe.datasets.importing.annotations.rle import decode_base64_png, decode_coco_rle
+from vsodpipe.datasets.importing.annotations.rle import decode_coco_rle, decode_png, read_png_size
 from vsodpipe.errors import DataError
 from vsodpipe.io import text
 from vsodpipe.io.files import summarise_error
@@ -134,7 +135,8 @@ def _read_labelme(export: dict[str, Any], stem: str, classes: Container[str]) ->
         kind = shape.get("shape_type") or "polygon"
         if kind == "mask":
             x, y = (round(float(coordinate)) for coordinate in points[0])
-            frame.add_bitmap(label, partial(decode_base64_png, shape["mask"]), x, y)
+            png = base64.b64decode(shape["mask"])
+            frame.add_patch(label, partial(decode_png, png), read_png_size(png), x, y)
         elif kind == "circle":
             radius = float(np.hypot(*(points[1] - points[0])))
             frame.add_contour(label, ellipse_to_polygon(points[0], (radius, radius)))
@@ -173,7 +175,8 @@ def _read_coco(export: dict[str, Any], classes: Container[str]) -> ExportFrames:
 def _add_coco_shape(frame: LabelledFrame, shape: Any, label: ObjectName) -> None:
     """Add an RLE, or a list of polygons, to `frame`."""
     if isinstance(shape, dict):
-        frame.add_bitmap(label, partial(decode_coco_rle, shape["counts"], *shape["size"]))
+        size = shape["size"]
+        frame.add_mask(label, partial(decode_coco_rle, shape["counts"], *size), size)
     else:
         frame.add_polygons(label, *map(parse_polygon, shape))
 

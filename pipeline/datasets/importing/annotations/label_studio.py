@@ -50,7 +50,8 @@ def read_label_studio(export: list[Any], classes: Container[str]) -> ExportFrame
             label = ObjectName(next(iter(class_names)))
             scale = (width / 100, height / 100)  # coordinates are percentages
             if shape.get("format") == "rle":
-                frame.add_bitmap(label, partial(decode_brush_rle, shape["rle"], height, width))
+                decode = partial(decode_brush_rle, shape["rle"], height, width)
+                frame.add_mask(label, decode, (height, width))
             elif kind.startswith("polygon"):
                 frame.add_polygons(label, parse_polygon(shape["points"]) * scale)
             else:  # an ellipse

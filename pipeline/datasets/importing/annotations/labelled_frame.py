@@ -4,7 +4,7 @@ Parsers add polygons and bitmaps, and `render_regions` rasterises them. Renderin
 that listing the frames of a large export costs little.
 """
 
-from collections.abc import Callable, Container
+from collections.abc import Callable, Container, Sequence
 from typing import NamedTuple
 
 import cv2
@@ -21,8 +21,12 @@ BACKGROUND_LABELS = ("background", "_background_", "__background__")
 """Classes whose shapes cut holes into those below them."""
 VOID_LABEL = "__ignore__"
 """The class of shapes that are neither object nor background."""
+MAX_PATCH_RATIO = 2
+"""Largest side of an object's bitmap, in sides of its frame; it may stick out of the frame."""
 
 Canvas = NDArray[np.uint8]
+Decode = Callable[[], NDArray[np.bool_]]
+"""Returns a bitmap (H, W). It is called only after the size of the bitmap was checked."""
 
 
 class ObjectName(NamedTuple):
@@ -87,12 +91,24 @@ class LabelledFrame:
 
         self._add_shape(name, draw)
 
-    def add_bitmap(
-        self, name: ObjectName, decode: Callable[[], NDArray[np.bool_]], x: int = 0, y: int = 0
-    ) -> None:
-        """Add the bitmap that `decode` returns, with its upper left pixel at (`x`, `y`)."""
+    def add_mask(self, name: ObjectName, decode: Decode, size: Sequence[int]) -> None:
+        """Add a bitmap of the whole frame, for which the export states this `size` (H, W)."""
 
         def draw(canvas: Canvas) -> None:
+            if tuple(size) != self.size:
+                raise self._make_size_error(size)
+            canvas[:] = decode()
+
+        self._add_shape(name, draw)
+
+    def add_patch(
+        self, name: ObjectName, decode: Decode, size: Sequence[int], x: int, y: int
+    ) -> None:
+        """Add a bitmap of `size` (H, W) with its upper left pixel at (`x`, `y`)."""
+
+        def draw(canvas: Canvas) -> None:
+            if any(side > MAX_PATCH_RATIO * own for side, own in zip(size, self.size, strict=True)):
+                raise self._make_size_error(size)
             # Crop the bitmap where it sticks out of the frame.
             canvas_part = canvas[max(y, 0) :, max(x, 0) :]
             bitmap = decode()[max(-y, 0) :, max(-x, 0) :]
@@ -100,6 +116,11 @@ class LabelledFrame:
             canvas_part[: bitmap.shape[0], : bitmap.shape[1]] = bitmap
 
         self._add_shape(name, draw)
+
+    def _make_size_error(self, size: Sequence[int]) -> ValueError:
+        return ValueError(
+            f"a mask of {size[1]}x{size[0]} pixels in an image of {self.size[1]}x{self.size[0]}"
+        )
 
     def _add_shape(self, name: ObjectName, draw: Callable[[Canvas], None]) -> None:
         """Store a shape as an object, a hole or a void region; drop it if its class is not wanted.

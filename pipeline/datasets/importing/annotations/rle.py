@@ -1,6 +1,5 @@
-"""Decode the bitmaps in exports of labelling tools: run-length encodings (RLE) and base64 PNGs."""
+"""Decode the bitmaps in exports of labelling tools: run-length encodings (RLE) and PNGs."""
 
-import base64
 import io
 from collections.abc import Sequence
 
@@ -76,7 +75,17 @@ def decode_brush_rle(code: Sequence[int], height: int, width: int) -> NDArray[np
     return values.reshape(height, width, 4)[..., 3] > 0
 
 
-def decode_base64_png(text: str) -> NDArray[np.bool_]:
-    """Return the bitmap in a PNG in base64, as in LabelMe."""
-    with Image.open(io.BytesIO(base64.b64decode(text)), formats=["PNG"]) as image:
-        return np.array(image.convert("L")) > 0
+def read_png_size(png: bytes) -> tuple[int, int]:
+    """Return the (height, width) in the header of a PNG."""
+    if png[12:16] != b"IHDR":
+        raise ValueError("a mask that is no PNG")
+    return int.from_bytes(png[20:24]), int.from_bytes(png[16:20])
+
+
+def decode_png(png: bytes) -> NDArray[np.bool_]:
+    """Return the bitmap in a PNG, as LabelMe has one for each object."""
+    try:
+        with Image.open(io.BytesIO(png), formats=["PNG"]) as image:
+            return np.array(image.convert("L")) > 0
+    except (OSError, SyntaxError) as error:
+        raise ValueError("a mask that is a damaged PNG") from error
