@@ -32,7 +32,7 @@ import sys
 import typing
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import field, make_dataclass, replace
-from functools import cache, cached_property, partial
+from functools import cache, cached_property, partial, wraps
 from types import ModuleType, UnionType
 from typing import TYPE_CHECKING, Any, cast
 
@@ -97,6 +97,7 @@ class ModuleModel:
         """Train with the function `objective` of the network's file."""
         names = self._objective_keys = _list_further_arguments(objective, 4)
 
+        @wraps(getattr(objective, "forward", objective))  # for its signature
         def call(network: nn.Module, sample: Mapping[str, Any], stage: Stage, epoch: int) -> Tensor:
             return objective(network, sample, stage, epoch, **_select_keys(sample, names))
 
@@ -209,16 +210,21 @@ def _compute_weighted_bce(logits: Tensor, mask: Tensor, weights: Tensor) -> Tens
 
 def _list_further_arguments(function: Callable[..., Any], usual: int) -> tuple[str, ...]:
     """Return the arguments without a default that follow the first `usual` ones."""
-    try:
-        loss_parameters = list(
-            inspect.signature(getattr(function, "forward", function)).parameters.values()
-        )
-    except ValueError:  # a built-in function
-        return ()
-    named = (
-        p for p in loss_parameters[usual:] if p.kind in (p.POSITIONAL_OR_KEYWORD, p.KEYWORD_ONLY)
-    )
+    further = _list_parameters(function)[usual:]
+    named = (p for p in further if p.kind in (p.POSITIONAL_OR_KEYWORD, p.KEYWORD_ONLY))
     return tuple(p.name for p in named if p.default is p.empty)
+
+
+def list_optional_arguments(function: Callable[..., Any]) -> list[str]:
+    """Return the arguments with a default, of a function or of the `forward` of a module."""
+    return [p.name for p in _list_parameters(function) if p.default is not p.empty]
+
+
+def _list_parameters(function: Callable[..., Any]) -> list[inspect.Parameter]:
+    try:
+        return list(inspect.signature(getattr(function, "forward", function)).parameters.values())
+    except ValueError:  # a built-in function
+        return []
 
 
 def _select_keys(sample: Mapping[str, Any], keys: Sequence[str]) -> dict[str, Tensor]:
@@ -361,7 +367,7 @@ def _find_inputs(network: type[nn.Module]) -> tuple[str, ...]:
             raise UsageError(
                 f"{network.__name__}.forward: unknown input {name!r}. Name the arguments after "
                 f"inputs: {', '.join((*INPUT_KEYS, *REFERENCE_KEYS))}, and maps; give others a "
-                "default."
+                "default. Attributes need your own loop, as in examples/classify_clips.py."
             )
     if not inputs or tuple(p.name for p in named[: len(inputs)]) != inputs:
         words = ", ".join(p.name for p in named) or "nothing"

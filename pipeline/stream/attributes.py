@@ -106,7 +106,7 @@ def choose_attributes(
             and name.removeprefix(attribute_names.FLAG_PREFIX) not in given
         ):
             raise UsageError(f"as_tuple: {name} is not among keys. Add it, or remove keys.")
-    return attributes, others or ["img"] * bool(given)
+    return attributes, ["img"] if given and not others else others
 
 
 def read_attributes(readers: Sequence[Reader], keys: Sequence[str] | None) -> SampleAttributes:

@@ -11,8 +11,9 @@ import torch
 
 from vsodpipe import __version__, models, record_files
 from vsodpipe.arrays import is_sparse_key
-from vsodpipe.errors import DataError, VsodpipeError, shell
+from vsodpipe.errors import DataError, UsageError, VsodpipeError, shell
 from vsodpipe.flows.records.remedy import format_flow_remedy
+from vsodpipe.io import attribute_names
 from vsodpipe.io.files import shorten_location, write_bytes
 from vsodpipe.manifest import freshness
 from vsodpipe.manifest.schema import Source
@@ -33,6 +34,8 @@ def check_inputs(stage: Stage, training: Sequence[Dataset], validation: Sequence
     """Raise DataError if the datasets lack an array that the network or the loss reads."""
     readers = [FileReader(dataset) for dataset in training]
     aux_inputs = stage.data.aux_inputs
+    sparse_keys = filter(is_sparse_key, (*stage.data.inputs, *aux_inputs))
+    refuse_attributes(training, [k for k in sparse_keys if not any(r.provides(k) for r in readers)])
     # Called only for the errors that they raise.
     find_sparse_maps(readers, aux_inputs, optional=aux_inputs)
     find_sparse_maps([*readers, *map(FileReader, validation)], stage.data.inputs)
@@ -49,6 +52,33 @@ def check_inputs(stage: Stage, training: Sequence[Dataset], validation: Sequence
     for dataset in (*training, *validation):
         if loader.needs_flow(stage, dataset.split) or dataset in providers_by_key.get("flow", ()):
             _require_flow(dataset)
+
+
+def refuse_attributes(datasets: Sequence[Dataset], keys: Sequence[str]) -> None:
+    """Raise UsageError if one of the `keys` that a network asks for is an attribute."""
+    if explanation := explain_attributes(datasets, keys):
+        raise UsageError(explanation)
+
+
+def explain_attributes(datasets: Sequence[Dataset], keys: Sequence[str]) -> str:
+    """Return why the first of `keys` that is an attribute or its flag is not passed; else empty."""
+    for key in keys:
+        name = key.removeprefix(attribute_names.FLAG_PREFIX)
+        for dataset in datasets:
+            if _has_attribute(dataset, name):
+                return (
+                    f"{name} is an attribute of {dataset.name}, and train and fit pass no "
+                    "attributes to a network, its loss or its transform. Write your own loop over "
+                    "a VideoDataset, as examples/classify_clips.py does."
+                )
+    return ""
+
+
+def _has_attribute(dataset: Dataset, name: str) -> bool:
+    try:
+        return name in dataset.read_attributes([name]).kinds
+    except DataError:  # a damaged table must neither stop a training nor hide its error
+        return False
 
 
 def _require_flow(dataset: Dataset) -> None:

@@ -21,6 +21,7 @@ from vsodpipe.manifest.schema import Source
 from vsodpipe.models import checkpoint, choose, own_file
 from vsodpipe.models.recipe import Stage
 from vsodpipe.pack.features.add_features import ComputeResources
+from vsodpipe.resolve.dataset import list_datasets
 from vsodpipe.resolve.names import open_source
 from vsodpipe.runtime import cuda, devices
 from vsodpipe.runtime.cores import choose_loader_threads
@@ -335,7 +336,7 @@ def _format_stage_options(stages: Sequence[str]) -> list[str]:
 
 @contextmanager
 def explain_errors(options: TrainOptions, job: Job, is_started: bool) -> Iterator[None]:
-    """Add a remedy to an interruption, a failed download, a lack of memory and a lost rank."""
+    """Add a remedy to an interruption, a failed download, a lack of memory, and the like."""
     try:
         yield
     except KeyboardInterrupt:
@@ -349,6 +350,10 @@ def explain_errors(options: TrainOptions, job: Job, is_started: bool) -> Iterato
     except VsodpipeError as error:
         if job.implied_stages and "--set " in str(error):
             error.args = (job.add_stage_options(str(error)),)
+        raise
+    except KeyError as error:  # a function of the network's file may have looked into a sample
+        keys = [key for key in error.args if isinstance(key, str)]
+        checks.refuse_attributes(list_datasets(job.source), keys)
         raise
     except (RuntimeError, MemoryError) as error:
         if devices.is_out_of_memory(error):

@@ -18,7 +18,7 @@ from vsodpipe.errors import DataError, counted, few, shell
 from vsodpipe.io.files import shorten_location
 from vsodpipe.manifest import mask_encodings
 from vsodpipe.manifest.mask_encodings import sample_annotated_frames
-from vsodpipe.models import choose, data_hooks
+from vsodpipe.models import choose, contract, data_hooks
 from vsodpipe.models.optimisers import SCHEDULES, find_group, find_group_module
 from vsodpipe.models.provenance import TrainingProvenance
 from vsodpipe.models.recipe import Data, Optim, Stage
@@ -31,6 +31,7 @@ from vsodpipe.score.dataset_names import NON_TEST_SPLITS
 from vsodpipe.store.reader import Store
 from vsodpipe.stream.loader import Clips
 from vsodpipe.stream.sampling.shard_window import REMOTE_WINDOW
+from vsodpipe.train.checks import explain_attributes
 from vsodpipe.train.overview import format_overview
 from vsodpipe.train.run_provenance import account_for_datasets, find_changed_data
 from vsodpipe.train.settings import Job, Position, StageData, StageRun
@@ -126,6 +127,21 @@ def announce_stage(run: StageRun, state: TrainState) -> None:
         report_masks(stage, run.clips, run.data, reporter)
         if not is_built_in:
             data_hooks.warn_of_unused_hooks(job.model, state.network, stage, reporter.warn)
+            _warn_of_attribute_arguments(run, state.network)
+
+
+def _warn_of_attribute_arguments(run: StageRun, network: nn.Module) -> None:
+    """Warn of an argument such as `label=None`, which keeps its default whatever the data has."""
+    model = models.load(run.job.model)
+    functions = (network, getattr(model, "criterion", None), getattr(model, "objective", None))
+    names = [
+        name
+        for function in functions
+        if function is not None
+        for name in contract.list_optional_arguments(function)
+    ]
+    if explanation := explain_attributes(run.data.training, names):
+        run.reporter.warn(explanation)
 
 
 def warn_of_dropped_init(job: Job, warn: Callable[[str], None]) -> None:
