@@ -1,6 +1,5 @@
 """Shapes and bitmaps of labelling tools cover exactly the pixels that their geometry says."""
 
-import base64
 from itertools import product
 from pathlib import Path
 from xml.etree import ElementTree
@@ -84,7 +83,7 @@ def test_a_bitmap_is_cropped_on_every_side():
     bitmap = np.random.default_rng(0).random((3, 5)) < 0.7
     for top, left in product(range(-3, 5), range(-5, 8)):
         frame = LabelledFrame(4, 7, ["cat"])
-        frame.add_bitmap(CAT, lambda: bitmap, left, top)
+        frame.add_patch(CAT, lambda: bitmap, bitmap.shape, left, top)
         moved = {(y + top, x + left) for y, x in np.argwhere(bitmap)}
         assert render(frame) == {CAT: moved & set(np.ndindex(4, 7))}
 
@@ -102,7 +101,7 @@ def test_holes_and_void_erase_only_earlier_shapes(classes, expected, void, has_h
     frame = LabelledFrame(1, 8, LabelReview(classes))
     shapes = [("cat", [0, 1, 2, 3]), ("Background", [1]), ("__ignore__", [2, 5, 6])]
     for label, columns in [*shapes, ("cat", [5]), ("dog", [6])]:
-        frame.add_bitmap(ObjectName(label), np.isin([range(8)], columns).copy)
+        frame.add_mask(ObjectName(label), np.isin([range(8)], columns).copy, (1, 8))
     regions, is_void = frame.render_regions()
     assert {name.label: region.tolist() for name, region in regions.items()} == expected
     assert (np.flatnonzero(is_void).tolist(), frame.has_holes) == (void, has_holes)
@@ -182,5 +181,5 @@ def test_a_brush_has_runs_and_literal_values_of_which_alpha_counts():
 
 def test_compressed_runs_and_faint_bitmaps():
     assert rle.decode_coco_rle("1211", 1, 7).tolist() == [[0, 1, 1, 0, 1, 1, 1]]
-    text = base64.b64encode(images.encode_png(np.uint8([[0, 1, 255]]))).decode()
-    assert rle.decode_base64_png(text).tolist() == [[False, True, True]]
+    png = images.encode_png(np.uint8([[0, 1, 255]]))
+    assert rle.read_png_size(png) == (1, 3) and rle.decode_png(png).tolist() == [[0, 1, 1]]
