@@ -31,7 +31,7 @@ from torchvision.models import optical_flow
 
 from timing import measure_variants
 from vsodpipe import flows
-from vsodpipe.runtime.devices import has_cpu_bf16
+from vsodpipe.runtime.torch_precision import has_cpu_bf16
 
 Flows = np.ndarray
 """Flow fields, float32 (N, H, W, 2) in pixels."""

@@ -54,7 +54,7 @@ from vsodpipe.models.recipe import Stage
 from vsodpipe.pack import job as pack_job
 from vsodpipe.predict.predictor import Predictor
 from vsodpipe.resolve.dataset import Dataset
-from vsodpipe.runtime import cores, devices
+from vsodpipe.runtime import cores, devices, torch_precision
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.store.settings import PackSettings
 from vsodpipe.stream.loader import loader
@@ -319,7 +319,7 @@ def has_same_logits(name: str, source: Source, device: str) -> bool:
     for where in ("cpu", device):
         sample = move_to_device(batch, torch.device(where), name, stage.data)
         inputs = (sample[key] for key in stage.data.inputs)
-        with torch.no_grad(), devices.convolution_precision(where):
+        with torch.no_grad(), torch_precision.convolution_precision(where):
             logits = network.to(where)(*inputs)
         maps.append(outputs.extract_logits(logits, sample["valid"].numel()).cpu())
     difference = float((maps[0] - maps[1]).abs().max())

@@ -106,7 +106,7 @@ def _check_cpu() -> DoctorCheck:
 def _check_bf16() -> DoctorCheck:
     try:
         with redirect_stderr(StringIO()):
-            from vsodpipe.runtime.devices import has_cpu_bf16, has_fast_cpu_bf16
+            from vsodpipe.runtime.torch_precision import has_cpu_bf16, has_fast_cpu_bf16
     except Exception:  # the check of CUDA names the cause
         return DoctorCheck("devices", "CPU bf16", "unknown without torch", fine=False)
     if has_fast_cpu_bf16():

@@ -44,7 +44,7 @@ from vsodpipe.predict.predictor import Predictor
 from vsodpipe.provenance import changes, remedies
 from vsodpipe.redaction import redact
 from vsodpipe.resolve.dataset import Dataset, list_datasets
-from vsodpipe.runtime import devices, locks
+from vsodpipe.runtime import devices, locks, torch_threads
 from vsodpipe.runtime.background import check_cancelled, map_in_threads, run_behind
 from vsodpipe.runtime.cores import THREAD_BYTES_PER_PIXEL, choose_threads, use_cores
 from vsodpipe.runtime.progress import Counter, Reporter
@@ -111,7 +111,7 @@ def predict(
         predictor.say = reporter.warn
         predictor.stretches = True
     frames = predictors[0].batch * frame_predictor.group_length(saved.stage.data)
-    devices.use_threads(frames * math.prod(saved.stage.data.size))
+    torch_threads.use_threads(frames * math.prod(saved.stage.data.size))
     readers = {name: _open_reader(saved, Dataset.from_name(source, name)) for name in datasets}
     pretrained = predictors[0].pretrained_weights
     out.mkdir(parents=True, exist_ok=True)

@@ -1,15 +1,11 @@
-"""Torch devices (`auto`, `cpu`, `cuda:1`, `mps`), their precision, and torch's threads."""
+"""Torch devices (`auto`, `cpu`, `cuda:1`, `mps`): choosing one, copies, timing and memory."""
 
 import importlib
 import logging
-import platform
-import threading
 import time
-from collections.abc import Callable, Iterator
-from concurrent.futures import ThreadPoolExecutor
-from contextlib import AbstractContextManager, ExitStack, contextmanager, nullcontext, suppress
+from collections.abc import Callable
+from contextlib import AbstractContextManager, nullcontext
 from functools import cache
-from inspect import signature
 from typing import Any, TypeVar
 
 import torch
@@ -17,19 +13,13 @@ from numpy.typing import NDArray
 
 from vsodpipe.errors import UsageError, format_notes
 from vsodpipe.runtime import cuda, pinned_memory
-from vsodpipe.runtime.cores import count_cores
 from vsodpipe.runtime.python_call import spell_options
+from vsodpipe.runtime.torch_threads import limit_threads
 
 log = logging.getLogger(__name__)
 
 T = TypeVar("T")
 
-ONE_THREAD_PIXELS = 2**17
-"""Pixels per step below which torch uses one thread. Measured on two cores: a second thread gains
-at most 20 %, and is up to 25 times slower when another process uses one of the cores."""
-
-_THREADS = torch.get_num_threads()
-"""Torch's number of CPU threads at import."""
 
 ACCELERATORS = ("cuda", "xpu", "mps")
 """Types of GPU, in the order that `auto` tries: NVIDIA and AMD, Intel, Apple."""
@@ -69,7 +59,7 @@ def resolve_device(name: str | torch.device) -> str:
     All work with torch begins here, so this also keeps its threads within a container's quota.
     Raises UsageError for a device that this machine does not have, or that torch cannot use.
     """
-    _limit_threads()
+    limit_threads()
     if name == "auto":
         name = find_best_device()
         if name == "cpu":
@@ -258,202 +248,6 @@ def reset_peak_memory(device: torch.device) -> None:
 def is_thread_safe(device: torch.device | str) -> bool:
     """Return whether several threads may compute on `device`; on MPS, the process would abort."""
     return torch.device(device).type != "mps"
-
-
-def has_tf32(device: torch.device) -> bool:
-    """Return whether `device` supports TF32: an NVIDIA GPU since Ampere."""
-    if device.type != "cuda" or torch.version.hip is not None:
-        return False
-    return torch.cuda.get_device_capability(device) >= (8, 0)
-
-
-def uses_tf32(device: torch.device) -> bool:
-    """Return whether torch's settings let float32 convolutions on `device` run in TF32."""
-    if not has_tf32(device):
-        return False
-    cudnn: Any = torch.backends.cudnn
-    with convolution_precision(device, tf32=None):
-        if hasattr(cudnn, "conv"):  # since torch 2.9
-            return bool(cudnn.conv.fp32_precision == "tf32")
-        return bool(cudnn.allow_tf32)
-
-
-def has_cpu_bf16() -> bool:
-    """Return whether the CPU has instructions for bf16: AMX, AVX-512 BF16, or those of Arm."""
-    if hasattr(torch.cpu, "get_capabilities"):
-        capabilities = torch.cpu.get_capabilities()
-        return any(capabilities.get(name) for name in ("amx_bf16", "avx512_bf16", "bf16"))
-    # Earlier releases of torch have only internal functions for this.
-    if _is_arm():
-        is_supported = getattr(torch.ops.mkldnn, "_is_mkldnn_bf16_supported", None)
-        return is_supported is not None and bool(is_supported())
-    return torch.cpu._is_avx512_bf16_supported()  # a CPU with AMX has these too
-
-
-def rounds_cpu_products() -> bool:
-    """Return whether torch's settings let this CPU round the factors of float32 matrix products.
-
-    `torch.set_float32_matmul_precision` does that, but leaves convolutions exact.
-    """
-    matmul = getattr(torch.backends.mkldnn, "matmul", None)
-    if matmul is None:  # before torch 2.9
-        return torch.get_float32_matmul_precision() == "medium" and has_cpu_bf16()
-    precision = matmul.fp32_precision
-    if precision != "tf32":
-        return precision == "bf16" and has_cpu_bf16()
-    if hasattr(torch.cpu, "get_capabilities"):
-        return bool(torch.cpu.get_capabilities().get("amx_fp16"))
-    return torch.cpu._is_amx_fp16_supported()
-
-
-def has_fast_cpu_bf16() -> bool:
-    """Return whether bf16 is usually faster than fp32. On Arm, that depends on torch's build."""
-    return has_cpu_bf16() and not _is_arm()
-
-
-def _is_arm() -> bool:
-    return platform.machine().lower() in ("aarch64", "arm64")
-
-
-@cache
-def warn_of_emulated_bf16(device: str) -> None:
-    """Warn once if `device` is a CPU without instructions for bf16."""
-    if torch.device(device).type == "cpu" and not has_cpu_bf16():
-        log.warning(
-            "this CPU has no bf16 instructions, so precision bf16 is emulated, and may be much "
-            "slower than fp32."
-        )
-
-
-@contextmanager
-def convolution_precision(device: torch.device | str, tf32: bool | None = False) -> Iterator[None]:
-    """Run the block's float32 convolutions on a CUDA `device` in full precision, or in `tf32`.
-
-    By default, torch uses TF32 on NVIDIA GPUs since Ampere. Its switch is global: threads that want
-    the same precision share it, and others wait for their turn. The last one restores the setting.
-    With `tf32=None`, the block has the program's own setting, and nothing is switched.
-    """
-    if torch.device(device).type != "cuda":
-        yield
-        return
-    is_nested, outer = _TF32_SWITCH.release()  # a nested block must not wait for its own thread
-    try:
-        _TF32_SWITCH.acquire(tf32)
-        yield
-    finally:
-        _TF32_SWITCH.release()
-        if is_nested:
-            _TF32_SWITCH.acquire(outer)
-
-
-class _Tf32Switch:
-    """cuDNN's switch for TF32, and the threads that rely on its value."""
-
-    def __init__(self) -> None:
-        self._changed = threading.Condition()
-        self._holders: set[int] = set()
-        self._tf32: bool | None = None
-        self._restore = ExitStack()
-
-    def acquire(self, tf32: bool | None) -> None:
-        with self._changed:
-            self._changed.wait_for(lambda: not self._holders or self._tf32 == tf32)
-            if not self._holders and tf32 is not None:
-                self._restore.enter_context(_set_cudnn_tf32(tf32))
-            self._tf32 = tf32
-            self._holders.add(threading.get_ident())
-
-    def release(self) -> tuple[bool, bool | None]:
-        """Return whether this thread held a setting, and which."""
-        with self._changed:
-            if threading.get_ident() not in self._holders:
-                return False, None
-            self._holders.remove(threading.get_ident())
-            if not self._holders:
-                self._restore.close()
-                self._changed.notify_all()
-            return True, self._tf32
-
-
-_TF32_SWITCH = _Tf32Switch()
-
-
-@contextmanager
-def _set_cudnn_tf32(tf32: bool) -> Iterator[None]:
-    cudnn: Any = torch.backends.cudnn
-    with ExitStack() as stack:
-        # Since torch 2.9, each operation has a switch, and reading the old one fails unless all
-        # three agree. A network may read it, as `cudnn.flags` does.
-        switches = [getattr(cudnn, name) for name in ("conv", "rnn") if hasattr(cudnn, "conv")]
-        for switch in switches:
-            stack.callback(_restore_precision, switch, switch.fp32_precision)
-        with suppress(RuntimeError):  # the program has set the new switches
-            if switches and cudnn.fp32_precision == "none":
-                # Only `flags` can return to torch's initial state, in which convolutions have TF32
-                # but follow a later setting of `torch.backends.fp32_precision`.
-                names = (name for name in signature(cudnn.flags).parameters if hasattr(cudnn, name))
-                flags = {name: getattr(cudnn, name) for name in names}
-                stack.enter_context(cudnn.flags(**flags | {"allow_tf32": tf32}))
-            else:
-                stack.callback(setattr, cudnn, "allow_tf32", cudnn.allow_tf32)
-                cudnn.allow_tf32 = tf32
-        for switch in switches:
-            switch.fp32_precision = "tf32" if tf32 else "ieee"
-        yield
-
-
-def _restore_precision(switch: Any, precision: str) -> None:
-    cudnn: Any = torch.backends.cudnn
-    if precision == cudnn.fp32_precision:
-        switch.fp32_precision = "none"  # it follows the general setting again
-    elif switch.fp32_precision != precision:
-        switch.fp32_precision = precision
-
-
-def use_threads(pixels: int) -> None:
-    """Let torch use one CPU thread for a step with few `pixels`, else all that it may use."""
-    torch.set_num_threads(1 if pixels < ONE_THREAD_PIXELS else min(_THREADS, count_cores()))
-
-
-def _limit_threads() -> None:
-    """Keep torch's default threads within the quota of a container, which torch does not read."""
-    if torch.get_num_threads() == _THREADS > count_cores():
-        torch.set_num_threads(count_cores())
-
-
-_thread_count_lock = threading.Lock()
-_previous_thread_counts: list[int] = []
-"""Torch's number of threads before each open block; the first is restored at the end."""
-
-
-@contextmanager
-def torch_thread_pool(count: int, name: str, each: int = 1) -> Iterator[ThreadPoolExecutor]:
-    """Yield a pool of `count` threads called `name`, with `each` intra-op threads per thread.
-
-    Other threads that start during the block get as many. At the end, waiting tasks are dropped.
-    """
-    # `torch.set_num_threads` applies to the calling thread, and to others until their first
-    # operation. So the old number is restored when the last open block ends, whichever that is.
-    ready = threading.Barrier(count + 1)
-
-    def init_thread() -> None:
-        torch.set_num_threads(each)
-        ready.wait()
-
-    with _thread_count_lock:
-        _previous_thread_counts.append(torch.get_num_threads())
-    pool = ThreadPoolExecutor(count, name)
-    try:
-        for _ in range(count):
-            pool.submit(init_thread)
-        ready.wait()
-        yield pool
-    finally:
-        pool.shutdown(cancel_futures=True)
-        with _thread_count_lock:
-            number = _previous_thread_counts.pop()  # only the last one is used
-            if not _previous_thread_counts:
-                torch.set_num_threads(number)
 
 
 def use_meta_device() -> torch.device:

@@ -113,7 +113,7 @@ def _reset_torch() -> None:
     if "torch" in sys.modules:
         import torch
 
-        from vsodpipe.runtime import devices
+        from vsodpipe.runtime import torch_threads
 
         torch.seed()
-        devices.use_threads(devices.ONE_THREAD_PIXELS)
+        torch_threads.use_threads(torch_threads.ONE_THREAD_PIXELS)

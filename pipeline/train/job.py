@@ -18,7 +18,7 @@ from torch import nn
 from vsodpipe import models
 from vsodpipe.errors import UsageError, unknown
 from vsodpipe.models import checkpoint, data_hooks
-from vsodpipe.runtime import cluster, cuda, devices, own_code
+from vsodpipe.runtime import cluster, cuda, devices, own_code, torch_threads
 from vsodpipe.runtime.outcome import Outcome
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.stream.loader import Clips, StreamState
@@ -196,7 +196,7 @@ def _create_stage_state(
 ) -> TrainState:
     """Set torch's thread count for the stage's batch, and create its optimiser and other state."""
     stage = job.stages[stage_index]
-    devices.use_threads(stage.batch * stage.data.clip * math.prod(stage.data.size))
+    torch_threads.use_threads(stage.batch * stage.data.clip * math.prod(stage.data.size))
     return create_state(
         network, stage, job.device, job.ranks, compiled=job.compiled, is_resumed=is_resumed
     )

@@ -24,7 +24,7 @@ from vsodpipe.models.provenance import TrainingProvenance
 from vsodpipe.models.recipe import Data, Optim, Stage
 from vsodpipe.provenance import changes
 from vsodpipe.resolve.dataset import Dataset, list_datasets
-from vsodpipe.runtime import devices
+from vsodpipe.runtime import torch_precision
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.runtime.python_call import spell_options
 from vsodpipe.score.dataset_names import NON_TEST_SPLITS
@@ -158,7 +158,7 @@ def warn_of_dropped_init(job: Job, warn: Callable[[str], None]) -> None:
 def _propose_tf32(job: Job, reporter: Reporter) -> None:
     """Suggest precision tf32 if the job trains in fp32 on a GPU that supports tf32."""
     is_fp32 = any(stage.precision == "fp32" for stage in job.stages)
-    if is_fp32 and devices.has_tf32(torch.device(job.device)):
+    if is_fp32 and torch_precision.has_tf32(torch.device(job.device)):
         reporter.say(
             "note: precision fp32 turns off the TF32 convolutions of this GPU, which PyTorch uses "
             f"by default. They are usually faster: {spell_options(set='precision=tf32')}"
@@ -169,12 +169,12 @@ def _review_cpu_bf16(job: Job, reporter: Reporter) -> None:
     """Suggest bf16 for a full network on a CPU that has it, and warn where it is emulated."""
     if any(stage.precision == "bf16" for stage in job.stages):
         if job.ranks.is_main:
-            devices.warn_of_emulated_bf16(job.device)
+            torch_precision.warn_of_emulated_bf16(job.device)
         return
     # The small variants gain almost nothing, and the gain of other networks is unknown.
     full_stages = models.load(job.model).CHAIN if choose.name_cpu_stages(job.model) else ()
     is_full = any(stage.name in full_stages for stage in job.stages)
-    if is_full and job.device == "cpu" and devices.has_fast_cpu_bf16():
+    if is_full and job.device == "cpu" and torch_precision.has_fast_cpu_bf16():
         reporter.say(
             f"note: this CPU has bf16 instructions, with which the full {job.model} usually trains "
             f"faster: {spell_options(set='precision=bf16')}"

@@ -21,8 +21,8 @@ from vsodpipe.errors import UsageError
 from vsodpipe.models import frozen, optimisers
 from vsodpipe.models.networks._strided_convolutions import protect_layers
 from vsodpipe.models.recipe import Optim, Stage
-from vsodpipe.runtime.devices import has_tf32, uses_tf32
 from vsodpipe.runtime.python_call import spell_options
+from vsodpipe.runtime.torch_precision import has_tf32, uses_tf32
 from vsodpipe.train.a2s.relabel import RefinedLabels
 from vsodpipe.train.distributed import Distributed
 

@@ -28,7 +28,7 @@ from vsodpipe import models
 from vsodpipe.errors import UsageError, VsodpipeError, counted
 from vsodpipe.models import frozen, layout, outputs
 from vsodpipe.models.recipe import FLOW_FLAGS, Data, Stage
-from vsodpipe.runtime import devices
+from vsodpipe.runtime import devices, torch_precision
 from vsodpipe.runtime.devices import copy_to_device
 from vsodpipe.runtime.python_call import spell_options
 from vsodpipe.stream import loader, transforms
@@ -95,7 +95,7 @@ def _compute_gradients(
         with (
             state.no_sync_unless_last(is_last=number == len(parts)),
             state.blocks.enable() if state.is_checkpointing else nullcontext(),
-            devices.convolution_precision(state.device, tf32=state.allows_tf32),
+            torch_precision.convolution_precision(state.device, tf32=state.allows_tf32),
         ):
             loss = share * _compute_loss(job.model, state, sample, epoch)
             state.scaler.scale(loss).backward()

@@ -40,6 +40,8 @@ SHARED = (
     "vsodpipe.runtime.devices",
     "vsodpipe.runtime.downloads",
     "vsodpipe.runtime.python_call",
+    "vsodpipe.runtime.torch_precision",
+    "vsodpipe.runtime.torch_threads",
     "vsodpipe.io.torch_file",
 )
 IMPORTERS = ("import_module", "__import__", "resolve_name", "run_module")

@@ -18,7 +18,7 @@ from fsspec.implementations.memory import MemoryFileSystem
 from hypothesis import settings
 
 from vsodpipe import models
-from vsodpipe.runtime import devices, hints, plugins
+from vsodpipe.runtime import devices, hints, plugins, torch_threads
 from vsodpipe.store.filesystem import StoreFiles
 from vsodpipe.stream import video_loader
 
@@ -81,7 +81,7 @@ def isolated_test(
 def _use_one_thread() -> None:
     """Tiny tensors gain nothing from threads and lose much when tests share the cores."""
     torch.set_num_threads(1)
-    devices._THREADS = 1  # the number that training and prediction use for larger steps
+    torch_threads._THREADS = 1  # the number that training and prediction use for larger steps
     os.environ["OMP_NUM_THREADS"] = "1"  # for child processes of tests
 
 

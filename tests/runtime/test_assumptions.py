@@ -17,7 +17,7 @@ import pytest
 import torch
 from filelock import FileLock  # noqa: F401  (must be loaded before a test hides fcntl)
 
-from vsodpipe.runtime import cgroups, cores, devices, locks
+from vsodpipe.runtime import cgroups, cores, devices, locks, torch_threads
 
 
 @pytest.fixture
@@ -46,10 +46,10 @@ def test_the_quota_of_a_container_limits_the_cores(cgroup):
 
 def test_the_quota_limits_torch(cgroup, monkeypatch, two_threads):
     cgroup["/sys/fs/cgroup/cpu.max"] = "100000 100000\n"
-    monkeypatch.setattr(devices, "_THREADS", 2)
+    monkeypatch.setattr(torch_threads, "_THREADS", 2)
     devices.resolve_device("cpu")
     assert torch.get_num_threads() == 1
-    devices.use_threads(10**7)
+    torch_threads.use_threads(10**7)
     assert torch.get_num_threads() == 1
 
 

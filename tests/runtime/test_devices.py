@@ -9,7 +9,7 @@ import pytest
 import torch
 
 from vsodpipe.errors import UsageError
-from vsodpipe.runtime import devices
+from vsodpipe.runtime import devices, torch_precision
 
 BEST = devices.find_best_device  # other tests have their own
 
@@ -84,12 +84,12 @@ def test_no_thread_changes_the_precision_of_another():
 
     def work(tf32):
         for _ in range(20):
-            with devices.convolution_precision("cuda", tf32):
+            with torch_precision.convolution_precision("cuda", tf32):
                 pause(0.0005)
                 assert uses_tf32() == tf32
-                with devices.convolution_precision("cuda:1", not tf32):
+                with torch_precision.convolution_precision("cuda:1", not tf32):
                     assert uses_tf32() != tf32
-                with devices.convolution_precision("cuda", None):
+                with torch_precision.convolution_precision("cuda", None):
                     assert uses_tf32() == default
                 assert uses_tf32() == tf32
 
@@ -102,7 +102,7 @@ def test_threads_with_one_precision_compute_at_once():
     together = threading.Barrier(2, timeout=30)
 
     def work(device):
-        with devices.convolution_precision(device):
+        with torch_precision.convolution_precision(device):
             together.wait()
             return uses_tf32()
 
@@ -114,7 +114,7 @@ def test_threads_with_one_precision_compute_at_once():
 def test_a_network_can_use_the_old_switch(tf32):
     cudnn = torch.backends.cudnn
     default = cudnn.allow_tf32
-    with devices.convolution_precision("cuda", tf32):
+    with torch_precision.convolution_precision("cuda", tf32):
         with cudnn.flags(enabled=True):
             pass
         assert cudnn.allow_tf32 == uses_tf32() == tf32

@@ -9,7 +9,7 @@ import pytest
 
 from helpers import ROOT
 from vsodpipe import models
-from vsodpipe.runtime import devices
+from vsodpipe.runtime import torch_precision
 from vsodpipe.train import stage_data as train_data
 
 
@@ -34,7 +34,7 @@ def test_it_fills_its_tables(
     title, *tables = capsys.readouterr().out.strip().split("\n\n")
     assert title.startswith("cpu, ")
     sizes = [(len(rows), {row.count("|") for row in rows}) for rows in map(str.splitlines, tables)]
-    flow_rows = 4 if devices.has_cpu_bf16() else 3  # one for each precision, below the header
+    flow_rows = 4 if torch_precision.has_cpu_bf16() else 3  # a header, and each precision
     assert sizes == [(flow_rows, {6}), (3, {5}), (5, {5}), (3, {4}), (3, {5}), (4, {3})]
     assert "| motion, dis | 1.0000 |" in tables[3]
     assert "| raft_small, 2 x 128x136 |" in tables[1]

@@ -4,7 +4,7 @@ import threading
 
 import torch
 
-from vsodpipe.runtime.devices import torch_thread_pool
+from vsodpipe.runtime.torch_threads import torch_thread_pool
 
 
 def _number_in_a_new_thread() -> int:

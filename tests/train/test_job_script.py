@@ -17,7 +17,7 @@ from helpers import write_video
 from vsodpipe import models
 from vsodpipe.io import torch_file
 from vsodpipe.models import checkpoint, own_file
-from vsodpipe.runtime import devices, locks, signals
+from vsodpipe.runtime import locks, signals, torch_precision
 from vsodpipe.train import epoch_loop, validate
 from vsodpipe.train.state import TrainState
 
@@ -179,7 +179,7 @@ def test_fp32_asks_for_exact_convolutions(train, monkeypatch, precision, tf32):
         asked.add(tf32)
         return nullcontext()
 
-    monkeypatch.setattr(devices, "convolution_precision", note)
+    monkeypatch.setattr(torch_precision, "convolution_precision", note)
     train("--run", "run", "--set", f"precision={precision}", "--set", "epochs=1")
     assert asked == {tf32}
 

@@ -22,7 +22,9 @@ from vsodpipe.flows.engines.raft.plan import MemoryPlanner, PlanRequest
 from vsodpipe.flows.engines.raft.stream import EncodedFrame, StreamingRaft
 from vsodpipe.flows.engines.raft.transfer import Transfer
 from vsodpipe.flows.engines.raft.volume import CorrelationVolume
-from vsodpipe.runtime.devices import convolution_precision, free_cache, torch_thread_pool
+from vsodpipe.runtime.devices import free_cache
+from vsodpipe.runtime.torch_precision import convolution_precision
+from vsodpipe.runtime.torch_threads import torch_thread_pool
 
 T = TypeVar("T")
 

@@ -29,15 +29,14 @@ from vsodpipe.flows.engines.raft.transfer import ArrayTransfer, TensorTransfer, 
 from vsodpipe.flows.engines.raft.weights import RANDOM_SOURCE, Weights, build_network, load_weights
 from vsodpipe.flows.interface import locate_in_padding
 from vsodpipe.flows.pipeline import PendingPair, StagedEngine, Stages, end_clip_at_error
-from vsodpipe.runtime.devices import (
+from vsodpipe.runtime.devices import move_network, pin_array
+from vsodpipe.runtime.python_call import spell_options
+from vsodpipe.runtime.torch_precision import (
     has_cpu_bf16,
     has_tf32,
-    move_network,
-    pin_array,
     uses_tf32,
     warn_of_emulated_bf16,
 )
-from vsodpipe.runtime.python_call import spell_options
 
 ENGINES = {"raft_large": "for a GPU", "raft_small": "a lighter RAFT"}
 USES_DEVICE = True

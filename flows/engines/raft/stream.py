@@ -34,7 +34,7 @@ from vsodpipe.flows.engines.raft.refinement import PairBatch, Refinement, concat
 from vsodpipe.flows.engines.raft.thin_convolutions import replace_thin_convolutions
 from vsodpipe.flows.engines.raft.volume import CorrelationVolume, create_volume
 from vsodpipe.flows.engines.raft.winograd import Convolution, replace_convolutions
-from vsodpipe.runtime.devices import rounds_cpu_products
+from vsodpipe.runtime.torch_precision import rounds_cpu_products
 
 SCALE = 8
 """Image pixels per feature pixel."""

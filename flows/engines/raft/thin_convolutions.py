@@ -5,7 +5,7 @@ import torch.nn.functional as F
 from torch import Tensor, nn
 from torchvision.models.optical_flow import RAFT
 
-from vsodpipe.runtime.devices import rounds_cpu_products
+from vsodpipe.runtime.torch_precision import rounds_cpu_products
 
 
 def replace_thin_convolutions(network: RAFT) -> None:

@@ -12,7 +12,7 @@ import torch
 import torch.nn.functional as F
 from torch import Tensor, nn
 
-from vsodpipe.runtime.devices import rounds_cpu_products
+from vsodpipe.runtime.torch_precision import rounds_cpu_products
 
 _POINTS = (0.0, 1.0, -1.0, 2.0, -2.0, 0.5, -0.5)
 """Interpolation points of the polynomials, besides infinity."""

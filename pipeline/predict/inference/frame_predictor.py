@@ -46,17 +46,17 @@ from vsodpipe.runtime.cores import THREAD_BYTES_PER_PIXEL, choose_threads
 from vsodpipe.runtime.cuda import propose_free_gpu
 from vsodpipe.runtime.devices import (
     Stopwatch,
-    convolution_precision,
     copy_to_device,
     free_cache,
     is_out_of_memory,
     quote_ambiguous_error,
     select_device,
     start_copy_to_host,
-    torch_thread_pool,
 )
 from vsodpipe.runtime.pinned_memory import pin_tensor
 from vsodpipe.runtime.python_call import spell_options
+from vsodpipe.runtime.torch_precision import convolution_precision
+from vsodpipe.runtime.torch_threads import torch_thread_pool
 from vsodpipe.score.map_records import InferenceCost
 from vsodpipe.stream import transforms
 from vsodpipe.stream.reading.readers import ClipReader

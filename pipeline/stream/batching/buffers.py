@@ -23,7 +23,7 @@ from torch.utils.data import get_worker_info
 
 from vsodpipe.runtime import cuda, pinned_memory
 from vsodpipe.runtime.background import map_ahead
-from vsodpipe.runtime.devices import torch_thread_pool
+from vsodpipe.runtime.torch_threads import torch_thread_pool
 
 P = ParamSpec("P")
 T = TypeVar("T")

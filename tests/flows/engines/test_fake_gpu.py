@@ -13,7 +13,7 @@ from torchvision.models import optical_flow
 from helpers.fake_gpu import GPU, watched
 from vsodpipe.flows.engines.raft import refinement, stream
 from vsodpipe.flows.engines.raft.volume import KINDS, create_volume
-from vsodpipe.runtime.devices import convolution_precision
+from vsodpipe.runtime.torch_precision import convolution_precision
 
 
 @pytest.mark.slow

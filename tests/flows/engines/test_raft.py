@@ -23,7 +23,7 @@ from vsodpipe import flows
 from vsodpipe.errors import DataError, UsageError, WeightsError
 from vsodpipe.flows import pipeline
 from vsodpipe.flows.engines.raft import stream
-from vsodpipe.runtime import devices
+from vsodpipe.runtime import torch_precision
 
 NAMES = ("raft_large", "raft_small")
 SIZES = ((128, 136), (131, 150), (40, 141), (203, 129))
@@ -348,7 +348,7 @@ def test_the_default_precision_is_that_of_torch(states, precision, is_allowed, u
     monkeypatch.setattr(torch.backends.cudnn, "allow_tf32", is_allowed)
     monkeypatch.setattr(stream, "_run_encoder", report_switch)
     if precision is None:
-        monkeypatch.delattr(devices, "_set_cudnn_tf32")
+        monkeypatch.delattr(torch_precision, "_set_cudnn_tf32")
     options = {"weights": states["raft_small"], "device": "cuda", "precision": precision}
     with fake_gpu.computing():
         engine = flows.create("raft_small", **options)
@@ -367,7 +367,7 @@ def test_tf32_needs_a_gpu_that_has_it(
     monkeypatch.setattr(torch.version, "hip", None)
     for capability, known in (((7, 5), False), ((8, 0), True), ((9, 0), True)):
         monkeypatch.setattr(torch.cuda, "get_device_capability", lambda _, c=capability: c)
-        assert devices.has_tf32(torch.device("cuda")) == known
+        assert torch_precision.has_tf32(torch.device("cuda")) == known
 
 
 @pytest.mark.parametrize(
