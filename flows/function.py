@@ -16,11 +16,10 @@ from typing import Any
 import numpy as np
 
 from vsodpipe.errors import DataError, UsageError
-from vsodpipe.flows.compute import engine_code
 from vsodpipe.flows.interface import Engine, Flow, Image, MemoryPlan, check_clip, crop_flow, silent
 from vsodpipe.flows.pipeline import PendingPair, StagedEngine, Stages, pair_frames
 from vsodpipe.io.precision import IMPORTS
-from vsodpipe.runtime import own_code
+from vsodpipe.runtime import engine_code, own_code
 
 DEFAULT_FUNCTION = "flow"
 """Default name of the function in a file."""

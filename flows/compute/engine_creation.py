@@ -8,11 +8,11 @@ from vsodpipe import flows
 from vsodpipe.datasets.engine_options import DEFAULT_ENGINE, find_weights_file
 from vsodpipe.errors import UsageError
 from vsodpipe.flows import Engine
-from vsodpipe.flows.compute.engine_code import hash_own_code
 from vsodpipe.flows.compute.workers import EngineSpec
 from vsodpipe.flows.timing.advice import is_raft
 from vsodpipe.runtime import cluster as clusters
 from vsodpipe.runtime import own_code
+from vsodpipe.runtime.engine_code import hash_own_code
 from vsodpipe.runtime.python_call import spell_options
 
 

@@ -14,9 +14,8 @@ from typing import Any
 
 from vsodpipe import flows
 from vsodpipe.errors import UsageError, VsodpipeError
-from vsodpipe.flows.compute import engine_code
 from vsodpipe.io.precision import are_equivalent
-from vsodpipe.runtime import cluster
+from vsodpipe.runtime import cluster, engine_code
 
 
 @dataclass(frozen=True)

@@ -18,9 +18,9 @@ from vsodpipe import flows
 from vsodpipe.arrays import get_array
 from vsodpipe.datasets import array_files
 from vsodpipe.errors import VsodpipeError
-from vsodpipe.flows.compute import compute_video, engine_code, workers
+from vsodpipe.flows.compute import compute_video, workers
 from vsodpipe.flows.compute.engine_creation import create_engine
-from vsodpipe.runtime import cluster, own_code, task_messages
+from vsodpipe.runtime import cluster, engine_code, own_code, task_messages
 from vsodpipe.runtime.background import map_in_threads, read_ahead, run_behind
 from vsodpipe.runtime.progress import Reporter
 
