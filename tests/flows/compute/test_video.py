@@ -355,7 +355,7 @@ def test_raw_flow_without_a_shard_is_unfinished(tmp_path: Path) -> None:
 def test_too_few_flows_write_nothing(tmp_path: Path) -> None:
     video = made_video(tmp_path)
     for form in ("jpg", "flo", "raw"):
-        with pytest.raises(VsodpipeError, match="expected 4 entries of flow, got 3"):
+        with pytest.raises(VsodpipeError, match="has ended after 3 flows for 5 frames"):
             run(
                 video,
                 FlowOptions("none", formats=(form,)),
