@@ -1,24 +1,33 @@
-"""Save, load and identify checkpoints. Loading never runs code from the file."""
+"""Save and read checkpoints: the weights of a network with its recipe and training state.
+
+`weights_io` loads the file itself, and `published_weights` translates the authors' files.
+"""
 
 import logging
-import re
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, fields, replace
-from functools import cache
 from pathlib import Path
 from typing import Any, cast
 
 import torch
 from torch import nn
 
-from vsodpipe import __version__, models, record_files
-from vsodpipe.errors import UsageError, WeightsError, check_local, few, shell, unknown
+from vsodpipe import __version__, models
+from vsodpipe.errors import UsageError, WeightsError, few, shell, unknown
 from vsodpipe.io import torch_file
-from vsodpipe.io.files import replace_atomically
-from vsodpipe.io.torch_file import plain_state, strip_wrapper_prefixes
+from vsodpipe.io.torch_file import plain_state
 from vsodpipe.models import recipe
-from vsodpipe.models.provenance import TrainingProvenance, read_run_json
+from vsodpipe.models.provenance import TrainingProvenance
+from vsodpipe.models.published_weights import LoadReport as LoadReport  # a released name
+from vsodpipe.models.published_weights import (
+    examine_published,
+    load_published,
+    published_names,
+    save_published,
+    translate_keys,
+)
+from vsodpipe.models.weights_io import SHIPPED, load, locate, what, write_atomically
 from vsodpipe.runtime.devices import use_meta_device
 from vsodpipe.runtime.progress import escape_unprintable
 from vsodpipe.runtime.python_call import name_option, spell_options
@@ -29,10 +38,6 @@ log = logging.getLogger(__name__)
 
 FORMAT = "vsodpipe-checkpoint"
 VERSION = 1
-SHIPPED = Path(models.networks.__path__[0])
-"""The folder of the pretrained weights that come with vsodpipe, named like their networks."""
-UNUSED = "unused."
-"""Key prefix of unused tensors in published files."""
 
 
 @dataclass(frozen=True)
@@ -51,10 +56,6 @@ class Checkpoint:
     """Whether this is only a state dict of the user's own network; `stage` then has defaults."""
     trained_as: str | None = None
     """The network that was trained, if `model` is another one that its weights fit."""
-
-
-class DamagedCheckpointError(WeightsError):
-    """A file does not load, or differs from its checksums."""
 
 
 def save(
@@ -79,51 +80,14 @@ def save(
         "training": training,
         "provenance": {**provenance, "vsodpipe": __version__, "torch": str(torch.__version__)},
     }
-    _write_atomically(content, file)
+    write_atomically(content, file)
 
 
 def end(file: Path) -> None:
     """Note in `file`, the best checkpoint of a stage, that the stage has finished."""
     content = load(file)
     content["training"]["progress"]["ended"] = True
-    _write_atomically(content, file)
-
-
-def _write_atomically(content: dict[str, Any], file: Path) -> None:
-    with replace_atomically(file) as partial, open(partial, "wb") as opened:
-        try:
-            torch.save(content, opened)
-        except RuntimeError as error:  # torch's error for a full disk
-            if isinstance(error.__context__, OSError):
-                raise error.__context__ from error
-            raise
-
-
-def locate(path: Path) -> Path:
-    """Return the checkpoint file of `path`: a file, a run folder, or a name such as `motion`.
-
-    For a run this is the best checkpoint of the last stage, or the latest if it has no validation.
-    """
-    check_local("checkpoint", path)
-    if path.is_dir():
-        last = path / "checkpoints" / "last.pt"
-        metadata = read_run_json(path) if (path / record_files.RUN).is_file() else {}
-        stages = metadata.get("stages") if isinstance(metadata, dict) else None
-        if isinstance(stages, list) and stages:
-            best = last.with_name(f"{Path(str(stages[-1])).name[:200]}-best.pt")
-            if best.is_file():
-                return best
-        if last.is_file():
-            return last
-        raise WeightsError(f"{path} is not a run folder: expected {last}.")
-    shipped = SHIPPED / f"{path.name}.pt"
-    if not path.exists() and str(path) == path.name and shipped.is_file():
-        return shipped
-    if not path.is_file():
-        raise WeightsError(
-            f"{path}: no such checkpoint. Name a run folder or a .pt file.", path=path
-        )
-    return path
+    write_atomically(content, file)
 
 
 def locate_pretrained(stage: recipe.Stage) -> Path | None:
@@ -137,31 +101,6 @@ def locate_pretrained(stage: recipe.Stage) -> Path | None:
     if stage.pretrained not in files:
         raise unknown("value of recipe key pretrained:", stage.pretrained, files)
     return files[stage.pretrained]
-
-
-def load(file: Path) -> Any:
-    """Load a torch `file` with tensors and plain values only; no code is run.
-
-    Raises WeightsError for other contents and for compressed archives.
-    """
-    try:
-        return torch_file.load_safely(file)
-    except Exception as error:  # the unpickler raises anything for a corrupt file
-        if code := re.search(r"(?:GLOBAL|global:?) ([\w.]+)", str(error)):
-            raise WeightsError(
-                f"{file}: needs to run {code[1]} for loading, which is not allowed. "
-                "If you trust the file, load it with torch and save only its state dict."
-            ) from error
-        if isinstance(error, torch_file.CompressedFileError):
-            raise WeightsError(f"{file}: {error}.") from error
-        if isinstance(error, torch_file.ChecksumError):
-            raise DamagedCheckpointError(
-                f"{file}: corrupt: {error}. Copy it again, or use another checkpoint of its run."
-            ) from error
-        raise DamagedCheckpointError(
-            f"{file}: not a checkpoint of plain tensors, or corrupt. Expected a run folder or a "
-            "file from torch.save or safetensors."
-        ) from error
 
 
 def read(path: Path, model: str | None, others: Sequence[str] = ()) -> Checkpoint:
@@ -205,7 +144,7 @@ def read(path: Path, model: str | None, others: Sequence[str] = ()) -> Checkpoin
     stage = _get_default_stage(model)
     if state is None or published_names(model) is None:
         raise WeightsError(f"{file}: {what(content)}, expected a checkpoint of vsodpipe train.")
-    state, _ = _translate_keys(model, state, str(file))
+    state, _ = translate_keys(model, state, str(file))
     return Checkpoint(file, model, stage, state, {}, {})
 
 
@@ -390,160 +329,3 @@ def build(checkpoint: Checkpoint, *, say_defaults: bool = True) -> nn.Module:
             "resize and normalise in its forward."
         )
     return network.eval()
-
-
-@dataclass(frozen=True, kw_only=True)
-class LoadReport(torch_file.StateDictDiff):
-    """How well a state dict fits the published keys of a network."""
-
-    model: str
-    tensors: int
-    """Matching tensors."""
-
-
-def load_published(
-    model: str, source: str | Path | Mapping[str, torch.Tensor], **options: Any
-) -> tuple[nn.Module, LoadReport]:
-    """Return network `model` with published weights, ready for inference, and a report.
-
-    Args:
-        model: The name of a published network.
-        source: The authors' file or its state dict. It may be nested, and have prefixes such as
-            `module.`.
-        **options: Options of the network.
-
-    Returns:
-        The network, and a report of what was loaded.
-
-    Raises:
-        WeightsError: If any tensor is missing, unexpected or has another shape.
-
-    Examples:
-        >>> from vsodpipe import models
-        >>> from vsodpipe.models import checkpoint
-        >>> network = models.create("cornet", backbone_weights=None)
-        >>> checkpoint.save_published(network, "cornet.pth")
-        >>> network, report = checkpoint.load_published("cornet", "cornet.pth")
-    """
-    if isinstance(source, Mapping):
-        content = source
-        where = "state dict"
-    else:
-        content = load(locate(Path(source)))
-        where = str(source)
-    state = plain_state(content)
-    if state is None:
-        raise WeightsError(f"{where}: {what(content)}, expected published weights of {model}.")
-    translated, report = _translate_keys(model, state, where, **options)
-    with use_meta_device():  # skips the initialisation of weights
-        network = models.create(model, **options)
-    network.load_state_dict(translated, assign=True)
-    network.float()  # some files are float16
-    return network.eval(), report
-
-
-def save_published(network: nn.Module, path: Path) -> None:
-    """Write `network` to `path` with the weight keys of the authors' file, by atomic rename.
-
-    Args:
-        network: One of the published networks.
-        path: The file to write.
-
-    Raises:
-        WeightsError: If no weights of the network were published.
-
-    Examples:
-        >>> from vsodpipe import models
-        >>> from vsodpipe.models import checkpoint
-        >>> network = models.create("cornet", backbone_weights=None)
-        >>> checkpoint.save_published(network, "cornet.pth")
-    """
-    model = type(network).__module__.rpartition(".")[2]
-    state = network.state_dict()
-    keys = models.published_keys(model, state)
-    if keys is None:
-        raise WeightsError(
-            f"{path}: no weights of {model} were published, so there are no keys to use."
-        )
-    published: dict[str, Any] = {keys[key]: tensor for key, tensor in state.items()}
-    if (under := getattr(models.load(model), "PUBLISHED_UNDER", None)) is not None:
-        published = {under: published}
-    _write_atomically(published, Path(path))
-
-
-def examine_published(state: Mapping[str, torch.Tensor]) -> LoadReport | None:
-    """Return how well `state` (from `plain_state`) fits the most similar published network.
-
-    Returns None if less than half of the tensors of every network are found.
-    """
-    names = [name for name in models.names() if published_names(name) is not None]
-    reports = [_compare_published(name, state) for name in names]
-    # an image network can be part of a video network, so prefer the smaller one
-    best = max(reports, key=lambda r: (r.tensors, len(r.misshapen), -len(r.missing)), default=None)
-    if best is None or best.tensors + len(best.misshapen) <= len(best.missing):
-        return None
-    return best
-
-
-@cache
-def published_names(model: str, **options: Any) -> dict[str, tuple[str, tuple[int, ...]]] | None:
-    """Map published keys (without `module.`) to our keys and shapes; None if not published.
-
-    `model` names the network, and `options` are those of its constructor.
-    """
-    if models.published_keys(model, ()) is None:
-        return None
-    with use_meta_device():
-        state = models.create(model, **options).state_dict()
-    keys = models.published_keys(model, state) or {}
-    return {
-        strip_wrapper_prefixes(keys[key]): (key, tuple(tensor.shape))
-        for key, tensor in state.items()
-    }
-
-
-def _compare_published(model: str, state: Mapping[str, torch.Tensor], **options: Any) -> LoadReport:
-    expected = published_names(model, **options) or {}
-    result = torch_file.compare_state_dict(
-        {key: shape for key, (_, shape) in expected.items()}, state
-    )
-    tensors = len(expected.keys() & state.keys()) - len(result.misshapen)
-    # published files may lack tensors that are never used
-    missing = tuple(key for key in result.missing if not expected[key][0].startswith(UNUSED))
-    return LoadReport(**{**vars(result), "missing": missing}, model=model, tensors=tensors)
-
-
-def _translate_keys(
-    model: str, state: Mapping[str, torch.Tensor], where: str, **options: Any
-) -> tuple[dict[str, torch.Tensor], LoadReport]:
-    """Return a copy of `state` with our keys. Raises WeightsError if it does not fit `model`."""
-    expected = published_names(model, **options)
-    if expected is None:
-        raise WeightsError(f"{where}: no weights of {model} were published; expected a run.")
-    report = _compare_published(model, state, **options)
-    if report.problems:
-        nearest = examine_published(state)
-        if nearest is not None and nearest.model != model:
-            raise WeightsError(
-                f"{where}: has weights of {nearest.model}, expected {model}. "
-                f"Use {nearest.model}, or another checkpoint."
-            )
-        raise WeightsError(
-            f"{where}: does not fit the published {model}: {'; '.join(report.problems)}. "
-            "Download the file again."
-        )
-    translated = {}
-    for name, (key, shape) in expected.items():
-        kind = torch.int64 if torch_file.is_batch_norm_counter(key) else torch.float32
-        translated[key] = state[name].clone() if name in state else torch.zeros(shape, dtype=kind)
-    return translated, report
-
-
-def what(content: object) -> str:
-    """Describe the `content` of a file that is not a vsodpipe checkpoint."""
-    if isinstance(content, dict):
-        tensors = [k for k, v in content.items() if isinstance(v, torch.Tensor)]
-        if tensors:
-            return f"a bare state dict of {len(tensors)} tensors such as {tensors[0]}"
-        return f"a dictionary of {', '.join(map(str, list(content)[:5]))}"
-    return f"a {type(content).__name__}"

@@ -10,7 +10,8 @@ from torch import Tensor
 
 from vsodpipe.errors import WeightsError
 from vsodpipe.flows.engines.raft import weights
-from vsodpipe.models import checkpoint, flops
+from vsodpipe.io import torch_file
+from vsodpipe.models import checkpoint, flops, published_weights, weights_io
 
 _BATCH_NORM_BUFFERS = ("running_mean", "running_var", "num_batches_tracked")
 
@@ -54,11 +55,11 @@ def identify_weights(
     Only tensors and plain values are loaded, never code. Raises WeightsError for unreadable files
     and files without tensors.
     """
-    file = checkpoint.locate(path)
-    content = checkpoint.load(file)
+    file = weights_io.locate(path)
+    content = weights_io.load(file)
     with file.open("rb") as stream:
         sha256 = hashlib.file_digest(stream, "sha256").hexdigest()
-    state = checkpoint.plain_state(content)
+    state = torch_file.plain_state(content)
     network: str | None
     problems: tuple[str, ...] = ()
     details: dict[str, Any] = {}
@@ -78,10 +79,10 @@ def identify_weights(
             problems = (str(error).removeprefix(f"{file}: "),)
     elif state is None:
         raise WeightsError(
-            f"{file}: {checkpoint.what(content)}, expected a state dict or a checkpoint of "
+            f"{file}: {weights_io.what(content)}, expected a state dict or a checkpoint of "
             "vsodpipe train."
         )
-    elif (published := checkpoint.examine_published(state)) is not None:
+    elif (published := published_weights.examine_published(state)) is not None:
         kind = "published"
         network = published.model
         problems = published.problems

@@ -16,7 +16,7 @@ from vsodpipe import models, record_files
 from vsodpipe.errors import VsodpipeError, WeightsError, few
 from vsodpipe.io import derived
 from vsodpipe.io.text import read_toml
-from vsodpipe.models import checkpoint, recipe
+from vsodpipe.models import checkpoint, recipe, weights_io
 from vsodpipe.models.provenance import SegmentExtents, VideoHashes
 from vsodpipe.runtime.python_call import name_option
 
@@ -46,7 +46,7 @@ def read_training_videos(files: Sequence[Path]) -> tuple[dict[str, VideoHashes],
     """Return dataset -> videos that the weights in `files` were trained on, and their segments."""
     merged: dict[str, dict[str, Any]] = {"trained_on": {}, "segments": {}}
     for file in files:
-        content = checkpoint.load(file)
+        content = weights_io.load(file)
         provenance = content.get("provenance") if isinstance(content, Mapping) else None
         for key, by_dataset in merged.items():
             recorded = provenance.get(key) if isinstance(provenance, Mapping) else None

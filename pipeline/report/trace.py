@@ -27,7 +27,7 @@ from vsodpipe.io import derived, fingerprints
 from vsodpipe.io.files import read_bytes, shorten_path
 from vsodpipe.manifest import freshness, hashing
 from vsodpipe.manifest.schema import MANIFEST_SUFFIXES, Source
-from vsodpipe.models import checkpoint, trained
+from vsodpipe.models import checkpoint, trained, weights_io
 from vsodpipe.provenance import attribute_changes, changes
 from vsodpipe.report.training_data import inspect_stage_data
 from vsodpipe.resolve.dataset import Dataset, list_datasets
@@ -80,7 +80,7 @@ def _trace_path(path: Path) -> Iterator[Step]:
             yield from _trace_dataset(dataset)
     elif (path / record_files.RUN).is_file():
         # A run: start from its most derived result.
-        results = (path / record_files.SCORES, path / "maps", checkpoint.locate(path))
+        results = (path / record_files.SCORES, path / "maps", weights_io.locate(path))
         yield from _trace_path(next(result for result in results if result.exists()))
     elif (path / record_files.FLOW).is_file():
         yield _trace_flow(path)
@@ -93,7 +93,7 @@ def _trace_path(path: Path) -> Iterator[Step]:
     elif folders.has_record(path.parent):  # a single file within an output folder
         yield from _trace_path(path.parent)
     else:
-        checkpoint.load(path)  # raises DataError if it is not a weights file
+        weights_io.load(path)  # raises DataError if it is not a weights file
         yield from _trace_weights(path)
 
 

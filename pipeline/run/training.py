@@ -9,7 +9,7 @@ from vsodpipe import models, record_files
 from vsodpipe.datasets import catalogue
 from vsodpipe.errors import DataError, UsageError, shell, unknown
 from vsodpipe.manifest.schema import Source
-from vsodpipe.models import checkpoint, choose, own_file
+from vsodpipe.models import choose, own_file, weights_io
 from vsodpipe.models.provenance import RunRecord, read_run_json
 from vsodpipe.pack import for_stage
 from vsodpipe.pack import job as pack_job
@@ -142,7 +142,7 @@ def is_trained(network: Network) -> bool:
 
 def locate_weights(network: Network) -> Path:
     """Return the checkpoint of `network` that is tested."""
-    return checkpoint.locate(network.final_run or checkpoint.SHIPPED / f"{network.model}.pt")
+    return weights_io.locate(network.final_run or weights_io.SHIPPED / f"{network.model}.pt")
 
 
 def read_step_seconds(run: Path) -> dict[str, list[float]]:

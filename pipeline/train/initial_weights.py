@@ -21,7 +21,7 @@ from torch import Tensor, nn
 from vsodpipe import models
 from vsodpipe.errors import UsageError, unknown
 from vsodpipe.io import torch_file
-from vsodpipe.models import checkpoint, frozen, recipe
+from vsodpipe.models import checkpoint, frozen, recipe, weights_io
 from vsodpipe.models.choose import name_cpu_stages
 from vsodpipe.models.networks import _downloads
 from vsodpipe.models.networks._dinov2_features import NetworkWithDino
@@ -264,11 +264,11 @@ def locate_initial_weights(job: Job) -> list[Path]:
         needs = f"needs {', '.join(init_stages)}" if init_stages else "takes one"
         raise UsageError(f"--init: got {len(paths)}, but stage {job.stages[0].name} {needs}.")
     if len(paths) == 1:
-        return [checkpoint.locate(paths[0])]
+        return [weights_io.locate(paths[0])]
     files = []
     for path, stage_name in zip(paths, init_stages, strict=True):
         file = path / "checkpoints" / f"{stage_name}.pt" if path.is_dir() else path
-        files.append(checkpoint.locate(file))
+        files.append(weights_io.locate(file))
     return files
 
 

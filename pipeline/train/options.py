@@ -18,7 +18,7 @@ from vsodpipe.errors import Interrupted, UsageError, VsodpipeError, WeightsError
 from vsodpipe.io import sync
 from vsodpipe.manifest import progress
 from vsodpipe.manifest.schema import Source
-from vsodpipe.models import checkpoint, choose, own_file
+from vsodpipe.models import choose, own_file, weights_io
 from vsodpipe.models.recipe import Stage
 from vsodpipe.pack.features.add_features import ComputeResources
 from vsodpipe.resolve.dataset import list_datasets
@@ -400,7 +400,7 @@ def summarise_run(options: TrainOptions, job: Job, weights: Path) -> Outcome:
     value = {"run": str(job.run), "weights": str(weights)}
     summary = [f"weights: {weights}"]
     if job.last.is_file():
-        best_weights = checkpoint.locate(job.run)
+        best_weights = weights_io.locate(job.run)
         if best_weights != job.last:
             summary.append(f"best weights, which test and predict load: {best_weights}")
     return Outcome(value, tuple(summary), next_command)

@@ -28,7 +28,7 @@ from vsodpipe.io import derived, sync
 from vsodpipe.io.files import is_leftover, remove, write_bytes
 from vsodpipe.io.text import read_toml
 from vsodpipe.manifest.schema import Source
-from vsodpipe.models import checkpoint, recipe, trained
+from vsodpipe.models import checkpoint, recipe, trained, weights_io
 from vsodpipe.models.provenance import RunRecord, TrainingProvenance, read_run_json
 from vsodpipe.runtime import locks
 from vsodpipe.runtime.progress import Reporter
@@ -200,7 +200,7 @@ def _read_last_file(job: Job) -> checkpoint.Checkpoint:
     """Read last.pt. If it is corrupt, raise WeightsError that suggests another checkpoint."""
     try:
         return checkpoint.read(job.last, job.model)
-    except checkpoint.DamagedCheckpointError as error:
+    except weights_io.DamagedCheckpointError as error:
         stage_files = [job.last.with_name(f"{stage.name}.pt") for stage in job.stages]
         remedy = "Start a new run in another folder."
         if finished := [file for file in stage_files if file.is_file()]:

@@ -19,7 +19,7 @@ from helpers.videos import render_shot, write_file, write_masks
 from vsodpipe import VideoDataset, commands
 from vsodpipe.flows.compute.compute_video import CHECKPOINT_PAIRS
 from vsodpipe.flows.output.draft import count_drafted_pairs
-from vsodpipe.models import checkpoint
+from vsodpipe.models import weights_io
 
 DATASET = "YouTubeVOS_train"
 LENGTHS = (27, 29, 31, 4, 6, 3)
@@ -141,7 +141,7 @@ def test_three_jobs_survive_a_cancelled_task_and_a_requeue():
     assert json.loads(read_text("runs/full/run.json"))["processes"] == 4
     assert read_losses("runs/full") == pytest.approx(read_losses("runs/alone"), abs=1e-5)
     files = (Path("runs", run, "checkpoints/last.pt") for run in ("full", "alone"))
-    torch.testing.assert_close(*(checkpoint.load(file)["state_dict"] for file in files))
+    torch.testing.assert_close(*(weights_io.load(file)["state_dict"] for file in files))
 
 
 def test_an_array_packs_stores_for_one_manifest():

@@ -18,7 +18,7 @@ from helpers.videos import read_store, render_shot, write_file, write_masks
 from vsodpipe import record_files, write_store
 from vsodpipe.errors import DataError, VsodpipeError, WeightsError
 from vsodpipe.io.files import write_bytes
-from vsodpipe.models import checkpoint
+from vsodpipe.models import weights_io
 from vsodpipe.pack.writer.shard_writer import ShardWriter
 from vsodpipe.store import spare_metadata
 from vsodpipe.store.reader import Store
@@ -89,7 +89,7 @@ def test_zeros_in_a_checkpoint(tmp_path):
     torch.save({"weight": torch.ones(9000)}, tmp_path / "a.pt")
     zero_middle(tmp_path / "a.pt")
     with pytest.raises(WeightsError, match="checksum mismatch"):
-        checkpoint.load(tmp_path / "a.pt")
+        weights_io.load(tmp_path / "a.pt")
 
 
 def test_a_checkpoint_without_checksums_loads(tmp_path):
@@ -98,7 +98,7 @@ def test_a_checkpoint_without_checksums_loads(tmp_path):
         torch.save({"weight": torch.ones(3)}, tmp_path / "a.pt")
     finally:
         torch.serialization.set_crc32_options(True)
-    assert checkpoint.load(tmp_path / "a.pt")["weight"].sum() == 3
+    assert weights_io.load(tmp_path / "a.pt")["weight"].sum() == 3
 
 
 @pytest.fixture

@@ -48,7 +48,7 @@ from vsodpipe.io import archive as io_archive
 from vsodpipe.io import images
 from vsodpipe.io import video as video_files
 from vsodpipe.manifest.schema import read_manifest
-from vsodpipe.models import checkpoint, identify, recipe
+from vsodpipe.models import checkpoint, identify, recipe, weights_io
 from vsodpipe.models.choose import choose_stages
 from vsodpipe.models.networks import _hub
 from vsodpipe.report import reproduce
@@ -217,7 +217,7 @@ def test_endless_nesting(tmp_path: Path) -> None:
     refused(lambda: flow_record.read_metadata(tmp_path), "not a JSON file")
     refused(lambda: read_stride(tmp_path), "not a JSON file")
     refused(lambda: report_runs.read_run_record(tmp_path), "not a JSON file")
-    refused(lambda: checkpoint.locate(tmp_path), "not a JSON file")
+    refused(lambda: weights_io.locate(tmp_path), "not a JSON file")
     refused(lambda: read_manifest(tmp_path / "m.json"), "not a JSON file")
     refused(lambda: reader.Store(str(tmp_path)), "not JSON")
     lists = b"x = " + b"[" * NEST
@@ -253,7 +253,7 @@ def test_a_run_with_malformed_values(tmp_path: Path) -> None:
     for stages_ in ("x", {"a": 1}, [["x" * 5000]], ["../../x"], [None], 7):
         note = {"stages": stages_, "initial_weights": {"fle": 1}}
         (tmp_path / "run.json").write_text(json.dumps(note))
-        assert checkpoint.locate(tmp_path).name == "last.pt"
+        assert weights_io.locate(tmp_path).name == "last.pt"
         assert reproduce.list_commands([], [], [tmp_path], [])[0]["command"].startswith("vsodpipe")
 
 
@@ -534,9 +534,9 @@ def test_tensors_of_terabytes(tmp_path: Path) -> None:
     torch.save({"a": torch.zeros(4)}, old, _use_new_zipfile_serialization=False)
     data = old.getvalue()
     file.write_bytes(data)
-    assert checkpoint.load(file)["a"].shape == (4,)
+    assert weights_io.load(file)["a"].shape == (4,)
     file.write_bytes(data.replace(struct.pack("<q", 4), struct.pack("<q", 2**42)))
-    refused(lambda: checkpoint.load(file), "not a checkpoint of plain tensors")
+    refused(lambda: weights_io.load(file), "not a checkpoint of plain tensors")
 
 
 def test_weights_that_unpack_to_a_huge_size(tmp_path: Path) -> None:
@@ -553,7 +553,7 @@ def test_weights_that_unpack_to_a_huge_size(tmp_path: Path) -> None:
         "torch no longer unpacks this file"
     )
     assert file.stat().st_size < 2**14
-    refused(lambda: checkpoint.load(file), "torch.save never writes")
+    refused(lambda: weights_io.load(file), "torch.save never writes")
     refused(lambda: _hub.read_state_dict(file), "torch.save never writes")
     refused(lambda: weights.load_weights("raft_small", file), "expected a state dict")
 

@@ -40,12 +40,12 @@ from vsodpipe.flows.output import raw as flow_raw
 from vsodpipe.flows.output.writers import Entry
 from vsodpipe.flows.records import record as flow_record
 from vsodpipe.io import archive as io_archive
-from vsodpipe.io import images
+from vsodpipe.io import images, torch_file
 from vsodpipe.io import video as video_files
 from vsodpipe.io.files import write_bytes
 from vsodpipe.manifest.build import build_folder_split
 from vsodpipe.manifest.schema import read_manifest
-from vsodpipe.models import checkpoint, identify, recipe
+from vsodpipe.models import checkpoint, identify, published_weights, recipe, weights_io
 from vsodpipe.models.choose import choose_stages
 from vsodpipe.models.networks import _hub
 from vsodpipe.pack import job as pack_job
@@ -229,7 +229,7 @@ def run_json(folder: Path) -> Made:
     both = [{**good, "initial_weights": "imagenet"}, {**good, "initial_weights": {"file": "a.pt"}}]
 
     def read(file: Path) -> None:
-        checkpoint.locate(folder)
+        weights_io.locate(folder)
         report_runs.read_run_description(folder)
         report_runs.list_fingerprints([], [], [folder])
         reproduce.list_commands([], [], [folder], [])
@@ -621,10 +621,10 @@ def checkpoint_pt(folder: Path) -> Made:
     old = _saved(state, _use_new_zipfile_serialization=False)
 
     def read(file: Path) -> None:
-        loaded = checkpoint.load(file)
-        checkpoint.what(loaded)
-        if (plain := checkpoint.plain_state(loaded)) is not None:
-            checkpoint.examine_published(plain)
+        loaded = weights_io.load(file)
+        weights_io.what(loaded)
+        if (plain := torch_file.plain_state(loaded)) is not None:
+            published_weights.examine_published(plain)
         if isinstance(loaded, dict) and loaded.get("format") == checkpoint.FORMAT:
             checkpoint.read(file, "dbsnet")
 

@@ -17,7 +17,7 @@ from numpy.typing import NDArray
 from torch import Tensor, nn
 
 from vsodpipe import models
-from vsodpipe.models import checkpoint
+from vsodpipe.models import published_weights
 
 PARITY = Path(__file__).parents[1] / "parity"
 
@@ -57,7 +57,7 @@ def make_input(seed: int, *shape: int) -> Tensor:
 
 def get_published_shapes(name: str, **options: Any) -> dict[str, tuple[int, ...]]:
     """Return published key -> shape of network `name`."""
-    names = checkpoint.published_names(name, **options)
+    names = published_weights.published_names(name, **options)
     assert names is not None
     return {key: shape for key, (_, shape) in names.items()}
 
@@ -89,7 +89,7 @@ def measure_gradient_errors(
 ) -> dict[str, float]:
     """Return published parameter name -> relative difference of the norm of its gradient."""
     name = type(network).__module__.rpartition(".")[2]
-    table = checkpoint.published_names(name)
+    table = published_weights.published_names(name)
     own = dict(network.named_parameters())
     assert table is not None
     gaps = {}

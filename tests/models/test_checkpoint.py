@@ -10,7 +10,8 @@ from torch import Tensor, nn
 
 from vsodpipe import models
 from vsodpipe.errors import WeightsError
-from vsodpipe.models import checkpoint, identify, recipe
+from vsodpipe.io import torch_file
+from vsodpipe.models import checkpoint, identify, published_weights, recipe
 
 OPTIONS = {"dim": 8, "heads": 2, "num_frames": 2, "backbone": "mobilevit_xxs"}
 
@@ -21,10 +22,10 @@ def published(
 ) -> Iterator[tuple[nn.Module, dict[str, Tensor]]]:
     """A small DBSNet as its authors might publish it: our keys with the prefix `net.`."""
     monkeypatch.setattr(models.load("dbsnet"), "PUBLISHED", ((r"^", "net."),), raising=False)
-    checkpoint.published_names.cache_clear()
+    published_weights.published_names.cache_clear()
     network = models.create("dbsnet", **OPTIONS)
     yield network, {f"net.{key}": value for key, value in network.state_dict().items()}
-    checkpoint.published_names.cache_clear()
+    published_weights.published_names.cache_clear()
 
 
 def same(a: nn.Module, b: nn.Module) -> bool:
@@ -80,7 +81,7 @@ def test_endless_wrappers_and_other_contents(tmp_path: Path) -> None:
     endless: dict[str, Any] = {}
     endless["model"] = endless
     for content in (endless, {}, [1], {"state_dict": {"a": 1}}, None):
-        assert checkpoint.plain_state(content) is None
+        assert torch_file.plain_state(content) is None
     torch.save(endless, tmp_path / "x.pt")
     with pytest.raises(WeightsError, match="expected a state dict"):
         identify.identify_weights(tmp_path / "x.pt")
@@ -99,9 +100,9 @@ def test_a_file_belongs_to_the_smallest_network_with_most_of_its_keys(
         name: {key: (key.upper(), (2,)) for key in published_keys}
         for name, published_keys in {"dpa": "abcd", "dpa_pretrain": "abc"}.items()
     }
-    monkeypatch.setattr(checkpoint, "published_names", tables.get)
+    monkeypatch.setattr(published_weights, "published_names", tables.get)
     state = {key: torch.randn(2) for key in keys}
-    assert getattr(checkpoint.examine_published(state), "model", None) == expected
+    assert getattr(published_weights.examine_published(state), "model", None) == expected
     if len(keys) > 2:
         torch.save(state, tmp_path / "x.pth")
         for names in ([None], [expected], ["dpa", ["dpa_pretrain"]]):

@@ -26,7 +26,7 @@ from helpers.fill import (
 )
 from vsodpipe import models
 from vsodpipe.errors import UsageError, WeightsError
-from vsodpipe.models import checkpoint
+from vsodpipe.models import checkpoint, published_weights
 from vsodpipe.models.networks import _backbones, dpa, dpa_pretrain
 from vsodpipe.models.networks._blocks import resize_aligned
 from vsodpipe.predict.inference import frame_predictor as predictor
@@ -354,7 +354,7 @@ def test_pretrained_weights_initialise_both_streams() -> None:
     names = {
         name: {ours: key for key, (ours, _) in table.items()}
         for name in ("dpa", "dpa_pretrain")
-        if (table := checkpoint.published_names(name))
+        if (table := published_weights.published_names(name))
     }
     state = {key: torch.tensor(n) for n, key in enumerate(names["dpa_pretrain"])}
     given = dpa.pretrained([state], {})

@@ -13,7 +13,7 @@ from helpers.fill import build_debug_network, get_published_shapes
 from vsodpipe import models
 from vsodpipe.errors import WeightsError
 from vsodpipe.manifest.schema import Source
-from vsodpipe.models import checkpoint, identify
+from vsodpipe.models import checkpoint, identify, published_weights
 
 Run = Callable[..., tuple[int, str, str]]
 PUBLISHED = [name for name in models.names() if models.published_keys(name, ()) is not None]
@@ -104,7 +104,7 @@ def test_a_narrower_network_is_recognised_by_its_names(name: str) -> None:
     narrow = models.create(name, width=1, backbone_weights=None).state_dict()
     keys = models.published_keys(name, narrow) or {}
     bare = {keys[key].removeprefix("module."): tensor for key, tensor in narrow.items()}
-    report = checkpoint.examine_published(bare)
+    report = published_weights.examine_published(bare)
     assert report is not None and report.model == name
     (problem,) = report.problems
     assert f"{len(report.misshapen)} tensors with another shape" in problem

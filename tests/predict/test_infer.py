@@ -23,7 +23,7 @@ from vsodpipe.errors import UsageError, VsodpipeError
 from vsodpipe.io import images
 from vsodpipe.io.files import read_json, remove, write_bytes
 from vsodpipe.manifest.schema import Source
-from vsodpipe.models import checkpoint
+from vsodpipe.models import checkpoint, weights_io
 from vsodpipe.models.checkpoint import Checkpoint
 from vsodpipe.models.choose import choose_stages
 from vsodpipe.models.recipe import Maps
@@ -362,9 +362,9 @@ def test_the_best_weights_of_a_run_are_tested(saved: Checkpoint, tmp_path: Path)
     run, folder = tmp_path / "run", tmp_path / "run" / "checkpoints"
     write_bytes(run / "run.json", json.dumps({"stages": ["pretrain", "debug"]}).encode())
     (folder / "pretrain-best.pt").write_bytes(b"of an earlier stage")
-    assert checkpoint.locate(run) == folder / "last.pt"
+    assert weights_io.locate(run) == folder / "last.pt"
     (folder / "debug-best.pt").write_bytes((folder / "last.pt").read_bytes())
-    assert checkpoint.locate(run) == folder / "debug-best.pt"
+    assert weights_io.locate(run) == folder / "debug-best.pt"
     assert checkpoint.read(run, "dbsnet").file == folder / "debug-best.pt"
 
 

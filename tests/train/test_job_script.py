@@ -16,7 +16,7 @@ import vsodpipe as vp
 from helpers import write_video
 from vsodpipe import models
 from vsodpipe.io import torch_file
-from vsodpipe.models import checkpoint, own_file
+from vsodpipe.models import checkpoint, own_file, weights_io
 from vsodpipe.runtime import locks, signals, torch_precision
 from vsodpipe.train import epoch_loop, validate
 from vsodpipe.train.state import TrainState
@@ -79,7 +79,7 @@ def signal_once(monkeypatch, owner, name, *numbers):
 
 
 def read_weights(run):
-    return checkpoint.load(Path(run, "checkpoints/last.pt"))["state_dict"]
+    return weights_io.load(Path(run, "checkpoints/last.pt"))["state_dict"]
 
 
 def assert_same_weights(run, other):
@@ -242,7 +242,7 @@ def test_tied_weights_that_safetensors_saved_once(tmp_path):
     layer = nn.Linear(2, 2)
     network = nn.ModuleDict({"first": layer, "second": layer})
     save_model(network, str(tmp_path / "tied.safetensors"))
-    state = torch_file.plain_state(checkpoint.load(tmp_path / "tied.safetensors"))
+    state = torch_file.plain_state(weights_io.load(tmp_path / "tied.safetensors"))
     assert len(state) == 2
     torch.testing.assert_close(torch_file.align_keys(state, network), dict(network.state_dict()))
 

@@ -12,7 +12,7 @@ import torch
 from helpers import ROOT
 from helpers.batches import make_debug_batch
 from vsodpipe import models
-from vsodpipe.models import checkpoint
+from vsodpipe.models import weights_io
 from vsodpipe.models.networks._timm import build_encoder
 from vsodpipe.train.state import CheckpointedBlocks
 
@@ -88,7 +88,7 @@ def train(vsodpipe, data_root, tmp_path, monkeypatch):
 
 def read_result(run):
     rows = map(json.loads, Path(run, "events.jsonl").read_text().splitlines())
-    weights = checkpoint.load(Path(run, "checkpoints/last.pt"))["state_dict"]
+    weights = weights_io.load(Path(run, "checkpoints/last.pt"))["state_dict"]
     return {**weights, "losses": torch.tensor([row["loss"] for row in rows])}
 
 

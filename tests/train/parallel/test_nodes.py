@@ -8,7 +8,7 @@ import pytest
 import torch
 
 from helpers import TESTS
-from vsodpipe.models import checkpoint
+from vsodpipe.models import weights_io
 
 pytestmark = pytest.mark.slow
 
@@ -39,7 +39,7 @@ def nodes(tmp_path):
 
 def read_result(run):
     rows = map(json.loads, (run / "events.jsonl").read_text().splitlines())
-    weights = checkpoint.load(run / "checkpoints/last.pt")["state_dict"]
+    weights = weights_io.load(run / "checkpoints/last.pt")["state_dict"]
     return {"losses": torch.tensor([row["loss"] for row in rows]), **weights}
 
 
