@@ -48,7 +48,7 @@ from vsodpipe.io import images
 from vsodpipe.io.files import write_bytes
 from vsodpipe.manifest.build import build_manifests
 from vsodpipe.manifest.saving import write_manifest
-from vsodpipe.manifest.schema import Source, read_manifest
+from vsodpipe.manifest.source import Source, read_manifest
 from vsodpipe.models import outputs, recipe
 from vsodpipe.models.recipe import Stage
 from vsodpipe.pack import job as pack_job

@@ -33,7 +33,8 @@ from vsodpipe.io import images
 from vsodpipe.io.files import write_bytes
 from vsodpipe.manifest.build import build_manifests
 from vsodpipe.manifest.saving import write_manifest
-from vsodpipe.manifest.schema import Frame, Manifest, Split, Video, read_manifest
+from vsodpipe.manifest.schema import Frame, Manifest, Split, Video
+from vsodpipe.manifest.source import read_manifest
 from vsodpipe.models.recipe import Data, Stage
 from vsodpipe.pack import job as pack_job
 from vsodpipe.resolve.dataset import Dataset

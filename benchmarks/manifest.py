@@ -29,7 +29,8 @@ from vsodpipe.curate import file_check
 from vsodpipe.io import images
 from vsodpipe.io.files import write_bytes
 from vsodpipe.manifest.saving import write_manifest
-from vsodpipe.manifest.schema import Frame, Manifest, Split, Video, read_manifest
+from vsodpipe.manifest.schema import Frame, Manifest, Split, Video
+from vsodpipe.manifest.source import read_manifest
 from vsodpipe.runtime.progress import Reporter
 
 FOLDERS = {"img": "RGB/{:05d}.jpg", "gt": "GT/{:05d}.png", "flow": "FLOW/{:05d}.jpg"}

@@ -42,7 +42,8 @@ from torch.utils.data import DataLoader
 
 from vsodpipe import models
 from vsodpipe.io import images
-from vsodpipe.manifest.schema import Frame, Manifest, Source, Split, Video
+from vsodpipe.manifest.schema import Frame, Manifest, Split, Video
+from vsodpipe.manifest.source import Source
 from vsodpipe.models.recipe import Augment, Data, Stage
 from vsodpipe.pack import job as pack_job
 from vsodpipe.resolve.dataset import Dataset

@@ -16,7 +16,7 @@ from typing import Any
 
 import fsspec
 
-from vsodpipe.manifest.schema import Source
+from vsodpipe.manifest.source import Source
 from vsodpipe.store.reader import Store
 from vsodpipe.stream import loader
 

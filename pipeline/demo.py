@@ -18,7 +18,7 @@ from vsodpipe.io import contact_sheet
 from vsodpipe.io import images as io_images
 from vsodpipe.io.files import is_free, remove, write_bytes
 from vsodpipe.io.video import video_writer
-from vsodpipe.manifest.schema import Source, read_manifest
+from vsodpipe.manifest.source import Source, read_manifest
 from vsodpipe.models.recipe import Stage
 from vsodpipe.predict import default
 from vsodpipe.resolve.dataset import Dataset

@@ -10,7 +10,8 @@ from dataclasses import replace
 from vsodpipe.errors import DataError, UsageError, counted, few
 from vsodpipe.io.attribute_names import name_flag
 from vsodpipe.io.attribute_table import Value, format_value
-from vsodpipe.manifest.schema import Source, Split
+from vsodpipe.manifest.schema import Split
+from vsodpipe.manifest.source import Source
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.stats import selection, where
 from vsodpipe.stats.leaks import VideoKey

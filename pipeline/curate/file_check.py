@@ -21,7 +21,8 @@ from vsodpipe.datasets.masks.encoding_detection import UnclearMasksError
 from vsodpipe.datasets.masks.mask_decoding import WHITE_ON_BLACK
 from vsodpipe.errors import DataError, counted
 from vsodpipe.manifest import freshness
-from vsodpipe.manifest.schema import Frame, Source, Video
+from vsodpipe.manifest.schema import Frame, Video
+from vsodpipe.manifest.source import Source
 from vsodpipe.resolve.dataset import list_datasets
 from vsodpipe.runtime.background import map_ahead
 from vsodpipe.runtime.cores import THREAD_BYTES_PER_PIXEL, choose_threads

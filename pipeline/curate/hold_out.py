@@ -21,7 +21,8 @@ from typing import TypeVar
 from vsodpipe.errors import DataError, UsageError, counted, few
 from vsodpipe.manifest import subset
 from vsodpipe.manifest.extent import Extent
-from vsodpipe.manifest.schema import Outline, Source, Split
+from vsodpipe.manifest.schema import Outline, Split
+from vsodpipe.manifest.source import Source
 from vsodpipe.resolve.dataset import Dataset, list_datasets
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.stats.duplicates import connect_items

@@ -11,6 +11,7 @@ from vsodpipe.datasets.masks.mask_options import MaskReading, ReadingUpdate
 from vsodpipe.errors import shell
 from vsodpipe.manifest import schema
 from vsodpipe.manifest.arguments import read_arguments
+from vsodpipe.manifest.source import resolve_root
 from vsodpipe.provenance import readings
 from vsodpipe.runtime.option_fields import format_flags
 from vsodpipe.runtime.progress import Reporter
@@ -40,7 +41,7 @@ def plan_update(options: ManifestOptions, reporter: Reporter) -> ReadingUpdate:
 
     def recall_reading(dataset: str, root: str) -> MaskReading:
         for file, manifest in list_replaced():
-            listed_root = schema.resolve_root(manifest.root, file)
+            listed_root = resolve_root(manifest.root, file)
             has_moved = not os.path.exists(listed_root)
             if options.name or has_moved or Path(root).resolve().is_relative_to(listed_root):
                 for split in manifest.datasets:

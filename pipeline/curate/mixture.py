@@ -20,7 +20,7 @@ from vsodpipe.datasets.hints import manifest_commands
 from vsodpipe.datasets.masks.mask_options import ReadingUpdate
 from vsodpipe.errors import DataError, few, shell
 from vsodpipe.manifest import freshness, subset
-from vsodpipe.manifest.schema import Source, read_outline
+from vsodpipe.manifest.source import Source, read_outline
 from vsodpipe.resolve.dataset import list_datasets
 from vsodpipe.resolve.names import (
     locate_datasets,

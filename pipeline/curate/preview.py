@@ -5,7 +5,8 @@ from pathlib import Path
 from vsodpipe.datasets import array_files
 from vsodpipe.io import contact_sheet, images
 from vsodpipe.manifest.preview import Row, make_row, save_sheet
-from vsodpipe.manifest.schema import Frame, Source, Split
+from vsodpipe.manifest.schema import Frame, Split
+from vsodpipe.manifest.source import Source
 from vsodpipe.resolve.dataset import Dataset, list_datasets
 
 

@@ -16,7 +16,8 @@ from pathlib import Path
 from vsodpipe import arrays
 from vsodpipe.datasets import catalogue
 from vsodpipe.io.fingerprints import compute_digests, compute_fingerprints
-from vsodpipe.manifest.schema import Manifest, Source, Split, Video
+from vsodpipe.manifest.schema import Manifest, Split, Video
+from vsodpipe.manifest.source import Source
 
 
 def fingerprint_videos(

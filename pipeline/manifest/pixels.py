@@ -9,7 +9,8 @@ from functools import partial
 
 from vsodpipe.datasets.pixels import pixel_check, pixel_measures
 from vsodpipe.manifest import mask_encodings
-from vsodpipe.manifest.schema import Split, full_path
+from vsodpipe.manifest.schema import Split
+from vsodpipe.manifest.source import full_path
 from vsodpipe.runtime.progress import Reporter
 
 

@@ -12,7 +12,8 @@ from vsodpipe.datasets.hints import manifest_commands, next_step
 from vsodpipe.datasets.hints.next_step import DatasetProgress, ManifestProgress
 from vsodpipe.errors import shell
 from vsodpipe.io.files import shorten_location, shorten_path
-from vsodpipe.manifest.schema import Source, Split
+from vsodpipe.manifest.schema import Split
+from vsodpipe.manifest.source import Source
 
 
 def propose_after(source: Source) -> str:

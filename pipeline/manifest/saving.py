@@ -17,6 +17,7 @@ from vsodpipe.errors import DataError, UsageError, few, unwritable, use_slashes
 from vsodpipe.io.files import make_relative, remove, replace_atomically
 from vsodpipe.io.sync import make_folders
 from vsodpipe.manifest import schema
+from vsodpipe.manifest.source import Source, read_outline, resolve_root
 from vsodpipe.manifest.versions import ManifestKeeper
 from vsodpipe.runtime import locks
 
@@ -72,7 +73,7 @@ def write_into_locked_folder(
     for split in manifest.datasets:
         if split.dataset not in txt_files:
             continue
-        split_root = schema.resolve_root(split.root, file) if split.root else root
+        split_root = resolve_root(split.root, file) if split.root else root
         rows = _format_rows(split, split_root)
         encoded_rows = (row.encode(errors="surrogateescape") for row in rows)
         replace_version(txt_files[split.dataset], encoded_rows, keeper)
@@ -92,13 +93,13 @@ def _remove_stale_lists(file: Path, new_lists: Iterable[Path], keeper: ManifestK
     """Remove the txt lists of the selection or mixture in `file` that its successor lacks."""
     old_lists: set[Path] = set()
     with suppress(DataError):  # no readable manifest yet
-        old_lists = set(locate_txt_lists(schema.read_outline(file), file.parent).values())
+        old_lists = set(locate_txt_lists(read_outline(file), file.parent).values())
     for stale in sorted(old_lists.difference(new_lists)):
         keeper.release_file(stale)
         remove(stale)
 
 
-def describe_edited_lists(source: schema.Source) -> str | None:
+def describe_edited_lists(source: Source) -> str | None:
     """Return a warning if txt lists beside the manifest file of `source` have other frames."""
     file = source.file
     if not isinstance(file, Path) or file.stem != source.manifest.name:
@@ -167,10 +168,10 @@ def make_root_relative(root: Path, out: Path) -> str:
     return make_relative(os.path.realpath(root), os.path.realpath(out))
 
 
-def relocate_manifest(source: schema.Source, out: Path) -> schema.Manifest:
+def relocate_manifest(source: Source, out: Path) -> schema.Manifest:
     """Return the manifest of `source` with local roots made relative to the folder `out`."""
 
-    def make_root_fields(split_source: schema.Source) -> dict[str, str | None]:
+    def make_root_fields(split_source: Source) -> dict[str, str | None]:
         location = split_source.location
         root = location if "://" in location else make_root_relative(Path(location), out)
         return {

@@ -21,7 +21,8 @@ from vsodpipe.errors import UsageError, few, shell, unknown, use_slashes
 from vsodpipe.flows.records import record as flow_record
 from vsodpipe.io.text import make_name_key
 from vsodpipe.io.validation import valid
-from vsodpipe.manifest.schema import Frame, Manifest, Selection, Source, Split, Video, read_outline
+from vsodpipe.manifest.schema import Frame, Manifest, Selection, Split, Video
+from vsodpipe.manifest.source import Source, read_outline
 
 
 def select_split(manifest: Manifest, name: str) -> Manifest:

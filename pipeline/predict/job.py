@@ -12,7 +12,7 @@ from vsodpipe.errors import UsageError, counted, shell, unknown
 from vsodpipe.flows import job as flow_job
 from vsodpipe.flows import review
 from vsodpipe.io.video import video_writer
-from vsodpipe.manifest.schema import Source
+from vsodpipe.manifest.source import Source
 from vsodpipe.models import checkpoint as checkpoints
 from vsodpipe.models import own_file, trained
 from vsodpipe.predict import default, manifest_maps, networks, video_maps

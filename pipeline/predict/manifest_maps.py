@@ -28,7 +28,8 @@ from vsodpipe.io.files import make_relative, remove
 from vsodpipe.io.fingerprints import compute_digests
 from vsodpipe.io.image_arrays import Image
 from vsodpipe.io.set_aside import FileKeeper
-from vsodpipe.manifest.schema import Source, Split
+from vsodpipe.manifest.schema import Split
+from vsodpipe.manifest.source import Source
 from vsodpipe.models import checkpoint, choose, flops, trained
 from vsodpipe.models.networks import _a2s_tasks as a2s_tasks
 from vsodpipe.models.recipe import FLOW_KEYS

@@ -11,7 +11,7 @@ from pydantic import TypeAdapter
 
 from vsodpipe.errors import DataError, VsodpipeError, WeightsError
 from vsodpipe.manifest.extent import UNKNOWN_SPAN, Extent
-from vsodpipe.manifest.schema import Source
+from vsodpipe.manifest.source import Source
 from vsodpipe.models import checkpoint
 from vsodpipe.models.provenance import VideoHashes
 from vsodpipe.resolve import names

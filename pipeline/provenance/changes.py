@@ -22,7 +22,7 @@ from vsodpipe.datasets.hints.pack_commands import format_pack_command
 from vsodpipe.datasets.importing import repair
 from vsodpipe.errors import DataError, few, shell, use_slashes
 from vsodpipe.io.files import shorten_location
-from vsodpipe.manifest.schema import Source
+from vsodpipe.manifest.source import Source
 from vsodpipe.provenance import (
     attribute_changes,
     dataset_changes,

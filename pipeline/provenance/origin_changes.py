@@ -16,7 +16,7 @@ from vsodpipe.datasets.hints import flow_hints, manifest_commands
 from vsodpipe.datasets.lists.videos import is_list
 from vsodpipe.errors import DataError, UsageError, shell
 from vsodpipe.io.files import shorten_location, shorten_path
-from vsodpipe.manifest.schema import Source
+from vsodpipe.manifest.source import Source
 from vsodpipe.provenance import remedies
 from vsodpipe.provenance.records.removed_videos import list_removed_names
 from vsodpipe.provenance.records.store_record import ORIGIN

@@ -17,6 +17,7 @@ from vsodpipe.datasets.naming import folders
 from vsodpipe.errors import DataError, few
 from vsodpipe.io.files import shorten_path
 from vsodpipe.manifest import schema
+from vsodpipe.manifest.source import read_outline, resolve_root
 from vsodpipe.provenance.records.store_record import read_metadata
 from vsodpipe.resolve import store_names
 from vsodpipe.resolve.dataset import Dataset
@@ -67,7 +68,7 @@ def read_manifests(
         if head and "store" not in head:
             with suppress(DataError, OSError):
                 if not only_chosen or _may_have_reading(file):
-                    yield file, schema.read_outline(file)
+                    yield file, read_outline(file)
 
 
 def _may_have_reading(file: Path) -> bool:
@@ -84,7 +85,7 @@ def _list_manifests(
     only_chosen = reading.reading is None
     for file, manifest in read_manifests(folder, only_chosen=only_chosen, skipped=skipped):
         for split in manifest.datasets:
-            root = schema.resolve_root(split.root or manifest.root, file)
+            root = resolve_root(split.root or manifest.root, file)
             if split.store or not mask_folder.is_relative_to(root):
                 continue
             prefix = f"{mask_folder.relative_to(root).as_posix()}/"
@@ -123,7 +124,7 @@ def explain_outdated_selection(dataset: Dataset) -> str | None:
             continue
         if not input_file.is_file() or not _may_have_reading(input_file):
             continue
-        for listed in schema.read_outline(input_file).datasets:
+        for listed in read_outline(input_file).datasets:
             reading = listed.chosen_reading
             is_origin = listed.original_name == split.original_name and reading.reading
             if is_origin and not given.complete_from(reading).reads_like(split.chosen_reading):

@@ -17,7 +17,8 @@ from vsodpipe.datasets.importing.import_record import read_calls
 from vsodpipe.errors import few
 from vsodpipe.flows.records.record import is_given
 from vsodpipe.io.files import shorten_location, shorten_path
-from vsodpipe.manifest.schema import Source, Split
+from vsodpipe.manifest.schema import Split
+from vsodpipe.manifest.source import Source
 from vsodpipe.pack import plan
 from vsodpipe.provenance.records.segment_tables import read_tables
 from vsodpipe.provenance.records.store_record import DECODE_KEYS, parse_settings

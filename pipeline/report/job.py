@@ -13,7 +13,7 @@ from vsodpipe import __version__, record_files
 from vsodpipe.datasets.naming.folders import find_run_folder
 from vsodpipe.errors import DataError, UsageError, check_suffix, few
 from vsodpipe.io.files import shorten_path, write_bytes
-from vsodpipe.manifest.schema import Source
+from vsodpipe.manifest.source import Source
 from vsodpipe.provenance import changes
 from vsodpipe.report import page, reproduce, training_data
 from vsodpipe.report import runs as report_runs

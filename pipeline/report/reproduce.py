@@ -15,7 +15,7 @@ from vsodpipe import models, record_files
 from vsodpipe.datasets.naming.folders import find_run_folder
 from vsodpipe.errors import VsodpipeError, shell
 from vsodpipe.io.files import shorten_path
-from vsodpipe.manifest.schema import Source
+from vsodpipe.manifest.source import Source
 from vsodpipe.report.data_commands import (
     ShellCommand,
     build_data_commands,

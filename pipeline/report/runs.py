@@ -16,7 +16,7 @@ from vsodpipe import record_files
 from vsodpipe.errors import DataError
 from vsodpipe.io.files import shorten_path
 from vsodpipe.io.text import read_text
-from vsodpipe.manifest.schema import Source
+from vsodpipe.manifest.source import Source
 from vsodpipe.models.provenance import RunRecord, read_run_json
 from vsodpipe.runtime.progress import escape_unprintable
 from vsodpipe.score import saved

@@ -25,6 +25,7 @@ from vsodpipe.flows.records import record as flow_record
 from vsodpipe.flows.records.record import FlowMetadata
 from vsodpipe.io.files import shorten_path
 from vsodpipe.manifest import freshness, schema
+from vsodpipe.manifest.source import read_outline
 from vsodpipe.pack.maintenance import ledger
 from vsodpipe.provenance import changes, dataset_changes, origin_changes, stale_flow
 from vsodpipe.report.runs import read_run_record
@@ -166,7 +167,7 @@ def _list_manifests() -> Iterator[Path]:
 def _list_manifest_stores(file: Path) -> list[Path]:
     """Return the local stores of a manifest."""
     with suppress(VsodpipeError):  # `_add_manifest` reports the error
-        manifest = schema.read_outline(file)
+        manifest = read_outline(file)
         references = (compact.locate_store(manifest, split, file) for split in manifest.datasets)
         return [Path(url) for url, _ in filter(None, references) if "://" not in url]
     return []
@@ -283,7 +284,7 @@ def _add_store(status: Status, path: Path) -> None:
 
 def _add_manifest(status: Status, file: Path) -> None:
     """Add a manifest. It is outdated if its lists, files or stores have changed, or will change."""
-    manifest = schema.read_outline(file)
+    manifest = read_outline(file)
     summary = ", ".join(split.dataset for split in manifest.datasets)
     sources: list[Path] = _list_manifest_stores(file)
     flow_commands: list[str] = []

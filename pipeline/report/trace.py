@@ -26,7 +26,8 @@ from vsodpipe.flows.records import record as flow_record
 from vsodpipe.io import derived, fingerprints
 from vsodpipe.io.files import read_bytes, shorten_path
 from vsodpipe.manifest import freshness, hashing
-from vsodpipe.manifest.schema import MANIFEST_SUFFIXES, Source
+from vsodpipe.manifest.schema import MANIFEST_SUFFIXES
+from vsodpipe.manifest.source import Source
 from vsodpipe.models import checkpoint, trained, weights_io
 from vsodpipe.provenance import attribute_changes, changes
 from vsodpipe.report.training_data import inspect_stage_data

@@ -13,7 +13,7 @@ from vsodpipe.errors import VsodpipeError, counted, few
 from vsodpipe.io.derived import list_changed_keys
 from vsodpipe.io.files import shorten_path
 from vsodpipe.manifest import hashing
-from vsodpipe.manifest.schema import Source
+from vsodpipe.manifest.source import Source
 from vsodpipe.models.provenance import INIT_STAGE, TrainingProvenance, VideoHashes
 from vsodpipe.report.runs import read_run_record
 from vsodpipe.resolve.dataset import Dataset

@@ -18,11 +18,11 @@ from vsodpipe.manifest.schema import (
     CompactManifest,
     CompactSplit,
     Manifest,
-    Source,
     Split,
     Video,
     VideoReference,
 )
+from vsodpipe.manifest.source import Source, attach_roots, read_outline, resolve_root
 from vsodpipe.resolve import snapshot, stores
 from vsodpipe.store.reader import Store
 from vsodpipe.store.stored_frames import StoredFrames
@@ -39,7 +39,7 @@ def load_manifest(file: Path | str, say: Callable[[str], None] | None = None) ->
     `say` gets a note if a store has videos that the manifest lacks. Raises DataError with the first
     fault, and if a video that it refers to has changed.
     """
-    outline = schema.read_outline(file)
+    outline = read_outline(file)
     open_url = cache(Store)
     source = expand_outline(outline, file, open_url)
     if say is not None:
@@ -77,7 +77,7 @@ def expand_outline(
     referenced video has changed.
     """
     if isinstance(outline, Manifest):
-        return schema.attach_roots(outline, file)
+        return attach_roots(outline, file)
     open_url = cache(open_url)
     index_once = cache(index_videos)  # datasets may share a store, as after `--hold-out`
     splits = []
@@ -87,7 +87,7 @@ def expand_outline(
             videos = index_once(store, snapshot.select_arrays(store, split)) if store else {}
             splits.append(expand_split(split, videos, file))
         manifest = Manifest.model_validate(dict(outline, version=1, datasets=tuple(splits)))
-    return schema.attach_roots(manifest, file)
+    return attach_roots(manifest, file)
 
 
 def locate_store(
@@ -96,7 +96,7 @@ def locate_store(
     """Return the path or URL and the fingerprint of the store of a dataset; None for files."""
     fingerprint = outline.store if split.root is None else split.store
     root = outline.root if split.root is None else split.root
-    return (schema.resolve_root(root, file), fingerprint) if fingerprint else None
+    return (resolve_root(root, file), fingerprint) if fingerprint else None
 
 
 def _open_store(

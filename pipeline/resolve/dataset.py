@@ -33,7 +33,8 @@ from vsodpipe.io.attribute_table import AttributeTable
 from vsodpipe.io.files import read_bytes
 from vsodpipe.io.fingerprints import compute_fingerprints
 from vsodpipe.manifest import freshness, hashing, inheritance, maps, mask_encodings, schema
-from vsodpipe.manifest.schema import Frame, Source, Split, Video
+from vsodpipe.manifest.schema import Frame, Split, Video
+from vsodpipe.manifest.source import Source, name_store_root, require_flow
 from vsodpipe.resolve import snapshot, store_inputs, store_names, stores
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.store import schema as store_schema
@@ -246,7 +247,7 @@ class Dataset:
             "masks": str(mask_decoding.WHITE_ON_BLACK),
             "reading": None,
         }
-        root = schema.name_store_root(whole.url, whole.fingerprint)
+        root = name_store_root(whole.url, whole.fingerprint)
         source = replace(self.source, root=root, roots={})
         return type(self)(source, self.split.model_copy(update=fields))
 
@@ -434,7 +435,7 @@ class Dataset:
 
     def require_flow(self) -> None:
         """Raise DataError unless every frame has a flow image."""
-        schema.require_flow(self.split, self.root, self.source.local_file)
+        require_flow(self.split, self.root, self.source.local_file)
 
     def check_up_to_date(self, *, with_flow: bool = True) -> None:
         """Raise DataError if the manifest no longer matches the files of this dataset."""

@@ -14,7 +14,8 @@ from vsodpipe.datasets.hints import manifest_commands
 from vsodpipe.errors import DataError, counted, few, shell
 from vsodpipe.io.files import shorten_location
 from vsodpipe.manifest.arguments import SelectionArguments, read_arguments
-from vsodpipe.manifest.schema import CompactSplit, Source, Split
+from vsodpipe.manifest.schema import CompactSplit, Split
+from vsodpipe.manifest.source import Source
 from vsodpipe.store.reader import Store
 
 

@@ -25,7 +25,8 @@ from vsodpipe.errors import DataError, UsageError
 from vsodpipe.flows.foreign import given_vectors
 from vsodpipe.flows.records.record import has_fingerprint
 from vsodpipe.io.fingerprints import compute_fingerprints
-from vsodpipe.manifest.schema import Source, Split
+from vsodpipe.manifest.schema import Split
+from vsodpipe.manifest.source import Source
 from vsodpipe.resolve import names, store_inputs
 from vsodpipe.resolve.dataset import Dataset
 from vsodpipe.resolve.differences import InputHashes, is_decoded

@@ -22,7 +22,8 @@ from vsodpipe.datasets import catalogue
 from vsodpipe.datasets.naming import folders
 from vsodpipe.errors import DataError, UsageError
 from vsodpipe.io.fingerprints import locate_cache
-from vsodpipe.manifest.schema import Source, Split
+from vsodpipe.manifest.schema import Split
+from vsodpipe.manifest.source import Source
 from vsodpipe.redaction import redact
 
 StageSize = tuple[int, int] | Literal["exact"]

@@ -22,8 +22,9 @@ from vsodpipe.errors import DataError
 from vsodpipe.io import images
 from vsodpipe.io.text import make_name_key
 from vsodpipe.io.validation import valid
-from vsodpipe.manifest import inheritance, schema
-from vsodpipe.manifest.schema import Manifest, Source, Split, Video
+from vsodpipe.manifest import inheritance
+from vsodpipe.manifest.schema import Manifest, Split, Video
+from vsodpipe.manifest.source import Source, name_store_root
 from vsodpipe.resolve import store_names
 from vsodpipe.store.reader import Store
 from vsodpipe.store.spare_metadata import DamagedMetadataError
@@ -162,7 +163,7 @@ def describe_store(store: Store, data: Path | None = None) -> Source:
         manifest = Manifest(
             name=store.dataset, root=location, store=store.fingerprint, datasets=(split,)
         )
-    root = schema.name_store_root(location, store.fingerprint)
+    root = name_store_root(location, store.fingerprint)
     return Source(manifest, store.url, root, is_built=True)
 
 

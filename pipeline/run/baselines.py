@@ -11,7 +11,8 @@ from numpy.typing import NDArray
 
 from vsodpipe import record_files
 from vsodpipe.io import derived, images
-from vsodpipe.manifest.schema import Frame, Video, require_flow
+from vsodpipe.manifest.schema import Frame, Video
+from vsodpipe.manifest.source import require_flow
 from vsodpipe.resolve.dataset import Dataset
 from vsodpipe.runtime.progress import Reporter
 

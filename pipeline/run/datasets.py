@@ -11,7 +11,7 @@ from vsodpipe.datasets.catalogue import FrameFiles, VideoFiles, get_group_and_sp
 from vsodpipe.errors import DataError, UsageError, shell, unknown
 from vsodpipe.io.text import make_name_key
 from vsodpipe.manifest.extent import Extent
-from vsodpipe.manifest.schema import Source, require_flow
+from vsodpipe.manifest.source import Source, require_flow
 from vsodpipe.resolve import names
 from vsodpipe.resolve.dataset import Dataset, list_datasets
 from vsodpipe.run.options import RunOptions

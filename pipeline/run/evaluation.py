@@ -7,7 +7,7 @@ from pathlib import Path
 
 from vsodpipe.errors import DataError
 from vsodpipe.io.files import write_bytes
-from vsodpipe.manifest.schema import Source
+from vsodpipe.manifest.source import Source
 from vsodpipe.run.options import RunOptions
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.score import job as score_job

@@ -6,7 +6,7 @@ from vsodpipe import record_files
 from vsodpipe.datasets.catalogue import DatasetFolder
 from vsodpipe.io import derived
 from vsodpipe.io.fingerprints import compute_digests
-from vsodpipe.manifest.schema import Source
+from vsodpipe.manifest.source import Source
 from vsodpipe.predict import job as predict_job
 from vsodpipe.run import training
 from vsodpipe.run.options import Network, RunOptions

@@ -18,7 +18,7 @@ from vsodpipe.curate import import_job
 from vsodpipe.errors import DataError, Interrupted, VsodpipeError
 from vsodpipe.flows import job as flow_job
 from vsodpipe.io.files import remove, write_bytes
-from vsodpipe.manifest.schema import Source
+from vsodpipe.manifest.source import Source
 from vsodpipe.report import job as report_job
 from vsodpipe.resolve.dataset import Dataset
 from vsodpipe.run import baselines, inference, manifests, papers, plan, table, training

@@ -10,7 +10,7 @@ from vsodpipe.datasets import catalogue
 from vsodpipe.datasets.catalogue import get_group_and_split
 from vsodpipe.errors import DataError, UsageError
 from vsodpipe.manifest import freshness
-from vsodpipe.manifest.schema import Source, read_outline
+from vsodpipe.manifest.source import Source, read_outline
 from vsodpipe.resolve.compact import load_manifest
 from vsodpipe.resolve.dataset import list_datasets
 from vsodpipe.resolve.names import is_in_data_root

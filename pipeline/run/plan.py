@@ -18,7 +18,7 @@ from vsodpipe.datasets.catalogue import get_group_and_split
 from vsodpipe.errors import DataError, UsageError, counted
 from vsodpipe.flows import job as flow_job
 from vsodpipe.io.files import link_folder
-from vsodpipe.manifest.schema import Source, read_outline
+from vsodpipe.manifest.source import Source, read_outline
 from vsodpipe.run import baselines, evaluation, inference, manifests, training, trial
 from vsodpipe.run.datasets import Splits, find_splits, has_videos
 from vsodpipe.run.flow import choose_flow

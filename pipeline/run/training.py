@@ -8,7 +8,7 @@ from pathlib import Path
 from vsodpipe import models, record_files
 from vsodpipe.datasets import catalogue
 from vsodpipe.errors import DataError, UsageError, shell, unknown
-from vsodpipe.manifest.schema import Source
+from vsodpipe.manifest.source import Source
 from vsodpipe.models import choose, own_file, weights_io
 from vsodpipe.models.provenance import RunRecord, read_run_json
 from vsodpipe.pack import for_stage

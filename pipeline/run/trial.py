@@ -21,7 +21,7 @@ from vsodpipe.datasets.catalogue import get_group_and_split
 from vsodpipe.errors import DataError, Interrupted, UsageError
 from vsodpipe.flows import job as flow_job
 from vsodpipe.io.files import link_or_copy, read_bytes, write_bytes
-from vsodpipe.manifest.schema import Source
+from vsodpipe.manifest.source import Source
 from vsodpipe.models.recipe import Stage
 from vsodpipe.predict import default
 from vsodpipe.resolve.dataset import Dataset

@@ -29,7 +29,8 @@ from vsodpipe.datasets.naming import file_tree, folders
 from vsodpipe.datasets.naming.file_tree import Tree
 from vsodpipe.errors import DataError, UsageError, few, shell
 from vsodpipe.io import images
-from vsodpipe.manifest.schema import Source, Split
+from vsodpipe.manifest.schema import Split
+from vsodpipe.manifest.source import Source
 from vsodpipe.provenance.object_names import read_object_names
 from vsodpipe.resolve.dataset import Dataset, list_datasets
 from vsodpipe.runtime.progress import Reporter

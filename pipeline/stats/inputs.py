@@ -12,7 +12,8 @@ from numpy.typing import ArrayLike
 from vsodpipe.errors import DataError, UsageError
 from vsodpipe.flows.records import record as flow_record
 from vsodpipe.io.fingerprints import compute_digests
-from vsodpipe.manifest.schema import Video, full_path
+from vsodpipe.manifest.schema import Video
+from vsodpipe.manifest.source import full_path
 from vsodpipe.resolve.dataset import Dataset
 
 

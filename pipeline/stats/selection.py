@@ -4,7 +4,8 @@ import numpy as np
 
 from vsodpipe.errors import DataError, counted, few, shell
 from vsodpipe.manifest import subset
-from vsodpipe.manifest.schema import Manifest, Selection, Source, Video
+from vsodpipe.manifest.schema import Manifest, Selection, Video
+from vsodpipe.manifest.source import Source
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.stats import leaks, where
 from vsodpipe.stats.results import keep_part

@@ -12,7 +12,8 @@ from numpy.typing import NDArray
 from vsodpipe.errors import counted
 from vsodpipe.flows import shots
 from vsodpipe.io.video.thumbnails import compare_thumbnails
-from vsodpipe.manifest.schema import Source, Video
+from vsodpipe.manifest.schema import Video
+from vsodpipe.manifest.source import Source
 from vsodpipe.resolve.dataset import Dataset, list_datasets
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.stats import duplicates

@@ -16,7 +16,7 @@ from vsodpipe.flows.records.remedy import format_flow_remedy
 from vsodpipe.io import attribute_names
 from vsodpipe.io.files import shorten_location, write_bytes
 from vsodpipe.manifest import freshness
-from vsodpipe.manifest.schema import Source
+from vsodpipe.manifest.source import Source
 from vsodpipe.models import recipe
 from vsodpipe.models.recipe import Stage
 from vsodpipe.resolve.choice import choose_store

@@ -12,7 +12,7 @@ from collections.abc import Callable, Iterator, Sequence
 from typing import Any
 
 from vsodpipe.arrays import USUAL_MAPS
-from vsodpipe.manifest.schema import Source
+from vsodpipe.manifest.source import Source
 from vsodpipe.models.provenance import (
     ManifestHashes,
     TrainingProvenance,

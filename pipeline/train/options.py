@@ -17,7 +17,7 @@ from vsodpipe.datasets.hints import next_step
 from vsodpipe.errors import Interrupted, UsageError, VsodpipeError, WeightsError, shell, unwritable
 from vsodpipe.io import sync
 from vsodpipe.manifest import progress
-from vsodpipe.manifest.schema import Source
+from vsodpipe.manifest.source import Source
 from vsodpipe.models import choose, own_file, weights_io
 from vsodpipe.models.recipe import Stage
 from vsodpipe.pack.features.add_features import ComputeResources

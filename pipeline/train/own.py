@@ -27,7 +27,7 @@ from vsodpipe.errors import (
 )
 from vsodpipe.io.files import write_bytes
 from vsodpipe.manifest import hashing, saving, subset
-from vsodpipe.manifest.schema import Source
+from vsodpipe.manifest.source import Source
 from vsodpipe.models import contract, own_file, recipe
 from vsodpipe.models.choose import check_losses_and_metric
 from vsodpipe.models.recipe_toml import list_assignments

@@ -15,7 +15,8 @@ from vsodpipe import record_files
 from vsodpipe.errors import DataError, shell
 from vsodpipe.io.validation import valid
 from vsodpipe.manifest import ranges, schema
-from vsodpipe.manifest.schema import CompactSplit, Source, Split
+from vsodpipe.manifest.schema import CompactSplit, Split
+from vsodpipe.manifest.source import Source, name_store_root
 from vsodpipe.models.provenance import RunRecord
 from vsodpipe.models.recipe import Stage
 from vsodpipe.redaction import redact
@@ -104,7 +105,7 @@ def restore_videos(run: Path, record: RunRecord, source: Source) -> Source:
 
 def _restore_stored(run: Path, dataset: Dataset, entry: CompactSplit) -> Dataset:
     """Return the dataset that `entry` describes, in the store of `dataset`."""
-    root = schema.name_store_root(dataset.location, str(entry.store))
+    root = name_store_root(dataset.location, str(entry.store))
     if root == dataset.root and len(dataset.videos) <= len(entry.videos):  # nothing was added
         return dataset
     store = Store(dataset.location)

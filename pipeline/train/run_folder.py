@@ -27,7 +27,7 @@ from vsodpipe.errors import DataError, UsageError, WeightsError, few, shell
 from vsodpipe.io import derived, sync
 from vsodpipe.io.files import is_leftover, remove, write_bytes
 from vsodpipe.io.text import read_toml
-from vsodpipe.manifest.schema import Source
+from vsodpipe.manifest.source import Source
 from vsodpipe.models import checkpoint, recipe, trained, weights_io
 from vsodpipe.models.provenance import RunRecord, TrainingProvenance, read_run_json
 from vsodpipe.runtime import locks

@@ -9,7 +9,7 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 
 from vsodpipe import record_files
-from vsodpipe.manifest.schema import Source
+from vsodpipe.manifest.source import Source
 from vsodpipe.models.provenance import TrainingProvenance
 from vsodpipe.models.recipe import Stage
 from vsodpipe.pack.features.add_features import ComputeResources

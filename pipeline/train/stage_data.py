@@ -15,7 +15,8 @@ from vsodpipe import models
 from vsodpipe.curate import hold_out
 from vsodpipe.errors import DataError
 from vsodpipe.manifest.layouts.table import ALIASES
-from vsodpipe.manifest.schema import Source, Split
+from vsodpipe.manifest.schema import Split
+from vsodpipe.manifest.source import Source
 from vsodpipe.models.checkpoint import Checkpoint
 from vsodpipe.models.data_hooks import NO_HOOKS, DataHooks
 from vsodpipe.models.recipe import Stage

@@ -15,7 +15,7 @@ from torch import Tensor, nn
 import vsodpipe
 import vsodpipe as vp
 from helpers import ROOT
-from vsodpipe.manifest.schema import Source
+from vsodpipe.manifest.source import Source
 
 FILE = ROOT / "pipeline" / "__init__.py"
 

@@ -12,7 +12,7 @@ from helpers import files_below
 from vsodpipe import demo
 from vsodpipe.errors import DataError
 from vsodpipe.io.files import write_bytes
-from vsodpipe.manifest.schema import Source, read_manifest
+from vsodpipe.manifest.source import Source, read_manifest
 from vsodpipe.stream.dataset import VideoDataset
 from vsodpipe.train import job as train_job
 

@@ -13,6 +13,7 @@ from helpers.cluster import start_scheduler
 from helpers.videos import render_shot, write_file, write_masks
 from vsodpipe import VideoDataset, commands, models
 from vsodpipe.manifest import schema
+from vsodpipe.manifest.source import read_outline
 from vsodpipe.stats import leaks
 
 s3fs = pytest.importorskip("s3fs", reason="s3fs is not installed (pip install s3fs)")
@@ -123,7 +124,7 @@ def test_the_loop_packs_stores_for_one_training(s3_server, on_cluster, run, monk
     monkeypatch.setattr(leaks, "MAX_COMPARED_FRAMES", 10)
     stores = [f"s3://bucket/clips{part}.zarr" for part in parts]
     run(manifest.replace("s3://bucket/clips{0..4}.zarr", " ".join(stores)))  # as bash expands it
-    assert schema.read_outline("manifests/million.json").version == 2
+    assert read_outline("manifests/million.json").version == 2
     run(train, *SHORT)
     (folder,) = Path("runs").iterdir()
     assert (folder / "checkpoints/best.pt").is_file()

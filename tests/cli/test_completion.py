@@ -21,7 +21,7 @@ from vsodpipe.flows import flow_options
 from vsodpipe.flows.engines import dis
 from vsodpipe.flows.engines.raft import engine as raft_engine
 from vsodpipe.manifest.layouts import table as layouts_table
-from vsodpipe.manifest.schema import Source
+from vsodpipe.manifest.source import Source
 from vsodpipe.predict import crf
 from vsodpipe.score import protocols
 from vsodpipe.store import schema as store_schema

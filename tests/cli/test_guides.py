@@ -22,7 +22,7 @@ import pytest
 from helpers import ROOT, guides
 from vsodpipe import models
 from vsodpipe.__main__ import main
-from vsodpipe.manifest.schema import read_manifest
+from vsodpipe.manifest.source import read_manifest
 
 TESTED_APART = ("api", "commands", "clusters", "papers", "server", "tutorial")
 """Pages with a test of their own."""

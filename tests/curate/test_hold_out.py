@@ -12,7 +12,7 @@ from vsodpipe import VideoDataset
 from vsodpipe.curate import hold_out
 from vsodpipe.errors import DataError, UsageError
 from vsodpipe.manifest.extent import Extent
-from vsodpipe.manifest.schema import read_manifest
+from vsodpipe.manifest.source import read_manifest
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.train import options as train_options
 from vsodpipe.train import run_folder

@@ -9,7 +9,7 @@ import pytest
 from helpers.moving_discs import save_image
 from vsodpipe import commands
 from vsodpipe.errors import UsageError
-from vsodpipe.manifest.schema import read_manifest
+from vsodpipe.manifest.source import read_manifest
 
 VIDEOS = "abcdef"
 

@@ -7,7 +7,8 @@ import pytest
 from helpers.moving_discs import KeptLines
 from vsodpipe.curate import hold_out
 from vsodpipe.manifest.extent import Extent
-from vsodpipe.manifest.schema import Frame, Manifest, Source, Split, Video
+from vsodpipe.manifest.schema import Frame, Manifest, Split, Video
+from vsodpipe.manifest.source import Source
 from vsodpipe.stats.leaks import RelatedVideos
 
 SEED = 3

@@ -15,7 +15,7 @@ import pytest
 
 from vsodpipe.io import images
 from vsodpipe.io.files import remove, write_bytes
-from vsodpipe.manifest.schema import Source
+from vsodpipe.manifest.source import Source
 from vsodpipe.models import checkpoint
 from vsodpipe.predict import manifest_maps
 from vsodpipe.report import scores as report_scores

@@ -47,7 +47,7 @@ from vsodpipe.flows.records import record as flow_record
 from vsodpipe.io import archive as io_archive
 from vsodpipe.io import images
 from vsodpipe.io import video as video_files
-from vsodpipe.manifest.schema import read_manifest
+from vsodpipe.manifest.source import read_manifest
 from vsodpipe.models import checkpoint, identify, recipe, weights_io
 from vsodpipe.models.choose import choose_stages
 from vsodpipe.models.networks import _hub

@@ -13,7 +13,7 @@ from helpers.slow import slow_except
 from helpers.stores import have_same_files, pack_train, use_small_shards
 from vsodpipe.errors import RemoteError, VsodpipeError
 from vsodpipe.io.remote import retries
-from vsodpipe.manifest.schema import Source
+from vsodpipe.manifest.source import Source
 from vsodpipe.store import reader
 
 s3fs = pytest.importorskip("s3fs", reason="s3fs is not installed (pip install s3fs)")

@@ -13,7 +13,7 @@ import pytest
 
 from helpers import TESTS
 from vsodpipe.errors import VsodpipeError
-from vsodpipe.manifest.schema import Source
+from vsodpipe.manifest.source import Source
 from vsodpipe.models import networks
 from vsodpipe.runtime import cluster
 from vsodpipe.runtime.progress import Reporter

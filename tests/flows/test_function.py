@@ -14,7 +14,7 @@ from vsodpipe import flows
 from vsodpipe.datasets.video_frames import read_frames
 from vsodpipe.errors import DataError, UsageError, VsodpipeError
 from vsodpipe.flows.optical_flow import optical_flow
-from vsodpipe.manifest.schema import Source
+from vsodpipe.manifest.source import Source
 from vsodpipe.models import checkpoint
 from vsodpipe.predict.flow import settings as flow_settings
 

@@ -44,7 +44,7 @@ from vsodpipe.io import images, torch_file
 from vsodpipe.io import video as video_files
 from vsodpipe.io.files import write_bytes
 from vsodpipe.manifest.build import build_folder_split
-from vsodpipe.manifest.schema import read_manifest
+from vsodpipe.manifest.source import read_manifest
 from vsodpipe.models import checkpoint, identify, published_weights, recipe, weights_io
 from vsodpipe.models.choose import choose_stages
 from vsodpipe.models.networks import _hub

@@ -21,7 +21,8 @@ from vsodpipe.datasets import catalogue
 from vsodpipe.flows import job as flow_job
 from vsodpipe.manifest.build import build_folder_split, build_manifests
 from vsodpipe.manifest.saving import write_manifest
-from vsodpipe.manifest.schema import Manifest, Source, read_manifest
+from vsodpipe.manifest.schema import Manifest
+from vsodpipe.manifest.source import Source, read_manifest
 from vsodpipe.models import checkpoint, recipe
 from vsodpipe.pack import job as pack_job
 from vsodpipe.resolve.dataset import Dataset

@@ -8,7 +8,8 @@ from numpy.typing import NDArray
 
 from vsodpipe.io import images
 from vsodpipe.io.files import write_bytes
-from vsodpipe.manifest.schema import Frame, Manifest, Source, Split, Video, read_manifest
+from vsodpipe.manifest.schema import Frame, Manifest, Split, Video
+from vsodpipe.manifest.source import Source, read_manifest
 from vsodpipe.resolve.dataset import list_datasets
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.score.published_scores import read_published_scores

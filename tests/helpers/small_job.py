@@ -2,7 +2,7 @@
 
 from pathlib import Path
 
-from vsodpipe.manifest.schema import Source
+from vsodpipe.manifest.source import Source
 from vsodpipe.models.choose import choose_stages
 from vsodpipe.models.recipe import Stage
 from vsodpipe.train.settings import Job

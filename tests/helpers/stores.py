@@ -14,7 +14,8 @@ from vsodpipe import flows
 from vsodpipe.datasets import catalogue
 from vsodpipe.datasets.masks.mask_decoding import WHITE_ON_BLACK
 from vsodpipe.flows import job as flow_job
-from vsodpipe.manifest.schema import Manifest, Source, Split
+from vsodpipe.manifest.schema import Manifest, Split
+from vsodpipe.manifest.source import Source
 from vsodpipe.pack.job import pack
 from vsodpipe.pack.writer.request import PackResult
 from vsodpipe.provenance import remedies

@@ -19,7 +19,8 @@ from vsodpipe.io import images
 from vsodpipe.io.files import write_bytes
 from vsodpipe.manifest.build import build_manifests
 from vsodpipe.manifest.saving import write_manifest
-from vsodpipe.manifest.schema import Frame, Source, read_manifest
+from vsodpipe.manifest.schema import Frame
+from vsodpipe.manifest.source import Source, read_manifest
 from vsodpipe.runtime.progress import Reporter
 
 QUIET = Reporter(quiet=True)

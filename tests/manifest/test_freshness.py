@@ -14,7 +14,7 @@ from vsodpipe.errors import DataError
 from vsodpipe.flows.records import record as flow_record
 from vsodpipe.io import images
 from vsodpipe.manifest import freshness, hashing
-from vsodpipe.manifest.schema import Source, read_manifest
+from vsodpipe.manifest.source import Source, read_manifest
 
 Run = Callable[..., tuple[int, str, str]]
 

@@ -19,7 +19,8 @@ from vsodpipe.errors import VsodpipeError
 from vsodpipe.io.files import read_bytes
 from vsodpipe.manifest import schema as manifest_schema
 from vsodpipe.manifest.saving import make_root_relative, write_manifest
-from vsodpipe.manifest.schema import Frame, Manifest, Split, Video, read_manifest
+from vsodpipe.manifest.schema import Frame, Manifest, Split, Video
+from vsodpipe.manifest.source import read_manifest
 from vsodpipe.resolve.names import open_source
 from vsodpipe.runtime.progress import Reporter, escape_unprintable
 

@@ -22,7 +22,8 @@ from vsodpipe.io.files import write_bytes
 from vsodpipe.manifest.build import build_folder_split
 from vsodpipe.manifest.layouts import read as layouts_read
 from vsodpipe.manifest.layouts.table import LAYOUTS
-from vsodpipe.manifest.schema import Manifest, read_manifest
+from vsodpipe.manifest.schema import Manifest
+from vsodpipe.manifest.source import read_manifest
 from vsodpipe.runtime.progress import Reporter
 
 Rows = dict[str, dict[tuple[str, str], tuple[int, ...]]]

@@ -23,7 +23,8 @@ from vsodpipe.io import images
 from vsodpipe.io.files import write_bytes
 from vsodpipe.manifest.build import build_folder_split, build_manifests
 from vsodpipe.manifest.saving import write_manifest
-from vsodpipe.manifest.schema import Source, read_manifest, schema
+from vsodpipe.manifest.schema import schema
+from vsodpipe.manifest.source import Source, read_manifest
 from vsodpipe.runtime.progress import Reporter
 
 

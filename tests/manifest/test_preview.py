@@ -10,7 +10,7 @@ from vsodpipe.curate.preview import _select_frames
 from vsodpipe.io import images
 from vsodpipe.io.files import write_bytes
 from vsodpipe.manifest import preview as manifest_preview
-from vsodpipe.manifest.schema import Source
+from vsodpipe.manifest.source import Source
 
 Run = Callable[..., tuple[int, str, str]]
 

@@ -15,7 +15,8 @@ from vsodpipe.errors import UsageError
 from vsodpipe.io import images
 from vsodpipe.io.files import write_bytes
 from vsodpipe.manifest import subset as manifest_subset
-from vsodpipe.manifest.schema import Frame, Manifest, Source, Split, Video, read_manifest
+from vsodpipe.manifest.schema import Frame, Manifest, Split, Video
+from vsodpipe.manifest.source import Source, read_manifest
 
 Run = Callable[..., tuple[int, str, str]]
 NAMES = st.text("abcxyz01-", min_size=1, max_size=6)

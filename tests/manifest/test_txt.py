@@ -12,7 +12,8 @@ import pytest
 from helpers.moving_discs import save_image
 from vsodpipe.errors import DataError
 from vsodpipe.manifest import txt as manifest_txt
-from vsodpipe.manifest.schema import Source, Split, read_manifest
+from vsodpipe.manifest.schema import Split
+from vsodpipe.manifest.source import Source, read_manifest
 from vsodpipe.resolve.names import open_source
 
 

@@ -14,7 +14,7 @@ from vsodpipe.datasets import catalogue
 from vsodpipe.datasets.discovery import local_videos
 from vsodpipe.datasets.naming import frame_pairing
 from vsodpipe.manifest import freshness
-from vsodpipe.manifest.schema import read_manifest
+from vsodpipe.manifest.source import read_manifest
 from vsodpipe.score import match_maps
 
 Run = Callable[..., tuple[int, str, str]]

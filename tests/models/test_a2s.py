@@ -25,7 +25,7 @@ from helpers.fill import (
 )
 from vsodpipe import models
 from vsodpipe.errors import UsageError, WeightsError
-from vsodpipe.manifest.schema import Source
+from vsodpipe.manifest.source import Source
 from vsodpipe.models import checkpoint, optimisers
 from vsodpipe.models.networks import _a2s_losses as losses
 from vsodpipe.models.networks import _moco, a2s

@@ -11,7 +11,7 @@ import torch.nn.functional as F
 from helpers import backbone
 from helpers.stores import add_vectors, pack_train
 from vsodpipe import models
-from vsodpipe.manifest.schema import Source
+from vsodpipe.manifest.source import Source
 from vsodpipe.models.choose import choose_stages
 from vsodpipe.models.networks import _dinov2, objects
 from vsodpipe.models.networks._motion.resizing import resize_flow

@@ -12,7 +12,7 @@ from torch import Tensor
 from helpers.fill import build_debug_network, get_published_shapes
 from vsodpipe import models
 from vsodpipe.errors import WeightsError
-from vsodpipe.manifest.schema import Source
+from vsodpipe.manifest.source import Source
 from vsodpipe.models import checkpoint, identify, published_weights
 
 Run = Callable[..., tuple[int, str, str]]

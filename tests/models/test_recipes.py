@@ -16,7 +16,8 @@ from vsodpipe import models
 from vsodpipe.errors import DataError, UsageError
 from vsodpipe.manifest.build import build_manifests
 from vsodpipe.manifest.saving import write_manifest
-from vsodpipe.manifest.schema import Source, Video, read_manifest
+from vsodpipe.manifest.schema import Video
+from vsodpipe.manifest.source import Source, read_manifest
 from vsodpipe.models import checkpoint, optimisers
 from vsodpipe.models.choose import choose_stages
 from vsodpipe.models.recipe import Data, Stage

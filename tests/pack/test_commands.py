@@ -11,7 +11,7 @@ from helpers.stores import add_feature_array, add_vectors, pack_train
 from vsodpipe.datasets.masks import mask_decoding
 from vsodpipe.datasets.masks.mask_decoding import WHITE_ON_BLACK
 from vsodpipe.io import images
-from vsodpipe.manifest.schema import Source, read_manifest
+from vsodpipe.manifest.source import Source, read_manifest
 from vsodpipe.store import reader
 
 Command = Callable[..., tuple[int, str, str]]

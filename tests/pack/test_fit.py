@@ -11,7 +11,7 @@ import pytest
 from helpers.stores import SIZE, open_reader, pack_train
 from vsodpipe.errors import DataError, shell
 from vsodpipe.io.images import encode_png, read_image
-from vsodpipe.manifest.schema import Source
+from vsodpipe.manifest.source import Source
 from vsodpipe.store.reader import Store
 from vsodpipe.stream.dataset import VideoDataset
 

@@ -17,7 +17,7 @@ from helpers.zygote import Zygote
 from vsodpipe.errors import DataError, UsageError
 from vsodpipe.io import images
 from vsodpipe.io.files import write_bytes
-from vsodpipe.manifest.schema import Source
+from vsodpipe.manifest.source import Source
 from vsodpipe.pack.estimate import estimate_pack
 from vsodpipe.pack.sources.dataset.file_source import FileSource
 from vsodpipe.resolve.dataset import Dataset

@@ -8,7 +8,7 @@ import pytest
 from helpers.stores import pack_train, use_small_shards
 from vsodpipe.errors import DataError
 from vsodpipe.io.output import OutputFolder
-from vsodpipe.manifest.schema import Source
+from vsodpipe.manifest.source import Source
 from vsodpipe.store import reader
 
 s3fs = pytest.importorskip("s3fs", reason="s3fs is not installed (pip install s3fs)")

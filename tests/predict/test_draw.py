@@ -7,7 +7,7 @@ import pytest
 import torch
 
 from vsodpipe.errors import DataError
-from vsodpipe.manifest.schema import Source
+from vsodpipe.manifest.source import Source
 from vsodpipe.predict.outputs.draw import draw
 from vsodpipe.stream.dataset import VideoDataset
 

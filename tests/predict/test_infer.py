@@ -22,7 +22,7 @@ from vsodpipe import models
 from vsodpipe.errors import UsageError, VsodpipeError
 from vsodpipe.io import images
 from vsodpipe.io.files import read_json, remove, write_bytes
-from vsodpipe.manifest.schema import Source
+from vsodpipe.manifest.source import Source
 from vsodpipe.models import checkpoint, weights_io
 from vsodpipe.models.checkpoint import Checkpoint
 from vsodpipe.models.choose import choose_stages

@@ -17,7 +17,7 @@ from vsodpipe.flows.flow_options import FlowOptions
 from vsodpipe.io import images
 from vsodpipe.io.files import read_json
 from vsodpipe.manifest import hashing
-from vsodpipe.manifest.schema import Source
+from vsodpipe.manifest.source import Source
 from vsodpipe.models import trained
 from vsodpipe.models.checkpoint import Checkpoint
 from vsodpipe.models.recipe import Maps

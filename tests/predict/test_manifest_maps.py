@@ -15,7 +15,7 @@ from vsodpipe.flows.flow_options import FlowOptions
 from vsodpipe.io import images, inventory
 from vsodpipe.io.files import read_json, write_bytes
 from vsodpipe.manifest.build import build_manifests
-from vsodpipe.manifest.schema import Source
+from vsodpipe.manifest.source import Source
 from vsodpipe.models.recipe import Maps
 from vsodpipe.predict import crf, manifest_maps, seen_videos
 from vsodpipe.predict.flow import settings as flow_settings

@@ -14,7 +14,7 @@ from torch import Tensor, nn
 from vsodpipe import Predictor, flows, models, read_frames, synthetic
 from vsodpipe.errors import DataError, UsageError, WeightsError
 from vsodpipe.io import images
-from vsodpipe.manifest.schema import Source
+from vsodpipe.manifest.source import Source
 from vsodpipe.models import checkpoint
 from vsodpipe.predict import manifest_maps, networks
 from vsodpipe.predict.inference import frame_window

@@ -32,7 +32,7 @@ from vsodpipe.flows.flow_options import FlowOptions
 from vsodpipe.io import images as io_images
 from vsodpipe.io import video
 from vsodpipe.io.files import remove, write_bytes
-from vsodpipe.manifest.schema import Source
+from vsodpipe.manifest.source import Source
 from vsodpipe.models import checkpoint, networks, recipe
 from vsodpipe.predict import job as predict_job
 from vsodpipe.predict import manifest_maps, video_maps

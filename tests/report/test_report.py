@@ -19,7 +19,7 @@ from vsodpipe.errors import DataError, UsageError
 from vsodpipe.io import images
 from vsodpipe.io.derived import Record
 from vsodpipe.io.files import remove, write_bytes
-from vsodpipe.manifest.schema import Source
+from vsodpipe.manifest.source import Source
 from vsodpipe.report import job as report_job
 from vsodpipe.report import page as report_page
 from vsodpipe.report import scores as report_scores

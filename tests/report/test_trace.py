@@ -13,7 +13,7 @@ from helpers.map_sets import make_source, write, write_maps
 from vsodpipe.io import images
 from vsodpipe.io.files import write_bytes
 from vsodpipe.manifest import hashing
-from vsodpipe.manifest.schema import Source
+from vsodpipe.manifest.source import Source
 from vsodpipe.models.checkpoint import Checkpoint
 from vsodpipe.score import saved as saved_scores
 

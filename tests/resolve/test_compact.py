@@ -14,6 +14,7 @@ from helpers.videos import render_shot, write_file, write_masks
 from vsodpipe import VideoDataset, commands
 from vsodpipe.errors import DataError, UsageError
 from vsodpipe.manifest import ranges, schema
+from vsodpipe.manifest.source import read_outline
 from vsodpipe.resolve import compact
 from vsodpipe.resolve.names import open_source
 from vsodpipe.stats import duplicates, leaks, measure
@@ -77,7 +78,7 @@ def test_both_versions_are_read_alike(monkeypatch, options):
     monkeypatch.setattr(schema, "MAX_BYTES", len(text) - 1)
     assert join(**options)["version"] == 2 and b'"frames"' not in FILE.read_bytes()
     assert open_source(FILE) == listed and schema.dump(open_source(FILE).manifest) == text
-    counts = [split.frames for split in schema.read_outline(FILE).datasets]
+    counts = [split.frames for split in read_outline(FILE).datasets]
     assert counts == [split.frames for split in listed.manifest.datasets]
 
 

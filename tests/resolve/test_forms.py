@@ -15,7 +15,7 @@ import pytest
 from helpers import write_video
 from vsodpipe import VideoDataset, commands
 from vsodpipe.io import images
-from vsodpipe.manifest.schema import read_manifest
+from vsodpipe.manifest.source import read_manifest
 
 VIDEOS = ("ball", "cube", "dice")
 NETWORK = """

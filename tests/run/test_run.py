@@ -14,7 +14,7 @@ from helpers.map_sets import read_quoted
 from vsodpipe import models
 from vsodpipe.flows import colour
 from vsodpipe.io import images
-from vsodpipe.manifest.schema import Source
+from vsodpipe.manifest.source import Source
 from vsodpipe.resolve.dataset import Dataset
 from vsodpipe.run import baselines, papers, training
 from vsodpipe.run.datasets import find_splits

@@ -20,7 +20,8 @@ from vsodpipe import errors
 from vsodpipe.__main__ import program
 from vsodpipe.datasets.lists.rows import read_rows
 from vsodpipe.io import archive, files
-from vsodpipe.manifest import schema, validation
+from vsodpipe.manifest import validation
+from vsodpipe.manifest.source import read_manifest
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.service.data.files import ServedFolder
 from vsodpipe.service.jobs import kinds
@@ -63,14 +64,14 @@ def test_the_glob_of_an_option_does_not_become_the_files_of_the_working_folder(w
     Path("ball.txt").touch()
     code, _, err = windows_program("manifest", "TINY_train", "--video", "b*", "--name", "some")
     assert code == 0, err
-    (split,) = schema.read_manifest(Path("manifests/some.json")).manifest.datasets
+    (split,) = read_manifest(Path("manifests/some.json")).manifest.datasets
     assert [video.name for video in split.videos] == ["ball"]
 
 
 def test_a_glob_in_place_of_several_paths_is_expanded_as_by_a_shell(windows_program):
     code, _, err = windows_program("manifest", "datasets/TINY_t*", "--name", "both")
     assert code == 0, err
-    splits = schema.read_manifest(Path("manifests/both.json")).manifest.datasets
+    splits = read_manifest(Path("manifests/both.json")).manifest.datasets
     assert {split.dataset for split in splits} == {"TINY_test", "TINY_train"}
 
 
@@ -113,9 +114,7 @@ def test_data_may_be_on_another_drive_than_manifests_and_maps(
 
     monkeypatch.setattr(os.path, "relpath", refuse_other_drives)
     assert vsodpipe("manifest", "--out", "new")[0] == 0
-    assert schema.read_manifest(tmp_path / "new/tiny.json").manifest.root == (
-        Path(source.root).as_posix()
-    )
+    assert read_manifest(tmp_path / "new/tiny.json").manifest.root == (Path(source.root).as_posix())
     code, _, err = vsodpipe("test", "dbsnet", "--checkpoint", "run", "--manifest", "new/tiny.json")
     assert code == 0, err
     code, out, err = vsodpipe("trace", "run/maps")

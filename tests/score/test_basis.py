@@ -16,7 +16,8 @@ from vsodpipe.io.derived import Record
 from vsodpipe.io.files import write_bytes
 from vsodpipe.io.fingerprints import compute_digests
 from vsodpipe.manifest import hashing
-from vsodpipe.manifest.schema import Source, dump
+from vsodpipe.manifest.schema import dump
+from vsodpipe.manifest.source import Source
 from vsodpipe.models import checkpoint, trained
 
 Run = Callable[..., tuple[int, str, str]]

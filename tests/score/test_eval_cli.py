@@ -11,7 +11,7 @@ import pytest
 from helpers.map_sets import Columns, columns, make_source, write, write_maps
 from vsodpipe.errors import DataError, UsageError
 from vsodpipe.io.files import write_bytes
-from vsodpipe.manifest.schema import Source
+from vsodpipe.manifest.source import Source
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.score import curves, evaluate, match_maps, tables
 from vsodpipe.score import frames as score_frames

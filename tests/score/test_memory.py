@@ -11,7 +11,7 @@ from vsodpipe.datasets.masks.mask_decoding import WHITE_ON_BLACK, read_mask
 from vsodpipe.errors import DataError, VsodpipeError
 from vsodpipe.io import images
 from vsodpipe.io.files import write_bytes
-from vsodpipe.manifest.schema import Source
+from vsodpipe.manifest.source import Source
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.score import protocols
 from vsodpipe.score.evaluate import EvalOptions, evaluate

@@ -14,7 +14,8 @@ import numpy as np
 from sequences import compare, files, footage, model, shell
 from sequences.model import NATIVE, Dataset, Manifest, Model, require
 from sequences.shell import Result, Words
-from vsodpipe.manifest.schema import Split, read_manifest
+from vsodpipe.manifest.schema import Split
+from vsodpipe.manifest.source import read_manifest
 from vsodpipe.resolve.names import open_source
 from vsodpipe.store.reader import Store
 

@@ -12,7 +12,7 @@ from sequences.model import LENGTH, NATIVE, Video
 from sequences.shell import Result, refuse, succeed
 from vsodpipe import VideoDataset
 from vsodpipe.errors import DataError, UsageError
-from vsodpipe.manifest.schema import read_manifest, require_flow
+from vsodpipe.manifest.source import read_manifest, require_flow
 from vsodpipe.store.reader import Store
 
 

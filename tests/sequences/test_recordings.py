@@ -15,7 +15,7 @@ from helpers.slow import slow_except
 from sequences import files, reference
 from sequences.shell import TRAIN, run_command, succeed
 from vsodpipe.manifest.extent import Extent
-from vsodpipe.manifest.schema import read_manifest
+from vsodpipe.manifest.source import read_manifest
 from vsodpipe.models import checkpoint
 from vsodpipe.predict.seen_videos import find_seen_videos, find_selection_videos
 from vsodpipe.report.training_data import inspect_run_data

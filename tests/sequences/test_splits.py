@@ -7,7 +7,7 @@ import pytest
 from sequences import files, footage
 from sequences.model import LENGTH, Video
 from sequences.shell import succeed
-from vsodpipe.manifest.schema import read_manifest
+from vsodpipe.manifest.source import read_manifest
 
 
 def read_sides() -> dict[str, str | None]:

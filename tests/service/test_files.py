@@ -21,7 +21,7 @@ from vsodpipe import errors
 from vsodpipe.io import images, remote
 from vsodpipe.io.files import write_bytes
 from vsodpipe.manifest.saving import make_root_relative
-from vsodpipe.manifest.schema import Source, resolve_root
+from vsodpipe.manifest.source import Source, resolve_root
 from vsodpipe.resolve.names import open_source
 from vsodpipe.service.data import files as data_files
 from vsodpipe.service.server.app import assemble_app

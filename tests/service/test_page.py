@@ -29,7 +29,7 @@ from helpers.videos import render_shot, write_file
 from vsodpipe import VideoDataset, synthetic
 from vsodpipe.io.files import write_bytes
 from vsodpipe.io.images import encode_png
-from vsodpipe.manifest.schema import read_manifest
+from vsodpipe.manifest.source import read_manifest
 from vsodpipe.service.senders import Sender
 
 pytestmark = pytest.mark.checkout

@@ -14,7 +14,7 @@ from starlette.testclient import TestClient
 import vsodpipe as vp
 from helpers.routed import settings_of
 from helpers.videos import render_shot, write_file, write_masks
-from vsodpipe.manifest import schema
+from vsodpipe.manifest.source import read_outline
 from vsodpipe.resolve import compact
 from vsodpipe.service.data import removal
 from vsodpipe.service.jobs.hub import Hub
@@ -106,7 +106,7 @@ def test_manifests_lose_the_video_and_nothing_else(
         assert removal.finish_removal(planned, settings)
     assert list_frames() == {row for row in before if row[2] != video or row[1] == "twin"}
     assert list_uploads() == ["ant", "ant.mp4", "cat", "cat.mp4"]
-    assert schema.read_outline("manifests/large.json").version == 2
+    assert read_outline("manifests/large.json").version == 2
     manifests = client.get("/api/data/toy/manifests").json()["manifests"]
     current = [m["name"] for m in manifests if not m["is_outdated"]]
     assert current == ["large.json", "mixed.json", "toy.json", "without.json"]

@@ -15,7 +15,7 @@ from starlette.testclient import TestClient
 import vsodpipe as vp
 from vsodpipe import models
 from vsodpipe.io import images
-from vsodpipe.manifest.schema import read_manifest
+from vsodpipe.manifest.source import read_manifest
 from vsodpipe.models.choose import choose_stage_names
 from vsodpipe.resolve import names
 from vsodpipe.service.data import state

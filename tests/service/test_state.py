@@ -25,7 +25,7 @@ from vsodpipe.datasets.naming import folders as dataset_folders
 from vsodpipe.flows.records import record as flow_record
 from vsodpipe.io import images
 from vsodpipe.io.files import write_bytes
-from vsodpipe.manifest.schema import Source
+from vsodpipe.manifest.source import Source
 from vsodpipe.service.data import inventory
 from vsodpipe.service.data import state as data_state
 from vsodpipe.service.jobs import requests as job_requests

@@ -12,7 +12,7 @@ import pytest
 from vsodpipe import VideoDataset
 from vsodpipe.io import images
 from vsodpipe.io.files import write_bytes
-from vsodpipe.manifest.schema import read_manifest
+from vsodpipe.manifest.source import read_manifest
 from vsodpipe.stats import measure
 
 HEIGHT, WIDTH = 96, 128

@@ -7,7 +7,8 @@ import pytest
 
 from helpers.stores import make_dataset
 from vsodpipe.errors import DataError, UsageError
-from vsodpipe.manifest.schema import Frame, Source, Video
+from vsodpipe.manifest.schema import Frame, Video
+from vsodpipe.manifest.source import Source
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.stats import where
 from vsodpipe.stats.selection import select_frames

@@ -18,7 +18,7 @@ from filelock import FileLock  # noqa: F401  (must be loaded before a test hides
 
 from helpers.stores import pack_train, read_batch, serve_folder, use_small_shards
 from vsodpipe.errors import DataError
-from vsodpipe.manifest.schema import Source
+from vsodpipe.manifest.source import Source
 from vsodpipe.store import cache as store_cache
 from vsodpipe.store import fetch, zip_files
 from vsodpipe.store.reader import Store

@@ -9,7 +9,7 @@ import pytest
 from helpers.stores import SIZE, add_vectors, pack_train, serve_folder
 from vsodpipe.io import images
 from vsodpipe.manifest import preview as manifest_preview
-from vsodpipe.manifest.schema import Source
+from vsodpipe.manifest.source import Source
 from vsodpipe.pack.maintenance import inspect as store_inspect
 from vsodpipe.store import reader
 

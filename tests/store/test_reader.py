@@ -17,7 +17,7 @@ from helpers.systems import IS_WINDOWS, needs_posix
 from vsodpipe.errors import DataError, RemoteError
 from vsodpipe.io import remote
 from vsodpipe.io.remote import retries
-from vsodpipe.manifest.schema import Source
+from vsodpipe.manifest.source import Source
 from vsodpipe.store import fetch, reader, shards
 
 

@@ -16,7 +16,7 @@ from helpers.stores import open_reader
 from helpers.systems import IS_WINDOWS
 from vsodpipe.errors import DataError, RemoteError
 from vsodpipe.io.remote import retries
-from vsodpipe.manifest.schema import Source
+from vsodpipe.manifest.source import Source
 from vsodpipe.models.recipe import Data, Stage
 from vsodpipe.pack import job as pack_job
 from vsodpipe.resolve.dataset import Dataset

@@ -17,7 +17,7 @@ import vsodpipe as vp
 from helpers.stores import add_vectors, pack_train, use_small_shards
 from vsodpipe.errors import DataError
 from vsodpipe.io.files import write_bytes
-from vsodpipe.manifest.schema import Source
+from vsodpipe.manifest.source import Source
 from vsodpipe.store import jpeg_codec, reader, shards, zarr_format
 from vsodpipe.store import schema as store_schema
 from vsodpipe.store.fetch import Files

@@ -14,7 +14,7 @@ from torchvision.tv_tensors import Image
 from helpers.slow import slow_except
 from helpers.stores import add_vectors, open_reader, pack_train
 from vsodpipe.errors import DataError, UsageError, VsodpipeError
-from vsodpipe.manifest.schema import Source
+from vsodpipe.manifest.source import Source
 from vsodpipe.models.recipe import Data, Stage
 from vsodpipe.stream import loader
 from vsodpipe.stream.batching.collate import BatchSample, Fields

@@ -14,7 +14,7 @@ import torch
 from helpers.made_frames import Made
 from helpers.zygote import Zygote
 from vsodpipe.errors import DataError, UsageError
-from vsodpipe.manifest.schema import Source
+from vsodpipe.manifest.source import Source
 from vsodpipe.models.recipe import Augment, Data, Stage
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.stream import loader

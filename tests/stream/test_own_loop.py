@@ -16,7 +16,8 @@ from torchvision.transforms import v2
 from helpers.stores import pack_train, serve_folder, use_small_shards
 from vsodpipe import models
 from vsodpipe.errors import DataError, UsageError
-from vsodpipe.manifest.schema import Source, dump
+from vsodpipe.manifest.schema import dump
+from vsodpipe.manifest.source import Source
 from vsodpipe.models.recipe import override
 from vsodpipe.pack import job as pack_job
 from vsodpipe.resolve.dataset import Dataset

@@ -15,7 +15,7 @@ from helpers.stores import open_reader
 from vsodpipe import models
 from vsodpipe.errors import DataError
 from vsodpipe.flows.colour import flow_to_picture
-from vsodpipe.manifest.schema import Source
+from vsodpipe.manifest.source import Source
 from vsodpipe.models.recipe import Augment, Data, Stage
 from vsodpipe.pack import job as pack_job
 from vsodpipe.resolve.dataset import Dataset

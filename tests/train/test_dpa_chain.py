@@ -8,7 +8,7 @@ import torch
 
 from vsodpipe import models
 from vsodpipe.errors import UsageError, WeightsError
-from vsodpipe.manifest.schema import Source
+from vsodpipe.manifest.source import Source
 from vsodpipe.models import checkpoint, recipe
 from vsodpipe.models.choose import choose_stages
 from vsodpipe.models.networks import dpa

@@ -20,7 +20,7 @@ from helpers import TESTS
 from helpers.zygote import Zygote
 from vsodpipe import models
 from vsodpipe.errors import DataError, UsageError, VsodpipeError
-from vsodpipe.manifest.schema import Source
+from vsodpipe.manifest.source import Source
 from vsodpipe.models import checkpoint
 from vsodpipe.models.choose import choose_stages
 from vsodpipe.models.recipe import Stage

@@ -15,7 +15,7 @@ from helpers.stores import pack_train
 from helpers.zygote import Zygote
 from vsodpipe import models
 from vsodpipe.errors import UsageError
-from vsodpipe.manifest.schema import Source
+from vsodpipe.manifest.source import Source
 from vsodpipe.models import checkpoint, own_file
 from vsodpipe.train import epoch_loop, learning_check
 

@@ -19,7 +19,8 @@ from vsodpipe import models
 from vsodpipe.errors import DataError, UsageError, VsodpipeError, WeightsError
 from vsodpipe.manifest.build import build_manifests
 from vsodpipe.manifest.saving import write_manifest
-from vsodpipe.manifest.schema import Manifest, Source, dump, read_manifest
+from vsodpipe.manifest.schema import Manifest, dump
+from vsodpipe.manifest.source import Source, read_manifest
 from vsodpipe.models import checkpoint, recipe
 from vsodpipe.models.choose import choose_stages
 from vsodpipe.models.recipe import Optim

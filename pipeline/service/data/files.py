@@ -30,7 +30,7 @@ from vsodpipe import record_files
 from vsodpipe.errors import use_slashes
 from vsodpipe.io import images
 from vsodpipe.manifest.saving import make_root_relative
-from vsodpipe.manifest.schema import resolve_root
+from vsodpipe.manifest.source import resolve_root
 from vsodpipe.service.server import schemas
 from vsodpipe.service.server.settings import Settings
 from vsodpipe.store.updates import COMMIT, STAGED

@@ -5,7 +5,8 @@ from typing import Any
 
 from vsodpipe.datasets.naming import folders
 from vsodpipe.errors import DataError
-from vsodpipe.manifest.schema import CompactSplit, VideoReference, read_outline
+from vsodpipe.manifest.schema import CompactSplit, VideoReference
+from vsodpipe.manifest.source import read_outline
 from vsodpipe.resolve import snapshot
 from vsodpipe.resolve.compact import locate_store
 from vsodpipe.service.data.inventory import Inventory, read_dataset_names

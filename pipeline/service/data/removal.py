@@ -21,6 +21,7 @@ from vsodpipe.errors import DataError, UsageError, few
 from vsodpipe.io.files import remove, remove_atomically, write_bytes
 from vsodpipe.manifest import schema
 from vsodpipe.manifest.schema import CompactSplit, Outline, Split, Video
+from vsodpipe.manifest.source import read_outline
 from vsodpipe.provenance.records.source_list import find_origin
 from vsodpipe.resolve.compact import locate_store
 from vsodpipe.resolve.stores import describe_videos
@@ -157,7 +158,7 @@ def _find_manifests(
             data = file.read_bytes()
             if not any(name in data for name in names):
                 continue
-            outline = schema.read_outline(file)
+            outline = read_outline(file)
         except (OSError, DataError):  # no command reads it either
             continue
         if splits := [s for s in outline.datasets if is_own(outline, s, file)]:

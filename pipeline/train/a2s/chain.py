@@ -19,7 +19,8 @@ from pathlib import Path
 from vsodpipe import record_files
 from vsodpipe.errors import Interrupted, UsageError, VsodpipeError, WeightsError
 from vsodpipe.io.files import read_json, remove, write_bytes
-from vsodpipe.manifest.schema import Source, Split, Video, read_manifest
+from vsodpipe.manifest.schema import Split, Video
+from vsodpipe.manifest.source import Source, read_manifest
 from vsodpipe.models import checkpoint, recipe
 from vsodpipe.models.checkpoint import Checkpoint
 from vsodpipe.models.choose import (

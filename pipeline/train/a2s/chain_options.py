@@ -12,7 +12,7 @@ from vsodpipe import record_files
 from vsodpipe.errors import DataError, UsageError, shell
 from vsodpipe.io import derived
 from vsodpipe.io.files import read_bytes, write_bytes
-from vsodpipe.manifest.schema import Source
+from vsodpipe.manifest.source import Source
 from vsodpipe.runtime.outcome import Outcome
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.train import continuing, run_folder

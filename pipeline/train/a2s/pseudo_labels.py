@@ -21,7 +21,8 @@ from vsodpipe.io import derived
 from vsodpipe.io.derived import Record
 from vsodpipe.io.files import link_or_copy, read_bytes, replace_atomically
 from vsodpipe.manifest.saving import write_into_locked_folder
-from vsodpipe.manifest.schema import Frame, Manifest, Source, Split, Video, read_manifest
+from vsodpipe.manifest.schema import Frame, Manifest, Split, Video
+from vsodpipe.manifest.source import Source, read_manifest
 from vsodpipe.models import checkpoint
 from vsodpipe.models.checkpoint import Checkpoint
 from vsodpipe.models.networks import _a2s_tasks as a2s_tasks

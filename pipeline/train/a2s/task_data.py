@@ -7,7 +7,8 @@ training splits of the manifest.
 from collections.abc import Collection, Mapping, Sequence
 
 from vsodpipe.errors import DataError
-from vsodpipe.manifest.schema import Source, Split
+from vsodpipe.manifest.schema import Split
+from vsodpipe.manifest.source import Source
 from vsodpipe.models.networks._a2s_tasks import TASKS, parse_tasks
 
 TaskDatasets = Mapping[str, tuple[str, ...]]

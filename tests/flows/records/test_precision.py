@@ -22,7 +22,7 @@ from vsodpipe.flows.flow_options import FlowOptions
 from vsodpipe.flows.records import record
 from vsodpipe.io.precision import are_equivalent
 from vsodpipe.manifest import freshness
-from vsodpipe.manifest.schema import read_manifest
+from vsodpipe.manifest.source import read_manifest
 from vsodpipe.models.recipe import Data
 from vsodpipe.resolve import choice
 from vsodpipe.resolve.dataset import Dataset

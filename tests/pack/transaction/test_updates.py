@@ -19,7 +19,7 @@ from helpers.web import serve_site
 from vsodpipe import write_store
 from vsodpipe.errors import DataError
 from vsodpipe.io.output import OutputFolder
-from vsodpipe.manifest.schema import read_manifest
+from vsodpipe.manifest.source import read_manifest
 from vsodpipe.pack.features import encoder_worker
 from vsodpipe.pack.sources.dataset import file_rows
 from vsodpipe.pack.sources.decoded import decode

@@ -17,7 +17,7 @@ from vsodpipe import flows
 from vsodpipe.errors import DataError
 from vsodpipe.flows.files import STEPS
 from vsodpipe.io import images, video
-from vsodpipe.manifest.schema import read_manifest
+from vsodpipe.manifest.source import read_manifest
 from vsodpipe.pack import summary
 from vsodpipe.pack.sources.decoded import decode
 from vsodpipe.pack.writer import shard_writer

@@ -14,7 +14,7 @@ from helpers.stores import open_reader
 from vsodpipe import models
 from vsodpipe.manifest.build import build_manifests
 from vsodpipe.manifest.saving import write_manifest
-from vsodpipe.manifest.schema import Source, read_manifest
+from vsodpipe.manifest.source import Source, read_manifest
 from vsodpipe.models.recipe import Augment, Data, Stage
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.stream import loader

@@ -20,7 +20,7 @@ from vsodpipe.io import images
 from vsodpipe.io.files import write_bytes
 from vsodpipe.manifest.build import build_manifests
 from vsodpipe.manifest.saving import write_manifest
-from vsodpipe.manifest.schema import Source, read_manifest
+from vsodpipe.manifest.source import Source, read_manifest
 from vsodpipe.models import checkpoint
 from vsodpipe.models.recipe import Augment, Data, Stage
 from vsodpipe.pack import job as pack_job

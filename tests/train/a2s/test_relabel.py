@@ -11,7 +11,7 @@ from torch import Tensor
 
 from vsodpipe import models
 from vsodpipe.errors import UsageError
-from vsodpipe.manifest.schema import Source
+from vsodpipe.manifest.source import Source
 from vsodpipe.models import checkpoint, recipe
 from vsodpipe.models.recipe import Augment
 from vsodpipe.runtime.progress import Reporter

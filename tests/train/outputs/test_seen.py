@@ -12,7 +12,7 @@ from helpers.small_job import NETWORK, job, stages
 from vsodpipe.errors import DataError
 from vsodpipe.manifest.build import build_manifests
 from vsodpipe.manifest.saving import write_manifest
-from vsodpipe.manifest.schema import Source, read_manifest
+from vsodpipe.manifest.source import Source, read_manifest
 from vsodpipe.models import checkpoint, trained
 from vsodpipe.models.checkpoint import Checkpoint
 from vsodpipe.predict.seen_videos import find_seen_videos
