@@ -10,7 +10,7 @@ Missing, truncated or changed data raises an error: the checksum of each frame i
 read, and for a remote store on every read. Stores can be pickled, and used after a fork.
 
 An open store keeps its videos and frame numbers. If it is updated meanwhile, frames are read from
-their new places, and only those of a changed or removed video raise an error.
+their new places. It raises an error only for an array of a frame that was changed or removed.
 """
 
 import operator
@@ -55,6 +55,8 @@ class _Chunk(NamedTuple):
     """The array that serves `key`."""
     slot: int
     """Position in the batch."""
+    frame: int
+    """Index in the store."""
     shard: int
     row: int
     """Position in the shard."""
@@ -72,6 +74,8 @@ class _Run:
     shard: int
     slots: list[int] = field(default_factory=list)
     """Positions of the frames in the batch."""
+    frames: list[int] = field(default_factory=list)
+    """Their indices in the store."""
     parts: list[slice] = field(default_factory=list)
     """Their bytes within the run."""
 
@@ -91,32 +95,68 @@ class Successor:
     """A later state of an open store, which finds the frames of the earlier one."""
 
     store: "Store"
-    _shifts: dict[int, int] = field(default_factory=dict)
-    """By how many frames each video has moved, once it is known to be unchanged."""
+    _places: dict[int, range] = field(default_factory=dict)
+    """The new indices of the frames of a video, by its number in the earlier store."""
+    _same_flow: set[tuple[int, str]] = field(default_factory=set)
+    """The videos and keys whose rendered flow images are known to be unchanged."""
 
-    def locate_frames(self, earlier: "Store", indices: Indices) -> NDArray[np.int64]:
-        """Return the new indices of frames of `earlier`. Raises DataError for changed ones."""
+    def locate_frames(
+        self, earlier: "Store", indices: Indices, keys: Sequence[str]
+    ) -> NDArray[np.int64]:
+        """Return the new indices of frames of `earlier`.
+
+        Raises DataError if one of them is gone, or has changed in one of the arrays `keys`.
+        """
         frames = np.asarray(indices, np.int64)
         if self.store.fingerprint == earlier.fingerprint:
             return frames
-        videos = (np.searchsorted(earlier.offsets, frames, "right") - 1).tolist()
-        for video in videos:
-            if video not in self._shifts:
-                self._shifts[video] = self._measure_shift(earlier, video)
-        return frames + np.array([self._shifts[video] for video in videos], np.int64)
+        videos = np.searchsorted(earlier.offsets, frames, "right") - 1
+        new_frames = []
+        for video, frame in zip(videos.tolist(), frames.tolist(), strict=True):
+            place = self._locate_video(earlier, video)
+            new_frame = place.start + frame - int(earlier.offsets[video])
+            if new_frame not in place:
+                raise _make_changed_error(earlier, video, "has changed its length")
+            for key in keys:
+                if not self._is_unchanged(earlier, key, video, frame, new_frame):
+                    raise _make_changed_error(earlier, video, f"has changed in {key}")
+            new_frames.append(new_frame)
+        return np.array(new_frames, np.int64)
 
-    def _measure_shift(self, earlier: "Store", video: int) -> int:
-        name = earlier.videos[video]
-        number = self.store.video_numbers.get(make_name_key(name))
-        if number is not None:
-            fingerprints = self.store.fingerprint_videos([number], earlier.arrays)
-            if fingerprints == earlier.fingerprint_videos([video]):
-                return int(self.store.offsets[number] - earlier.offsets[video])
-        raise DataError(
-            f"{earlier.url}: was packed anew while it was open, and its video {name} "
-            f"{'was removed' if number is None else 'has changed'}. Run the command again, or "
-            "create the dataset again."
-        )
+    def _locate_video(self, earlier: "Store", video: int) -> range:
+        if video not in self._places:
+            number = self.store.video_numbers.get(make_name_key(earlier.videos[video]))
+            if number is None:
+                raise _make_changed_error(earlier, video, "was removed")
+            place = range(self.store.offsets[number], self.store.offsets[number + 1])
+            if self.store.stored_size(place.start) != earlier.stored_size(earlier.offsets[video]):
+                raise _make_changed_error(earlier, video, "has changed its size")
+            self._places[video] = place
+        return self._places[video]
+
+    def _is_unchanged(
+        self, earlier: "Store", key: str, video: int, frame: int, new_frame: int
+    ) -> bool:
+        array = earlier.name_source(key)
+        if self.store.name_source(key) != array or not self.store.has(array)[new_frame]:
+            return False
+        if array == key:
+            return bool(self.store.checksums(key)[new_frame] == earlier.checksums(key)[frame])
+        # The colours of a rendered flow image may depend on the flow of its whole video.
+        if (video, key) not in self._same_flow:
+            arrays = ("flow", array)
+            fingerprints = self.store.fingerprint_videos([self.store.find_video(new_frame)], arrays)
+            if fingerprints != earlier.fingerprint_videos([video], arrays):
+                return False
+            self._same_flow.add((video, key))
+        return True
+
+
+def _make_changed_error(store: "Store", video: int, change: str) -> DataError:
+    return DataError(
+        f"{store.url}: was packed anew while it was open, and its video {store.videos[video]} "
+        f"{change}. Run the command again, or create the dataset again."
+    )
 
 
 class Store(StoreTables):
@@ -373,7 +413,7 @@ class Store(StoreTables):
         has = self._has[self.name_source(key)][indices]
         if not has.all():
             index = int(indices[int(np.argmin(has))])
-            video = self.videos[self._find_video(index)]
+            video = self.videos[self.find_video(index)]
             name = f"{self.dataset}/{video}/{self._names[index]}"
             remedy = self.choose_remedy("Add it to the data and re-pack it.", f"its {key}")
             raise DataError(f"{self.url}: {name} has no {key}. {remedy}")
@@ -410,16 +450,18 @@ class Store(StoreTables):
         groups = set(self._group[frames].tolist())
         if len(groups) > 1:
             raise DataError(f"{self.url}: cannot read frames of {len(groups)} sizes as one batch.")
+        slots = {}
         for key, out in outs.items():
             shape, dtype = self.frame_shape(key, int(frames[0]))
             if out.shape != (len(frames), *shape) or out.dtype != np.dtype(dtype):
                 raise ValueError(
                     f"{key}: expected {dtype} {(len(frames), *shape)}, got {out.dtype} {out.shape}"
                 )
-            out[~self._has[self.name_source(key)][frames]] = 0
-        self._read_latest(
-            lambda store, located: store._read_frames(located["img"], outs), {"img": frames}
-        )
+            has = self.has(key)[frames]
+            out[~has] = 0
+            slots[key] = np.flatnonzero(has)
+        wanted = {key: frames[slots[key]] for key in outs}
+        self._read_latest(lambda store, located: store._read_frames(located, slots, outs), wanted)
 
     def _read_latest(
         self,
@@ -428,7 +470,8 @@ class Store(StoreTables):
     ) -> T:
         """Call `read` with the latest known state of the store, and the `wanted` frames there.
 
-        It is called again if an update has come in between, or a cached file was damaged.
+        Each of these frames has its key. `read` is called again if an update has come in between,
+        or a cached file was damaged.
         """
         discarded: set[str] = set()
         attempts = 0
@@ -439,7 +482,8 @@ class Store(StoreTables):
             staged_count = len(files.staged)
             try:
                 located = {
-                    key: latest.locate_frames(self, indices) for key, indices in wanted.items()
+                    key: latest.locate_frames(self, indices, [key])
+                    for key, indices in wanted.items()
                 }
                 result = read(latest.store, located)
             except (DataError, RemoteError) as error:
@@ -478,22 +522,30 @@ class Store(StoreTables):
                 return newer if newer.fingerprint != self.fingerprint else None
         return None
 
-    def _read_frames(self, frames: NDArray[np.int64], outs: Mapping[str, NDArray[Any]]) -> None:
-        """Read raw frames on a disk directly into `outs`; fetch all others at once and decode."""
+    def _read_frames(
+        self,
+        frames: Mapping[str, NDArray[np.int64]],
+        slots: Mapping[str, NDArray[np.int64]],
+        outs: Mapping[str, NDArray[Any]],
+    ) -> None:
+        """Read the `frames` of each key into these `slots` of its array in `outs`.
+
+        Raw frames on a disk go there directly; all others are fetched at once, and decoded.
+        """
         coded = []
-        group = int(self._group[frames[0]])
-        chunks = [chunk for key in outs for chunk in self._locate_chunks(key, group, frames)]
-        for run in self._plan_reads(chunks, len(frames)):
+        chunks = [
+            chunk for key in outs for chunk in self._locate_chunks(key, frames[key], slots[key])
+        ]
+        for run in self._plan_reads(chunks, len(chunks)):
             if run.codec != "raw" or run.key not in self.arrays or not self._files.is_on_disk:
                 coded.append(run)
                 continue
-            slots = [outs[run.key][slot] for slot in run.slots]
-            self._files.read_into(run.file, run.start, slots)
-            for slot, frame in zip(slots, frames[run.slots].tolist(), strict=True):
-                self._verify_checksum(run, frame, slot)
+            targets = [outs[run.key][slot] for slot in run.slots]
+            self._files.read_into(run.file, run.start, targets)
+            for target, index in zip(targets, run.frames, strict=True):
+                self._verify_checksum(run, index, target)
         for run, data in zip(coded, self._read_runs(coded), strict=True):
-            for slot, part in zip(run.slots, run.parts, strict=True):
-                index = int(frames[slot])
+            for slot, index, part in zip(run.slots, run.frames, run.parts, strict=True):
                 self._verify_checksum(run, index, data[part])
                 try:
                     if run.key in self.arrays:
@@ -519,7 +571,7 @@ class Store(StoreTables):
         """Write the flow image of frame `index`, by the colour rule of the store's flow."""
         from vsodpipe.store import flow_images
 
-        video = self._find_video(index)
+        video = self.find_video(index)
         motion = flow_images.decode_motion(chunk, codec, self.stored_size(index), self.size(video))
         rule = str((self.metadata.get("flow") or {}).get("colour", "frame"))
         flow_images.render_motion(motion, rule, lambda: self._measure_motion(video), out)
@@ -531,7 +583,8 @@ class Store(StoreTables):
         if video not in self._longest_motions:
             indices = range(self.offsets[video], self.offsets[video + 1])
             sizes = self.stored_size(indices[0]), self.size(video)
-            chunks = (c for index in indices for c in self._read_chunks({"flow": [index]}).values())
+            with_flow = (index for index in indices if self.has("flow")[index])
+            chunks = (self._read_chunks({"flow": [index]})["flow", index] for index in with_flow)
             longest = flow_images.measure_longest(chunks, self.codec("flow"), *sizes)
             self._longest_motions[video] = longest
         return self._longest_motions[video]
@@ -543,7 +596,7 @@ class Store(StoreTables):
         """
         self._load_shard_indices(wanted)
         runs: list[_Run] = []
-        for key, pixels, slot, shard, row in wanted:
+        for key, pixels, slot, frame, shard, row in wanted:
             file = pixels.files[shard]
             start = pixels.index[shard].item(row, 0)
             length = pixels.index[shard].item(row, 1)
@@ -555,24 +608,28 @@ class Store(StoreTables):
             run = runs[-1]
             run.end = max(run.end, start + length)
             run.slots.append(slot)
+            run.frames.append(frame)
             run.parts.append(slice(start - run.start, start - run.start + length))
         return runs
 
-    def _locate_chunks(self, key: str, group: int, frames: NDArray[np.int64]) -> list[_Chunk]:
-        """Return the shard and row of each of `frames` that has array `key`."""
-        slots = np.flatnonzero(self.has(key)[frames])
-        if not len(slots):  # the array may have left the store with the last video that had it
+    def _locate_chunks(
+        self, key: str, frames: NDArray[np.int64], slots: NDArray[np.int64]
+    ) -> list[_Chunk]:
+        """Return the shard and row of `frames`, which are of one size and have the array `key`."""
+        if not len(frames):  # the array may have left the store with the last video that had it
             return []
+        group = int(self._group[frames[0]])
         pixels = self._get_array(key, group)
         if pixels.codec == "h264":  # in order, each group is read and decoded once
-            slots = slots[np.argsort(frames[slots], kind="stable")]
-        rows = self._row[frames[slots]]
+            order = np.argsort(frames, kind="stable")
+            frames, slots = frames[order], slots[order]
+        rows = self._row[frames]
         if not self._files.is_local:
             for shard in set((rows // pixels.shard).tolist()):
                 self._tag_shard(key, group, shard)
         return [
-            _Chunk(key, pixels, slot, shard=row // pixels.shard, row=row % pixels.shard)
-            for slot, row in zip(slots.tolist(), rows.tolist(), strict=True)
+            _Chunk(key, pixels, slot, frame, shard=row // pixels.shard, row=row % pixels.shard)
+            for slot, frame, row in zip(slots.tolist(), frames.tolist(), rows.tolist(), strict=True)
         ]
 
     def _tag_shard(self, key: str, group: int, shard: int) -> None:
@@ -609,32 +666,34 @@ class Store(StoreTables):
 
         Consecutive frames share a request, and all requests run in parallel.
         """
-        for key in wanted:
+        present = {}
+        for key, indices in wanted.items():
             self._get_array(key, 0)
+            frames = np.asarray(indices, np.int64)
+            present[key] = frames[self.has(key)[frames]]
 
         def read(store: Store, located: Mapping[str, Indices]) -> dict[tuple[str, int], bytes]:
             chunks = store._read_chunks(located)
             return {
                 (key, int(index)): chunks[key, int(place)]
-                for key in wanted
-                for index, place in zip(wanted[key], located[key], strict=True)
-                if (key, int(place)) in chunks
+                for key in present
+                for index, place in zip(present[key], located[key], strict=True)
             }
 
-        return self._read_latest(read, wanted)
+        return self._read_latest(read, present)
 
     def _read_chunks(self, wanted: Mapping[str, Indices]) -> dict[tuple[str, int], bytes]:
-        indices = {key: np.asarray(frames, np.int64) for key, frames in wanted.items()}
+        """Return the chunks of frames that have their key."""
         located = []
-        for key, frames in indices.items():
+        for key, indices in wanted.items():
+            frames = np.asarray(indices, np.int64)
             for group in set(self._group[frames].tolist()):
                 slots = np.flatnonzero(self._group[frames] == group)
-                chunks = self._locate_chunks(key, group, frames[slots])
-                located += [chunk._replace(slot=slots.item(chunk.slot)) for chunk in chunks]
+                located += self._locate_chunks(key, frames[slots], slots)
         runs = self._plan_reads(located, MAX_RUN_FRAMES)
         encoded = {}
         for run, data in zip(runs, self._read_runs(runs), strict=True):
-            for index, part in zip(indices[run.key][run.slots].tolist(), run.parts, strict=True):
+            for index, part in zip(run.frames, run.parts, strict=True):
                 self._checked[self.name_source(run.key)][index] = False
                 self._verify_checksum(run, index, data[part])
                 encoded[run.key, index] = bytes(data[part])
@@ -647,7 +706,7 @@ class Store(StoreTables):
     def prefetch(self, indices: Sequence[int], keys: Sequence[str]) -> None:
         """Download the shards with these frames to the cache, if there is one."""
         if (latest := self._successor) is not None:
-            latest.store.prefetch(latest.locate_frames(self, indices).tolist(), keys)
+            latest.store.prefetch(latest.locate_frames(self, indices, ()).tolist(), keys)
             return
         for key in keys:
             for group, shard in sorted({self.shard_of(index) for index in indices}):

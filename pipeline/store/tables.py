@@ -351,5 +351,6 @@ class StoreTables:
         groups = self._group[indices]
         return self._row[indices] // lengths[groups] * np.int32(len(self.groups)) + groups
 
-    def _find_video(self, index: int) -> int:
+    def find_video(self, index: int) -> int:
+        """Return the number of the video that has the frame `index`."""
         return int(np.searchsorted(self.offsets, index, "right")) - 1

@@ -99,6 +99,49 @@ def test_a_changed_video_is_named_and_never_read(monkeypatch, key, version):
     assert store.chunk(len(store) - 1, "img") == Store(DISK).chunk(len(store) - 5, "img")
 
 
+@pytest.mark.parametrize("url", [DISK, pytest.param(BUCKET, marks=pytest.mark.slow)])
+def test_an_open_store_stops_only_at_the_changed_array_of_a_frame(url):
+    video = make_video(3)
+    masks = video["gt"]
+    vp.write_store(url, {"v3": video | {"gt": {0: masks[0], 1: masks[1]}}}, size="native")
+    store = Store(url)
+    vp.write_store(url, {"v3": video | {"gt": {0: masks[0], 1: masks[2], 2: masks[2]}}})
+    with pytest.raises(DataError, match="its video v3 has changed in gt"):
+        store.read("v3", 1, "gt")
+    np.testing.assert_array_equal(store.read_clip("v3", slice(None), "img"), video["img"])
+    read_masks = np.ones((2, *growing.SIZE), np.uint8)
+    store.read_into([0, 2], "gt", read_masks)
+    np.testing.assert_array_equal(read_masks[0], masks[0])
+    assert not read_masks[1].any() and store.chunk(2, "gt") is None, "it had no mask when opened"
+
+
+@pytest.mark.slow
+def test_rendered_flow_images_follow_the_flow_of_their_whole_video():
+    video = make_video(3)
+    vp.write_store(DISK, {"v3": video, "v4": make_video(4)}, size="native", flow="vectors")
+    store = Store(DISK)
+    expected = store.read("v4", 0, "flow_picture")
+    video["flow"][1] *= 2
+    vp.write_store(DISK, {"v3": video, "v4": make_video(4) | {"gt": make_video(9)["gt"]}})
+    np.testing.assert_array_equal(store.read("v4", 0, "flow_picture"), expected)
+    store.read("v3", 0, "flow")
+    with pytest.raises(DataError, match="v3 has changed in flow_picture"):
+        store.read("v3", 0, "flow_picture")
+
+
+@pytest.mark.slow
+def test_an_open_store_reads_no_frame_of_the_next_video():
+    video = make_video(3)
+    shortened = {key: frames[:-1] for key, frames in video.items()}
+    following = {key: frames[-1:] for key, frames in video.items()}
+    vp.write_store(DISK, {"a": video}, size="native")
+    store = Store(DISK)
+    vp.write_store(DISK, {"a": shortened, "b": following})
+    np.testing.assert_array_equal(store.read("a", 0, "img"), video["img"][0])
+    with pytest.raises(DataError, match="a has changed its length"):
+        store.read("a", -1, "img")
+
+
 @pytest.mark.slow
 def test_a_manifest_without_fingerprints_of_videos_ends_with_an_update(monkeypatch):
     select_videos(DISK, monkeypatch)

@@ -187,7 +187,7 @@ class _MovedFeatures:
                 self._successor = Successor(latest)
         array = self._successor.store.features
         assert array is not None
-        array.read_into(self._successor.locate_frames(self.store, frames).tolist(), out)
+        array.read_into(self._successor.locate_frames(self.store, frames, ["img"]).tolist(), out)
         return True
 
 
