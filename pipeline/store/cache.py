@@ -10,6 +10,7 @@ import os
 import secrets
 import threading
 import time
+from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, suppress
 from contextvars import copy_context
@@ -34,6 +35,9 @@ STALE_SECONDS = 3600
 POLL_SECONDS = 0.02
 """Interval at which a process looks whether another one has finished a download."""
 
+TagReader = Callable[[Path, remote.FileStatus], str]
+"""Returns the tag of a downloaded file, given the status that it had on its server."""
+
 
 class ShardCache:
     """Local copies of remote files in `folder`, up to `limit` bytes (or one larger file).
@@ -55,12 +59,14 @@ class ShardCache:
     def __reduce__(self) -> tuple[type, tuple[Path, int, bool]]:
         return ShardCache, (self.folder, self.limit, self._sends_parts)
 
-    def fetch_file(self, url: str, tag: str = "") -> Path:
+    def fetch_file(self, url: str, tag: str, read_tag: TagReader) -> Path:
         """Return the local copy of `url`, downloading it if necessary.
 
-        `tag` distinguishes versions of a file, such as a hash of its content. Open the copy
-        at once: other readers may evict it, so on FileNotFoundError call this again. Raises
-        the errors of `remote` if the download fails.
+        `tag` distinguishes versions of a file, such as a hash of its content. The server may have
+        another version by now, so a download is kept under the result of `read_tag`.
+
+        Open the copy at once: other readers may evict it, so on FileNotFoundError call this again.
+        Raises the errors of `remote` if the download fails.
         """
         if self._process != os.getpid():  # threads that held a lock do not survive a fork
             self._reset_state()
@@ -71,12 +77,12 @@ class ShardCache:
             try:
                 os.utime(path)  # modification time = last use, for eviction
             except FileNotFoundError:
-                self._download_once(url, path)
+                return self._download_once(url, path, read_tag)
             except PermissionError:  # another user has downloaded it, and it may be readable
                 pass
         return path
 
-    def discard_file(self, url: str, tag: str = "") -> bool:
+    def discard_file(self, url: str, tag: str) -> bool:
         """Delete a damaged copy of `url`, with a note; return whether there was one."""
         try:
             self._locate_file(url, tag).unlink()
@@ -89,8 +95,8 @@ class ShardCache:
         name = hashlib.sha256(f"{url}\n{tag}".encode()).hexdigest()
         return self.folder / f"{name[:32]}.shard"
 
-    def _download_once(self, url: str, path: Path) -> None:
-        """Download `url` to `path`, or wait for the process that does.
+    def _download_once(self, url: str, path: Path, read_tag: TagReader) -> Path:
+        """Download `url`, or wait for the process that downloads it to `path`; return the copy.
 
         It polls, as a worker that is forked during a download would never release that lock.
         """
@@ -105,8 +111,8 @@ class ShardCache:
                     continue
                 stack.callback(remove, claim)
                 if not path.exists():
-                    self._download(url, path)
-                return
+                    return self._download(url, path, read_tag)
+        return path
 
     def _create_file(self, path: Path) -> None:
         """Create an empty file in the cache, unless it exists. Raises DataError."""
@@ -119,15 +125,15 @@ class ShardCache:
                 f"{self.folder}: cannot be written: {error.strerror}. Choose another cache folder."
             ) from error
 
-    def _download(self, url: str, path: Path) -> None:
-        """Download `url` to a temporary file, then rename it to `path`."""
+    def _download(self, url: str, expected_path: Path, read_tag: TagReader) -> Path:
+        """Download `url` to a temporary file, and then name that after its tag."""
         status = remote.read_status(url)
         size = status.size or 0
         with ExitStack() as stack:
             with self._lock:  # from here on, the partial file counts towards the limit
                 self._make_room(size)
                 # not mkstemp, whose files ignore the umask, so that other users cannot read them
-                partial = path.with_name(f"{path.name}{secrets.token_hex(8)}.partial")
+                partial = Path(f"{expected_path}{secrets.token_hex(8)}.partial")
                 stack.callback(remove, partial)
                 file = stack.enter_context(open(partial, "xb"))
                 stack.enter_context(locks.hold_lock(partial))  # marks it as in use
@@ -135,11 +141,13 @@ class ShardCache:
             if not (size and self._sends_parts and self._download_parts(url, file, size)):
                 remote.download_file(url, file, status)
             file.close()  # Windows neither renames nor replaces an open file
+            path = self._locate_file(url, read_tag(partial, status))
             try:
                 os.replace(partial, path)
             except PermissionError:
                 if not path.exists():  # else another process has downloaded it, too
                     raise
+        return path
 
     def _download_parts(self, url: str, file: BinaryIO, size: int) -> bool:
         """Download parts in parallel. Returns False if the server only sends whole files."""

@@ -152,12 +152,13 @@ class FeatureArray:
         file = self.layout.shard_file(number)
         if number not in self._sizes:
             raise self._corruption_error(file, "a frame is missing")
-        if number not in self._indices:
+        index = self._indices.get(number)
+        if index is None:
             size = self._sizes[number]
             start = size - shards.count_index_bytes(self.layout.shard_frames)
-            (index,) = self._files.read_ranges([(file, start, size)])
-            self._indices[number] = shards.parse_index(index, self._files.path(file), size)
-        start, length = self._indices[number][row].tolist()
+            (data,) = self._files.read_ranges([(file, start, size)])
+            index = self._indices[number] = shards.parse_index(data, self._files.path(file), size)
+        start, length = index[row].tolist()
         if length != self.layout.frame_bytes + shards.CRC_BYTES:
             raise self._corruption_error(file, "a frame is missing")
         return file, start, start + length

@@ -13,7 +13,7 @@ import weakref
 from collections import deque
 from collections.abc import Sequence
 from contextlib import AbstractContextManager, nullcontext, suppress
-from functools import cache
+from functools import cache, partial
 from pathlib import Path
 from typing import Any
 
@@ -27,7 +27,7 @@ from vsodpipe.io.remote.seekable_file import RemoteFile
 from vsodpipe.redaction import redact
 from vsodpipe.store import updates
 from vsodpipe.store.cache import ShardCache
-from vsodpipe.store.shards import CorruptError, Data, corruption_error
+from vsodpipe.store.shards import CorruptError, Data, ShardContent, corruption_error
 
 log = logging.getLogger(__name__)
 
@@ -92,8 +92,10 @@ class Files:
         self.revision = revision or updates.Revision(None)
         """The state of the store that these files belong to."""
         self.staged = updates.StagedFiles(self.location, self.revision.staged_files)
-        self.tags: dict[str, str] = {}
-        """A hash of the content of shards, by name, under which the cache keeps them."""
+        self.shard_contents: dict[str, ShardContent] = {}
+        """The expected content of shards, by name, after which the cache names their copies."""
+        self._tags = {"": self.revision.root} if self.revision.root else {}
+        """The version of each file that is read from the cache."""
         self._outdated: dict[str, str] = {}
         """The files that an HTTP cache may have in an earlier version, and a key to bypass it."""
         self._first_stamps: dict[str, str] = {}
@@ -109,9 +111,23 @@ class Files:
     def _resolve_path(self, name: str) -> str:
         return f"{self.location}/{self.staged.locate(name)}" if name else self.location
 
-    def _get_tag(self, name: str) -> str:
-        """Return what tells the versions of a file apart in the cache."""
-        return self.tags.get(name) or self.revision.root or ""
+    def _find_tag(self, name: str) -> str:
+        """Return the version of a file to look for in the cache: its content, or else its stamp."""
+        if name not in self._tags:
+            if content := self.shard_contents.get(name):
+                self._tags[name] = content.hash_frames()
+            else:
+                self._tags[name] = updates.read_stamp(self.location, name) or ""
+        return self._tags[name]
+
+    def _read_tag(self, name: str, copy: Path, status: remote.FileStatus) -> str:
+        """Return the version of a downloaded file, and look for that version from now on."""
+        tag = status.stamp
+        if content := self.shard_contents.get(name):
+            with suppress(CorruptError):  # reading it reports that
+                tag = content.read_actual(copy).hash_frames()
+        self._tags[name] = tag
+        return tag
 
     def read_whole(self, names: Sequence[str]) -> Sequence[Data]:
         """Return the content of several files at once. Raises DataError if one is missing."""
@@ -181,21 +197,20 @@ class Files:
     def discard_copy(self, error: Exception, discarded: set[str]) -> bool:
         """Distrust cached copies of the file that `error` calls corrupt; return whether to reread.
 
-        The copy may be in our cache, or in an HTTP cache. `discarded` collects these files, so that
-        each is downloaded only once more.
+        The copy may be in our cache or in an HTTP cache, and the caller may have kept its index.
+        `discarded` collects these files, so that each is downloaded only once more.
         """
-        may_be_cached = self.cache is not None or remote.is_web_url(self.url)
-        if not may_be_cached or not isinstance(error, CorruptError) or error.file in discarded:
+        if self.is_local or not isinstance(error, CorruptError) or error.file in discarded:
             return False
         discarded.add(error.file)
-        name = next((name for name in list(self.tags) if self.path(name) == error.file), "")
+        names = (*self.shard_contents, *self._tags)
+        name = next((name for name in names if self.path(name) == error.file), "")
         if remote.is_web_url(self.url):
             self._outdated[name] = updates.make_cache_key(
                 self.url, self.staged.locate(name), self.revision
             )
         if self.cache is not None:
-            for url in (error.file, self.path("")):  # a shard, or the archive around it
-                self.cache.discard_file(url, self._get_tag(name))
+            self.cache.discard_file(self.path(name), self._find_tag(name))
         return True
 
     def _choose_caching(self, key: str | None) -> AbstractContextManager[None]:
@@ -204,7 +219,9 @@ class Files:
 
     def _download_file(self, cache: ShardCache, name: str) -> Path:
         with self._choose_caching(self._outdated.get(name)):
-            return cache.fetch_file(self.path(name), self._get_tag(name))
+            return cache.fetch_file(
+                self.path(name), self._find_tag(name), partial(self._read_tag, name)
+            )
 
     def prefetch(self, names: Sequence[str]) -> None:
         """Download remote files to the cache, if there is one."""

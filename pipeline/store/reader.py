@@ -16,7 +16,7 @@ their new places. It raises an error only for an array of a frame that was chang
 import operator
 import os
 from collections.abc import Callable, Collection, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any, NamedTuple, TypeVar
 
@@ -493,7 +493,9 @@ class Store(StoreTables):
                     continue
                 if (newer := latest.store._reopen_if_updated(error)) is not None:
                     self._successor = Successor(newer)
-                elif not files.discard_copy(error, discarded):
+                elif files.discard_copy(error, discarded):
+                    latest.store._forget_shard_indices()
+                else:
                     raise
                 continue
             # Local frames are verified only once, and a copy may have overwritten their open files.
@@ -502,6 +504,12 @@ class Store(StoreTables):
                 return result
             self._successor = Successor(self.reopen())
         raise updates.make_restless_error(self.url)
+
+    def _forget_shard_indices(self) -> None:
+        """Read the indices again, which may be those of other versions of the shards."""
+        if self.container != "hdf5":  # whose index is read when the file is opened
+            # Other threads go on with the objects that they have.
+            self._pixels = {key: replace(pixels, index={}) for key, pixels in self._pixels.items()}
 
     def _reopen_if_updated(self, error: Exception) -> "Store | None":
         """Return the store as it is now, if an update may have caused the `error` of a read."""
@@ -636,8 +644,9 @@ class Store(StoreTables):
         """Let the cache keep a shard under its content, so that the copy outlasts updates."""
         if self.container == "zarr":
             file = self._get_array(key, group).files[shard]
-            if file not in self._files.tags:
-                self._files.tags[file] = self.hash_shard(self.name_source(key), group, shard)
+            if file not in self._files.shard_contents:
+                content = self.describe_shard(self.name_source(key), group, shard)
+                self._files.shard_contents[file] = content
 
     def _load_shard_indices(self, chunks: Sequence[_Chunk]) -> None:
         """Read the index of each shard that `chunks` need for the first time, all at once."""

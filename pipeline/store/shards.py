@@ -4,9 +4,12 @@ The index holds the offset and length of each frame as little-endian uint64 (bot
 frame is absent), then the CRC-32C of these bytes. Frames that are encoded as video overlap.
 """
 
+import hashlib
+import os
 import zlib
 from collections.abc import Sequence
-from typing import Any, Literal
+from pathlib import Path
+from typing import Any, Literal, NamedTuple
 
 import google_crc32c
 import numcodecs.blosc
@@ -158,6 +161,33 @@ def parse_index(data: Data, where: str, size: int | None = None) -> NDArray[np.u
     if (present > limit).any() or (present.sum(axis=1) > limit).any():
         raise corruption_error(where, "index points outside the file")
     return index
+
+
+class ShardContent(NamedTuple):
+    """What the tables of a store say of one of its shards."""
+
+    capacity: int
+    checksums: NDArray[np.uint32]
+    """The CRC-32C of each of its frames; 0 for an absent one."""
+
+    def hash_frames(self) -> str:
+        """Return a hash that is the same for all shards with this content."""
+        return f"{self.capacity} {hashlib.sha256(self.checksums.tobytes()).hexdigest()}"
+
+    def read_actual(self, path: Path) -> "ShardContent":
+        """Return the content of a file that is meant to be this shard. Raises CorruptError."""
+        checksums = np.zeros_like(self.checksums)
+        with open(path, "rb") as file:
+            size = file.seek(0, os.SEEK_END)
+            file.seek(max(0, size - count_index_bytes(self.capacity)))
+            index = parse_index(file.read(), str(path), size)
+            if (index[len(checksums) :, 0] != ABSENT).any():
+                raise corruption_error(str(path), "it has further frames")
+            for row, (start, length) in enumerate(index.tolist()):
+                if start != ABSENT:
+                    file.seek(start)
+                    checksums[row] = crc32c(file.read(length))
+        return ShardContent(self.capacity, checksums)
 
 
 class CorruptError(DataError):

@@ -151,13 +151,12 @@ class StoreTables:
             fingerprints.append(hashlib.sha256(b"/".join(parts)).hexdigest()[:16])
         return fingerprints
 
-    def hash_shard(self, array: str, group: int, shard: int) -> str:
-        """Return a hash of the content of a shard."""
+    def describe_shard(self, array: str, group: int, shard: int) -> shards.ShardContent:
         capacity = self.groups[group].shard
         rows = slice(shard * capacity, (shard + 1) * capacity)
         order = self._orders[group]
         checksums = self.checksums(array)[rows if order is None else order[rows]]
-        return f"{capacity} {hashlib.sha256(checksums.tobytes()).hexdigest()}"
+        return shards.ShardContent(capacity, checksums)
 
     def locate_videos(self) -> tuple[list[tuple[int, int]], list[int]]:
         """Return the stored size of each video, and its first row among the frames of that size."""

@@ -121,9 +121,9 @@ def test_files_being_downloaded_are_not_deleted(tmp_path: Path, clock: Clock) ->
         os.utime(file, (time.time() - age,) * 2)
     clock.ahead = 2
     with locks.hold_lock(busy):
-        cache.fetch_file("memory://clock/file")
+        cache.fetch_file("memory://clock/file", "first", lambda *_: "first")
         assert sorted(tmp_path.glob("*.partial")) == [busy]
-    cache.fetch_file("memory://clock/file", "again")
+    cache.fetch_file("memory://clock/file", "again", lambda *_: "again")
     assert not list(tmp_path.glob("*.partial"))
 
 

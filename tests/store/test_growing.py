@@ -23,7 +23,8 @@ from helpers.web import serve_site
 from vsodpipe.errors import DataError
 from vsodpipe.io.output import OutputFolder
 from vsodpipe.resolve import compact
-from vsodpipe.store import schema, zarr_format
+from vsodpipe.store import schema, updates, zarr_format
+from vsodpipe.store.cache import ShardCache
 from vsodpipe.store.reader import Store
 from vsodpipe.stream.sampling import shard_window
 
@@ -208,6 +209,60 @@ def test_the_cache_keeps_unchanged_shards(tmp_path, caplog):
     assert "damaged" not in caplog.text
 
 
+def label_frames(*frames):
+    video = make_video(3)
+    masks = {frame: video["gt"][frame] for frame in frames}
+    vp.write_store(BUCKET, {"v3": video | {"gt": masks}}, size="native", compression="raw")
+    return video["gt"]
+
+
+@pytest.mark.parametrize("cache", ["shards", pytest.param(None, marks=pytest.mark.slow)])
+def test_a_reverted_update_leaves_nothing_in_a_cache(cache, caplog):
+    masks = label_frames(0, 2)
+    earlier = Store(BUCKET, cache)
+    root = OutputFolder(BUCKET).read("zarr.json")
+    label_frames(0, 1)
+    earlier.read("v3", 0, "gt")  # which gets the new shard, of the same size
+    label_frames(0, 2)
+    np.testing.assert_array_equal(Store(BUCKET, cache).read("v3", 2, "gt"), masks[2])
+    assert "damaged" not in caplog.text
+    assert OutputFolder(BUCKET).read("zarr.json") == root
+    with pytest.MonkeyPatch.context() as patch:  # as on S3, where equal files have equal ETags
+        patch.setattr(updates, "read_revision", lambda *_: earlier._files.revision)
+        np.testing.assert_array_equal(earlier.read("v3", 2, "gt"), masks[2])
+
+
+@pytest.mark.slow
+def test_a_cached_shard_of_another_version_is_replaced_with_its_index(caplog):
+    """Version 0.9.0 could leave such a copy."""
+    label_frames(0, 1)
+    other_shard = OutputFolder(BUCKET).read("gt/c/0/0/0")
+    masks = label_frames(0, 2)
+    Store(BUCKET, "shards").read("v3", 0, "gt")
+    (copy,) = Path("shards").iterdir()
+    copy.write_bytes(other_shard)
+    np.testing.assert_array_equal(Store(BUCKET, "shards").read("v3", 2, "gt"), masks[2])
+    assert "is damaged; downloading it again" in caplog.text
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("compression", schema.COMPRESSIONS)
+def test_a_downloaded_shard_is_kept_under_the_tag_that_readers_look_for(compression, monkeypatch):
+    videos = {
+        "a": make_video(3) | {"gt": {1: make_video(3)["gt"][1]}},
+        "b": make_video(4, (24, 32)),
+    }
+    vp.write_store(BUCKET, videos, size="native", compression=compression)
+
+    def read_all():
+        store = Store(BUCKET, "shards")
+        return store.read_chunks(dict.fromkeys(store.arrays, range(len(store))))
+
+    expected = read_all()
+    monkeypatch.delattr(ShardCache, "_download")
+    assert read_all() == expected
+
+
 @needs_posix("preadv")
 def test_readers_on_nfs_follow_an_update(monkeypatch):
     add_videos(DISK, 4)
@@ -279,7 +334,7 @@ def test_a_cache_that_obeys_nothing_is_named(tmp_path):
 @pytest.mark.parametrize("place", ["disk", "http", "s3"])
 def test_four_readers_outlive_a_writer_that_is_sometimes_killed(place, forks, tmp_path, request):
     """VSODPIPE_TEST_UPDATES sets the number of updates."""
-    updates = int(os.environ.get("VSODPIPE_TEST_UPDATES", 1 if place == "s3" else 3))
+    update_count = int(os.environ.get("VSODPIPE_TEST_UPDATES", 1 if place == "s3" else 3))
     environment = request.getfixturevalue("s3_server").environment if place == "s3" else {}
     url = "s3://bucket/lab.zarr" if place == "s3" else DISK
     add_videos(url, 0, 1, 2)
@@ -304,7 +359,7 @@ def test_four_readers_outlive_a_writer_that_is_sometimes_killed(place, forks, tm
                 assert time.monotonic() < deadline and "Traceback" not in messages, messages
                 time.sleep(0.05)
             rng = random.Random(0)
-            for number in range(3, 3 + updates):
+            for number in range(3, 3 + update_count):
                 if number % 3 != 2:  # in the commit, or before it
                     method = "write" if number % 3 else "move"
                     killed = forks.wait(start("run_writer", url, number, method, rng.randrange(20)))
@@ -318,4 +373,4 @@ def test_four_readers_outlive_a_writer_that_is_sometimes_killed(place, forks, tm
     for number, result in enumerate(results):
         assert result.code == 0, result.err[-4000:]
         epochs, videos = map(int, result.out.split())
-        assert epochs > 1 and videos == 3 + updates * (number % 2)
+        assert epochs > 1 and videos == 3 + update_count * (number % 2)

@@ -29,6 +29,10 @@ from vsodpipe.stream import loader
 URL = "memory://bucket/file{}"
 
 
+def fetch_file(cache: ShardCache, url: str, tag: str = "") -> Path:
+    return cache.fetch_file(url, tag, lambda *_: tag)
+
+
 @pytest.fixture
 def bucket(monkeypatch: pytest.MonkeyPatch) -> Iterator[list[str]]:
     """Five remote files of 1000 bytes, and a list with the path of every request."""
@@ -54,16 +58,16 @@ def test_a_file_is_fetched_once_in_parts(
 ) -> None:
     monkeypatch.setattr(store_cache, "PART_BYTES", 300)
     cache = ShardCache(tmp_path / "c", 10_000)
-    threads = [threading.Thread(target=cache.fetch_file, args=(URL.format(3),)) for _ in range(8)]
+    threads = [threading.Thread(target=fetch_file, args=(cache, URL.format(3))) for _ in range(8)]
     for thread in threads:
         thread.start()
     for thread in threads:
         thread.join()
-    assert cache.fetch_file(URL.format(3)).read_bytes() == bytes([3]) * 1000
+    assert fetch_file(cache, URL.format(3)).read_bytes() == bytes([3]) * 1000
     assert len(bucket) == 4, "expected four requests in total"
     again = pickle.loads(pickle.dumps(cache))
-    assert again.fetch_file(URL.format(3)).stat().st_size == 1000 and len(bucket) == 4
-    cache.fetch_file(URL.format(3), "another store under this name")
+    assert fetch_file(again, URL.format(3)).stat().st_size == 1000 and len(bucket) == 4
+    fetch_file(cache, URL.format(3), "another store under this name")
     assert len(bucket) == 8
 
 
@@ -73,7 +77,7 @@ def test_caches_in_one_folder_share_a_download(bucket: list[str], tmp_path: Path
 
     def fetch() -> None:
         start.wait()
-        ShardCache(tmp_path / "c", 10_000).fetch_file(URL.format(3))
+        fetch_file(ShardCache(tmp_path / "c", 10_000), URL.format(3))
 
     threads = [threading.Thread(target=fetch) for _ in range(8)]
     for thread in threads:
@@ -87,16 +91,16 @@ def test_the_least_recently_used_file_is_deleted_but_stays_readable(
     bucket: list[str], tmp_path: Path
 ) -> None:
     cache = ShardCache(tmp_path, 3000)
-    paths = [cache.fetch_file(URL.format(n)) for n in range(3)]
+    paths = [fetch_file(cache, URL.format(n)) for n in range(3)]
     for age, path in zip((30, 10, 20), paths, strict=True):
         os.utime(path, (0, path.stat().st_mtime - age))
     with open(paths[0], "rb") as opened:
-        cache.fetch_file(URL.format(3))
+        fetch_file(cache, URL.format(3))
         # Windows deletes no open file, so the next oldest goes
         assert [p for p in paths if not p.exists()] == [paths[2 if IS_WINDOWS else 0]]
         assert opened.read() == bytes(1000)
     assert sum(f.stat().st_size for f in tmp_path.iterdir()) == 3000
-    assert cache.fetch_file(URL.format(0)).read_bytes() == bytes(1000)
+    assert fetch_file(cache, URL.format(0)).read_bytes() == bytes(1000)
     assert sum(f.stat().st_size for f in tmp_path.iterdir()) == 3000
 
 
@@ -115,13 +119,13 @@ def test_failures_are_retried_and_the_last_one_reported(
 
     monkeypatch.setattr(MemoryFileSystem, "cat_file", flaky)
     cache = ShardCache(tmp_path, 3000)
-    assert cache.fetch_file(URL.format(1)).read_bytes() == bytes([1]) * 1000
+    assert fetch_file(cache, URL.format(1)).read_bytes() == bytes([1]) * 1000
     failures[0] = 99
     with pytest.raises(RemoteError, match="file2: cannot be read after 8 attempts: reset by peer"):
-        cache.fetch_file(URL.format(2))
+        fetch_file(cache, URL.format(2))
     assert failures[0] == 99 - 8
     with pytest.raises(DataError, match="no such file"):
-        cache.fetch_file(URL.format(7))
+        fetch_file(cache, URL.format(7))
     assert [f.suffix for f in tmp_path.iterdir()] == [".shard"], "partial files are left"
 
 
@@ -164,7 +168,7 @@ def test_a_remote_store_gives_the_samples_of_the_local_one(
 def test_a_group_can_share_the_cache(bucket, tmp_path):
     umask = os.umask(0o002)
     try:
-        file = ShardCache(tmp_path / "cache", 5000).fetch_file(URL.format(0))
+        file = fetch_file(ShardCache(tmp_path / "cache", 5000), URL.format(0))
     finally:
         os.umask(umask)
     assert file.stat().st_mode & 0o777 == 0o664
