@@ -190,7 +190,7 @@ If deleted: the update starts over. If the folder has a `commit.json`, **the sto
 """
 
 OUTGROWN_FEATURES = "outgrown.json"
-"""In an array of cached features whose store has changed: the rows that are still valid.
+"""In an array of cached features that is unfinished, or whose store has changed: its valid rows.
 
 Writer: `pack.features.outgrown_features`.
 Reader: the same module.

@@ -94,12 +94,12 @@ class OutputFolder:
         urls = url_listing.match_files(remote.join_url(self.url, pattern))
         return sorted(map(self._name_file, urls))
 
-    def measure_files(self) -> dict[str, int | None]:
-        """Return the size in bytes of each file in all subfolders, None if it is not known."""
+    def measure_files(self, subfolder: str = "") -> dict[str, int | None]:
+        """Return the size in bytes of each file of `list_files`, None if it is not known."""
         if folder := self._local_folder:
-            paths = {name: os.path.join(folder, name) for name in self.list_files()}
+            paths = {name: os.path.join(folder, name) for name in self.list_files(subfolder)}
             return {name: os.path.getsize(p) for name, p in paths.items() if os.path.exists(p)}
-        statuses = url_listing.list_tree(self.url).items()
+        statuses = url_listing.list_tree(remote.join_url(self.url, subfolder)).items()
         return {self._name_file(url): status.size if status else None for url, status in statuses}
 
     def remove(self, names: Iterable[str]) -> None:

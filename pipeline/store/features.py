@@ -9,7 +9,9 @@ images, and ID is a hash of that. A store can have the features of several encod
 import hashlib
 import json
 import math
+import re
 from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 from typing import Any
 
@@ -22,6 +24,7 @@ from vsodpipe.store.fetch import Files, ReplacedError
 from vsodpipe.store.schema import SHARD_BYTES
 
 PREFIX = "features_"
+_NAME = re.compile(PREFIX + "[0-9a-f]{8}")
 DTYPE = np.dtype("<f2")
 MAX_SHARD_FRAMES = 32
 """Maximum frames per shard. Encoders are slow, and an interruption loses unfinished shards."""
@@ -55,6 +58,11 @@ class FeatureLayout:
         """Frames per shard."""
         return max(1, min(MAX_SHARD_FRAMES, SHARD_BYTES // self.frame_bytes))
 
+    def count_shard_bytes(self, frame_count: int) -> int:
+        """Return the file size of a shard with the features of `frame_count` frames."""
+        chunk_bytes = self.frame_bytes + shards.CRC_BYTES
+        return frame_count * chunk_bytes + shards.count_index_bytes(self.shard_frames)
+
     def shard_file(self, number: int) -> str:
         """Return the file name of a shard, relative to the store."""
         return f"{self.name}/c/{number}/0/0/0"
@@ -76,10 +84,35 @@ class FeatureLayout:
         )
 
 
+def is_array_name(name: str) -> bool:
+    """Return whether a name has the form of `FeatureLayout.name`."""
+    return _NAME.fullmatch(name) is not None
+
+
+def read_layout(name: str, node: Any) -> FeatureLayout | None:
+    """Return the layout in the `zarr.json` of an array; None if it is no array of cached features.
+
+    A user may give an array any name, so the metadata has to confirm it.
+    """
+    with suppress(LookupError, TypeError, ValueError):
+        frames, *shape = map(int, node["shape"])
+        provenance = dict(node["attributes"]["provenance"])
+        if is_array_name(name) and {"encoder", "images", "frames"} <= provenance.keys():
+            return FeatureLayout(provenance, frames, tuple(shape))
+    return None
+
+
 def encode_chunk(features: NDArray[Any]) -> bytes:
     """Return the features of one frame as a chunk with its checksum."""
     data = np.ascontiguousarray(features, DTYPE).tobytes()
     return data + shards.crc32c(data).to_bytes(shards.CRC_BYTES, "little")
+
+
+def decode_chunk(chunk: shards.Data) -> NDArray[np.float16] | None:
+    """Return the values of a chunk as a flat array; None if its checksum does not match."""
+    values = np.frombuffer(chunk[: -shards.CRC_BYTES], DTYPE)
+    checksum = int.from_bytes(chunk[-shards.CRC_BYTES :], "little")
+    return values if shards.crc32c(values) == checksum else None
 
 
 class FeatureArray:
@@ -141,10 +174,10 @@ class FeatureArray:
         for (file, _, _), chunk, slot in zip(
             ranges, self._files.read_ranges(ranges), out, strict=True
         ):
-            body = np.frombuffer(chunk[: -shards.CRC_BYTES], DTYPE)
-            if shards.crc32c(body) != int.from_bytes(chunk[-shards.CRC_BYTES :], "little"):
+            values = decode_chunk(chunk)
+            if values is None:
                 raise self._corruption_error(file, "checksum mismatch")
-            slot[...] = body.reshape(slot.shape)
+            slot[...] = values.reshape(slot.shape)
 
     def _locate_chunk(self, frame: int) -> tuple[str, int, int]:
         """Return the file of a frame's chunk, its first byte and the byte after its last."""

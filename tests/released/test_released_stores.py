@@ -45,13 +45,13 @@ def pack(vsodpipe, tmp_path, monkeypatch):
 
 
 def cache_features(url, monkeypatch):
-    """Return the first frame of each shard of features that has to be computed."""
+    """Return the first frame that has to be computed in each shard of features."""
     starts = []
     write = encoder_worker.FeatureWriter.__call__
 
-    def count(self, frames, advance):
-        starts.append(frames[0])
-        write(self, frames, advance)
+    def count(self, task, advance):
+        starts.append(min(set(task.frames) - task.stored.keys()))
+        write(self, task, advance)
 
     with monkeypatch.context() as patch:
         patch.setattr(encoder_worker.FeatureWriter, "__call__", count)
@@ -76,12 +76,12 @@ def test_a_store_is_current_and_grows(pack, monkeypatch, words, url):
     assert pack(*words, "--out", url)["computed"] == 1
     after = read_store(url)
     assert list(after) == ["a", "b", "c"] and {name: after[name] for name in "ab"} == before
-    assert cache_features(url, monkeypatch) == [8, 12]
+    assert cache_features(url, monkeypatch) == [11, 12]
 
 
 def test_other_stores_are_accepted(pack, monkeypatch, trusted_hdf5):
     assert pack("OLD_train", "--engine", "engine.py", "--out", "computed.zarr")["computed"] == 0
-    assert cache_features("outgrown.zarr", monkeypatch) == [4, 8]
+    assert cache_features("outgrown.zarr", monkeypatch) == [5, 8]
 
 
 @pytest.mark.slow

@@ -1,19 +1,17 @@
 """Adding the features of a frozen encoder to a zarr store, one task per shard.
 
 A shard appears whole or not at all, and the name of the array is a hash of everything that its
-content depends on. So shards that exist are kept, and an interrupted run continues.
+content depends on. So shards that exist are kept, and an interrupted run continues. Other frames
+or masks give another array, which takes over what the earlier ones have (`adoption`).
 """
 
-import hashlib
-import json
 import os
 import threading
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, nullcontext
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
-from typing import Any
 
 import numpy as np
 from numpy.typing import NDArray
@@ -26,16 +24,15 @@ from vsodpipe.io.sync import make_folders
 from vsodpipe.models import frozen
 from vsodpipe.models.recipe import Data
 from vsodpipe.pack.features import encoder_worker, outgrown_features
-from vsodpipe.pack.features.feature_index import (
-    fingerprint_images,
-    read_array_metadata,
-    register_array,
-)
+from vsodpipe.pack.features.adoption import Adoption
+from vsodpipe.pack.features.encoder_worker import FeatureWriter, ShardTask
+from vsodpipe.pack.features.feature_index import read_layouts, register_array, unregister_arrays
+from vsodpipe.pack.features.layouts import EncoderLayouts, ShardPlan, list_annotated
 from vsodpipe.provenance.records.store_record import read_metadata
 from vsodpipe.redaction import redact
 from vsodpipe.runtime import cluster, locks
 from vsodpipe.runtime.progress import Reporter
-from vsodpipe.store import features, shards
+from vsodpipe.store import features
 from vsodpipe.store.fetch import Files
 from vsodpipe.store.reader import Store, Successor
 from vsodpipe.store.updates import COMMIT
@@ -43,6 +40,7 @@ from vsodpipe.store.updates import COMMIT
 TOLERANCE = 0.02
 """Relative difference up to which stored features count as those of an encoder. Devices differ by
 less, also with TF32."""
+_OTHER_FEATURES = "{url}: the encoder gives other features than it did before."
 
 _RENEWING = threading.Lock()
 """Held by the thread of a loader that looks for moved features."""
@@ -77,58 +75,105 @@ def add_features(
     Raises:
         DataError: If the store is damaged or cannot be written. See also `encode_frames`.
     """
-    frames = _select_frames(store, data)
     device = compute.device if compute.cluster is None else "cpu"
     try:
         encoder.to(device).eval()
-        # One frame shows the shape of the features.
-        (first_features,) = encoder_worker.encode_frames(encoder, store, frames[:1], data, device)
-        encoder_description = {
+        probe = _EncoderProbe(encoder, store, data, device)
+        frames = _select_frames(store, data)
+        description = {
             **frozen.describe_encoder(encoder),
             "mean": list(data.mean),
             "std": list(data.std),
         }
-        make_layout = partial(
-            _lay_out_features, store, encoder_description, frames, first_features.shape
-        )
-        layout = make_layout(len(store))
-        frames_by_shard: dict[int, list[int]] = {}
-        for frame in frames:
-            frames_by_shard.setdefault(frame // layout.shard_frames, []).append(frame)
-        shard_bytes = {
-            number: _count_shard_bytes(layout, len(shard_frames))
-            for number, shard_frames in frames_by_shard.items()
-        }
-        writer = encoder_worker.FeatureWriter(store, layout, encoder, data, device, store.url)
-        with _hold_folder(writer, shard_bytes, frames[0], fallback, reporter) as folder:
-            if folder is not None:
-                writer = replace(writer, folder=folder)
-                output = OutputFolder(folder)
-                if folder == fallback:
-                    outgrown_features.mark_outgrown(output, store, layout)
-                # Reuse the features from before the last update of the store.
-                outgrown_features.adopt_features(output, make_layout, len(store), frames_by_shard)
-                missing = _prune_and_list_missing(writer, frames_by_shard, shard_bytes, reporter)
-                _write_shards(writer, missing, len(frames), compute, reporter)
-                if folder != fallback and _is_settled(store):  # a bucket has no lock
-                    register_array(output, layout.name, layout.encode_metadata())
+        layouts = EncoderLayouts(store, description, probe.encode_frame(frames[0]).shape)
+        all_frames = range(len(store))
+        if layouts.lay_out(all_frames).name in read_layouts(OutputFolder(store.url)):
+            frames = all_frames  # that array serves every stage
+        layout = layouts.lay_out(frames)
+        plan = ShardPlan.divide_frames(layout, frames)
+        folder = store.url
+        with _hold_folder(store, plan, probe, fallback, reporter) as held_folder:
+            if held_folder is not None:
+                folder = held_folder
+                writer = FeatureWriter(store, layout, encoder, data, device, folder)
+                _complete_array(writer, plan, layouts, probe, compute, reporter)
     finally:
         encoder.cpu()
-    array = store.open_features(layout, shard_bytes, writer.folder)
+    array = store.open_features(layout, plan.sizes, folder)
     array.read_moved = _MovedFeatures(store, encoder, data, device, fallback)
     return layout
 
 
+class _EncoderProbe:
+    """Tells whether stored features are those of an encoder, whose code no hash covers."""
+
+    def __init__(self, encoder: nn.Module, store: Store, data: Data, device: str) -> None:
+        self._encode_frames = partial(
+            encoder_worker.encode_frames, encoder, store, data=data, device=device
+        )
+        self._encoded: dict[int, NDArray[np.float32]] = {}
+
+    def encode_frame(self, frame: int) -> NDArray[np.float32]:
+        if frame not in self._encoded:
+            self._encoded[frame] = self._encode_frames([frame])[0].astype(np.float32)
+        return self._encoded[frame]
+
+    def is_reproduced(self, frame: int, stored: NDArray[np.float16]) -> bool:
+        fresh = self.encode_frame(frame).ravel()
+        return bool(np.linalg.norm(fresh - stored.ravel()) <= TOLERANCE * np.linalg.norm(fresh))
+
+    def check_shard(self, folder: str, plan: ShardPlan, number: int) -> bool:
+        """Return whether the first frame of a shard is reproduced."""
+        frame = plan.frames[number][0]
+        stored = np.empty((1, *plan.layout.shape), np.float16)
+        _open_array(folder, plan).read_into([frame], stored)
+        return self.is_reproduced(frame, stored)
+
+
+def _complete_array(
+    writer: FeatureWriter,
+    plan: ShardPlan,
+    layouts: EncoderLayouts,
+    probe: _EncoderProbe,
+    compute: ComputeResources,
+    reporter: Reporter,
+) -> None:
+    """Give the array of `writer` all its shards, and delete what it replaces."""
+    store = writer.store
+    layout = writer.layout
+    output = OutputFolder(writer.folder)
+    is_in_store = writer.folder == store.url
+    missing = _prune_and_list_missing(output, plan, probe, reporter)
+    if not is_in_store:
+        outgrown_features.describe_cached_array(output, store, layout)
+    elif missing:
+        outgrown_features.mark_unfinished(output, layout)
+
+    adoption = Adoption(output, plan, layouts)
+    if adoption.find_features(missing, probe.is_reproduced):
+        reporter.say(_OTHER_FEATURES.format(url=store.url))
+    if is_in_store:
+        unregister_arrays(output, adoption.superseded_names)
+    moved = adoption.move_shards(missing)
+    missing -= moved - _find_damaged_shards(output, plan, moved)
+    tasks = [adoption.plan_task(number) for number in sorted(missing)]
+    _write_shards(writer, tasks, plan.frame_count, compute, reporter)
+
+    if is_in_store and _is_settled(store):  # a bucket has no lock
+        register_array(output, layout.name, layout.encode_metadata())
+        outgrown_features.mark_finished(output, layout)
+    adoption.delete_superseded()
+
+
 @contextmanager
 def _hold_folder(
-    writer: encoder_worker.FeatureWriter,
-    shard_bytes: dict[int, int],
-    first_frame: int,
+    store: Store,
+    plan: ShardPlan,
+    probe: _EncoderProbe,
     fallback: str | None,
     reporter: Reporter,
 ) -> Iterator[str | None]:
     """Lock and yield the folder for the features; None if a read-only store has them already."""
-    store = writer.store
     output = OutputFolder(store.url)
     if fallback is None or output.is_writable():
         is_local = "://" not in store.url
@@ -140,14 +185,14 @@ def _hold_folder(
             raise DataError(f"{store.url}: another process has packed it meanwhile. Run again.")
         reason = "is being updated"
     else:
-        is_stored = writer.layout.name in read_array_metadata(output)
-        if is_stored and _is_reproduced(writer, shard_bytes, first_frame):
+        is_stored = plan.layout.name in read_layouts(output)
+        if is_stored and probe.check_shard(store.url, plan, min(plan.frames)):
             yield None
             return
         reason = "cannot be written"
     reporter.say(
         f"note: {redact(store.url)} {reason}, so its features "
-        f"({filesize.decimal(sum(shard_bytes.values()))}) are kept in {fallback}"
+        f"({filesize.decimal(sum(plan.sizes.values()))}) are kept in {fallback}"
     )
     try:
         make_folders(Path(fallback))
@@ -187,139 +232,86 @@ class _MovedFeatures:
                 self._successor = Successor(latest)
         array = self._successor.store.features
         assert array is not None
-        array.read_into(self._successor.locate_frames(self.store, frames, ["img"]).tolist(), out)
+        keys = ("img", "gt") if _reads_only_annotated(self.store, self.data) else ("img",)
+        array.read_into(self._successor.locate_frames(self.store, frames, keys).tolist(), out)
         return True
 
 
-def _select_frames(store: Store, data: Data) -> list[int]:
-    """Return the indices of the frames that the stage reads, and that therefore need features.
-
-    A stage that trains on single frames reads only annotated frames. Any other reads all frames.
-    """
-    if data.clip == 1 and not data.references and data.labels and store.has("gt").any():
-        return [int(frame) for frame in np.flatnonzero(store.has("gt"))]
-    return list(range(len(store)))
+def _reads_only_annotated(store: Store, data: Data) -> bool:
+    """Return whether a stage trains on single frames, so that it reads none without a mask."""
+    return data.clip == 1 and not data.references and data.labels and bool(store.has("gt").any())
 
 
-def _lay_out_features(
-    store: Store,
-    encoder_description: dict[str, Any],
-    frames: list[int],
-    shape: tuple[int, ...],
-    count: int,
-) -> features.FeatureLayout:
-    """Return the layout of a feature array for the first `count` frames of `store`.
-
-    `frames` are the indices that get features. A `count` below the length of the store gives the
-    layout from before videos were appended, by which `outgrown_features` recognises an old array.
-    """
-    frames = [frame for frame in frames if frame < count]
-    selection = hashlib.sha256(json.dumps(frames).encode()).hexdigest()[:16]
-    provenance = {
-        **encoder_description,
-        "images": fingerprint_images(store.checksums("img")[:count]),
-        "frames": "all" if len(frames) == count else f"annotated, {selection}",
-    }
-    return features.FeatureLayout(provenance, count, shape)
-
-
-def _count_shard_bytes(layout: features.FeatureLayout, frame_count: int) -> int:
-    """Return the file size of a shard with the features of `frame_count` frames."""
-    chunk_bytes = layout.frame_bytes + shards.CRC_BYTES
-    return frame_count * chunk_bytes + shards.count_index_bytes(layout.shard_frames)
+def _select_frames(store: Store, data: Data) -> Sequence[int]:
+    """Return the indices of the frames that the stage reads, and that therefore need features."""
+    return list_annotated(store) if _reads_only_annotated(store, data) else range(len(store))
 
 
 def _prune_and_list_missing(
-    writer: encoder_worker.FeatureWriter,
-    frames_by_shard: dict[int, list[int]],
-    shard_bytes: dict[int, int],
-    reporter: Reporter,
-) -> list[list[int]]:
-    """Delete damaged and outdated shards, and return the frame indices of each missing shard.
+    output: OutputFolder, plan: ShardPlan, probe: _EncoderProbe, reporter: Reporter
+) -> set[int]:
+    """Delete damaged and outdated shards, and return the numbers of the missing shards.
 
-    The name of the array does not cover the encoder's code. So one stored frame is computed again,
-    and all shards count as outdated if the result differs.
+    All shards count as outdated if the encoder does not reproduce the first stored frame.
     """
-    store = writer.store
-    layout = writer.layout
-    output = OutputFolder(writer.folder)
+    layout = plan.layout
     files = set(output.list_files(layout.name))
-    stored_shards = [number for number in frames_by_shard if layout.shard_file(number) in files]
-    frames_by_stored_shard = {number: frames_by_shard[number] for number in stored_shards}
-    damaged = _find_damaged_shards(writer, frames_by_stored_shard, shard_bytes)
-    if damaged:
+    stored = {number for number in plan.frames if layout.shard_file(number) in files}
+    if damaged := _find_damaged_shards(output, plan, stored):
         reporter.say(
             f"note: {output.url} has {counted(len(damaged), 'damaged shard')} of features."
         )
         output.remove(map(layout.shard_file, damaged))
-        stored_shards = [number for number in stored_shards if number not in damaged]
-    if stored_shards and not _is_reproduced(
-        writer, shard_bytes, frames_by_shard[stored_shards[0]][0]
-    ):
-        reporter.say(f"{store.url}: the encoder gives other features than it did before.")
+        stored -= damaged
+    if stored and not probe.check_shard(output.url, plan, min(stored)):
+        reporter.say(_OTHER_FEATURES.format(url=output.url))
         # The compared shard goes last, so that an interrupted job finds the difference again.
-        output.remove([layout.shard_file(number) for number in stored_shards[1:]])
-        output.remove([layout.shard_file(stored_shards[0])])
-        stored_shards = []
-    return [frames_by_shard[number] for number in sorted(frames_by_shard.keys() - stored_shards)]
+        first_file, *other_files = map(layout.shard_file, sorted(stored))
+        output.remove(other_files)
+        output.remove([first_file])
+        stored = set()
+    return plan.frames.keys() - stored
 
 
-def _open_array(
-    writer: encoder_worker.FeatureWriter, shard_bytes: dict[int, int]
-) -> features.FeatureArray:
-    return features.FeatureArray(Files(writer.folder, None, 0), writer.layout, shard_bytes)
+def _open_array(folder: str, plan: ShardPlan) -> features.FeatureArray:
+    return features.FeatureArray(Files(folder, None, 0), plan.layout, plan.sizes)
 
 
-def _is_reproduced(
-    writer: encoder_worker.FeatureWriter, shard_bytes: dict[int, int], frame: int
-) -> bool:
-    """Return whether the encoder still gives the features that are stored for a frame."""
-    fresh = encoder_worker.encode_frames(
-        writer.encoder, writer.store, [frame], writer.data, writer.device
-    ).astype(np.float32)
-    cached = np.empty(fresh.shape, np.float16)
-    _open_array(writer, shard_bytes).read_into([frame], cached)
-    return bool(np.linalg.norm(fresh - cached) <= TOLERANCE * np.linalg.norm(fresh))
-
-
-def _find_damaged_shards(
-    writer: encoder_worker.FeatureWriter,
-    frames_by_shard: dict[int, list[int]],
-    shard_bytes: dict[int, int],
-) -> set[int]:
+def _find_damaged_shards(output: OutputFolder, plan: ShardPlan, numbers: set[int]) -> set[int]:
     """Return the damaged shards: on a disk by their checksums, at a URL by their sizes."""
-    if not frames_by_shard:
+    if not numbers:
         return set()
-    output = OutputFolder(writer.folder)
     if not output.is_local:
-        file_sizes = output.measure_files()  # None where the server tells no size
+        file_sizes = output.measure_files(plan.layout.name)  # None where the server tells no size
         return {
-            n
-            for n in frames_by_shard
-            if file_sizes[writer.layout.shard_file(n)] not in (None, shard_bytes[n])
+            number
+            for number in numbers
+            if file_sizes.get(plan.layout.shard_file(number), 0) not in (None, plan.sizes[number])
         }
-    array = _open_array(writer, shard_bytes)
-    return {number for number, frames in frames_by_shard.items() if not array.is_intact(frames)}
+    array = _open_array(output.url, plan)
+    return {number for number in numbers if not array.is_intact(plan.frames[number])}
 
 
 def _write_shards(
-    writer: encoder_worker.FeatureWriter,
-    missing_shards: list[list[int]],
+    writer: FeatureWriter,
+    shard_tasks: Sequence[ShardTask],
     total_frames: int,
     compute: ComputeResources,
     reporter: Reporter,
 ) -> None:
-    """Compute and write the missing shards, each of which is given as a list of frame indices."""
-    if not missing_shards:
+    """Write some shards of an array that has features for `total_frames`."""
+    if not shard_tasks:
         return
     store = writer.store
     layout = writer.layout
-    to_compute = sum(map(len, missing_shards))
-    reporter.say(
-        f"{store.url}: computing the features of the frozen encoder, once "
-        f"({filesize.decimal(to_compute * layout.frame_bytes)}, "
-        f"on {compute.cluster or compute.device})"
-    )
+    to_write = sum(len(shard_task.frames) for shard_task in shard_tasks)
+    to_compute = to_write - sum(len(shard_task.stored) for shard_task in shard_tasks)
+    if to_compute:
+        reporter.say(
+            f"{store.url}: computing the features of the frozen encoder, once "
+            f"({filesize.decimal(to_compute * layout.frame_bytes)}, "
+            f"on {compute.cluster or compute.device})"
+        )
     task: Callable[..., None] = writer
     if compute.cluster is not None:
         task = encoder_worker.RemoteFeatureWriter(
@@ -332,9 +324,9 @@ def _write_shards(
             device=compute.device,
             threads=cluster.divide_cores(compute.cluster)[0],
         )
-    finished = total_frames - to_compute
+    finished = total_frames - to_write
     with reporter.task(f"features {store.dataset}", total_frames, "frame", finished) as counter:
         for _ in cluster.map_unordered(
-            task, missing_shards, compute.cluster, advance=counter.advance, say=reporter.say
+            task, shard_tasks, compute.cluster, advance=counter.advance, say=reporter.say
         ):
             pass

@@ -6,7 +6,7 @@
 
 import pickle
 import sys
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from functools import lru_cache
 
@@ -16,12 +16,13 @@ import torch
 from numpy.typing import NDArray
 from torch import nn
 
-from vsodpipe.errors import UsageError
+from vsodpipe.errors import DataError, UsageError
 from vsodpipe.flows.compute.workers import choose_device
 from vsodpipe.io.output import OutputFolder
 from vsodpipe.models.recipe import Data
 from vsodpipe.runtime import cluster, own_code
 from vsodpipe.store import features, shards, view
+from vsodpipe.store.fetch import Files, Range
 from vsodpipe.store.reader import Store
 
 GPU_BATCH = 8
@@ -54,6 +55,25 @@ def encode_frames(
     return np.asarray(output.half().cpu().numpy())
 
 
+def read_features(folder: str, places: Mapping[int, Range]) -> dict[int, NDArray[np.float16]]:
+    """Return frame -> flat features for those chunks in a `folder` that are still intact."""
+    try:
+        chunks = Files(folder, None, 0).read_ranges(list(places.values()))
+    except DataError:  # a bucket has no lock, so another training may have taken the file
+        return {}
+    decoded = zip(places, map(features.decode_chunk, chunks), strict=True)
+    return {frame: values for frame, values in decoded if values is not None}
+
+
+@dataclass(frozen=True)
+class ShardTask:
+    """The frames of one shard."""
+
+    frames: Sequence[int]
+    stored: Mapping[int, Range]
+    """Where other arrays have the features of some of them, which are then copied."""
+
+
 @dataclass(frozen=True)
 class FeatureWriter:
     """Writes shards of one feature array."""
@@ -66,19 +86,25 @@ class FeatureWriter:
     folder: str
     """The store, or the local folder that keeps the features of a read-only store."""
 
-    def __call__(self, frames: Sequence[int], advance: Callable[[], None]) -> None:
-        """Write the shard of `frames`; `advance` is called for each of them."""
-        frames_per_shard = self.layout.shard_frames
-        chunks: list[bytes | None] = [None] * frames_per_shard
+    def __call__(self, task: ShardTask, advance: Callable[[], None]) -> None:
+        """Write a shard; `advance` is called for each of its frames."""
+        chunks = {}
+        for frame, values in read_features(self.folder, task.stored).items():
+            chunks[frame] = features.encode_chunk(values)
+            advance()
+        missing = [frame for frame in task.frames if frame not in chunks]
         batch_size = 1 if self.device == "cpu" else GPU_BATCH
-        for start in range(0, len(frames), batch_size):
-            batch = frames[start : start + batch_size]
+        for start in range(0, len(missing), batch_size):
+            batch = missing[start : start + batch_size]
             encoded = encode_frames(self.encoder, self.store, batch, self.data, self.device)
             for frame, values in zip(batch, encoded, strict=True):
-                chunks[frame % frames_per_shard] = features.encode_chunk(values)
+                chunks[frame] = features.encode_chunk(values)
                 advance()
-        file = self.layout.shard_file(frames[0] // frames_per_shard)
-        OutputFolder(self.folder).write(file, shards.build_shard(chunks, frames_per_shard))
+        capacity = self.layout.shard_frames
+        number = task.frames[0] // capacity
+        rows = [chunks.get(number * capacity + row) for row in range(capacity)]
+        file = self.layout.shard_file(number)
+        OutputFolder(self.folder).write(file, shards.build_shard(rows, capacity))
 
 
 @dataclass(frozen=True)
@@ -99,10 +125,10 @@ class RemoteFeatureWriter:
     def __hash__(self) -> int:
         return hash((self.url, self.layout.name, self.encoder))
 
-    def __call__(self, frames: Sequence[int], advance: Callable[[], None]) -> None:
+    def __call__(self, task: ShardTask, advance: Callable[[], None]) -> None:
         writer = _build_writer(self)
         cluster.report_device(writer.device)
-        writer(frames, advance)
+        writer(task, advance)
 
 
 def serialize_encoder(encoder: nn.Module) -> bytes:

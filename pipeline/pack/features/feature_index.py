@@ -7,7 +7,8 @@ afterwards.
 
 import hashlib
 import json
-from collections.abc import Iterable, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping
+from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
@@ -18,7 +19,8 @@ from vsodpipe import record_files
 from vsodpipe.errors import DataError, RefusedError
 from vsodpipe.io.output import OutputFolder
 from vsodpipe.runtime.progress import Reporter
-from vsodpipe.store.features import PREFIX
+from vsodpipe.store import features
+from vsodpipe.store.features import FeatureLayout
 from vsodpipe.store.zarr_format import METADATA_FILE
 
 
@@ -39,35 +41,43 @@ def read_nodes(store: OutputFolder) -> dict[str, Any]:
         return {}
 
 
-def read_array_metadata(store: OutputFolder) -> dict[str, dict[str, Any]]:
-    """Return name -> zarr metadata of each finished feature array."""
+def read_layouts(store: OutputFolder) -> dict[str, FeatureLayout]:
+    """Return name -> layout of each finished feature array."""
     return select_feature_arrays(read_nodes(store))
 
 
-def select_feature_arrays(nodes: Mapping[str, Any]) -> dict[str, dict[str, Any]]:
+def select_feature_arrays(nodes: Mapping[str, Any]) -> dict[str, FeatureLayout]:
     """Return the feature arrays among the result of `read_nodes`."""
-    try:
-        return {
-            name: {**metadata, "provenance": dict(metadata["attributes"]["provenance"])}
-            for name, metadata in nodes.items()
-            if name.startswith(PREFIX) and name.removeprefix(PREFIX).isalnum()
-        }
-    except (ValueError, KeyError, TypeError):
-        return {}
+    layouts = {name: features.read_layout(name, node) for name, node in nodes.items()}
+    return {name: layout for name, layout in layouts.items() if layout is not None}
 
 
 def has_features(url: str) -> bool:
     """Return whether a local store has any feature array, even an incomplete one."""
-    return any(Path(url).glob(f"{PREFIX}*"))
+    return any(features.is_array_name(path.name) for path in Path(url).glob(features.PREFIX + "*"))
 
 
 def register_array(store: OutputFolder, name: str, metadata: bytes) -> None:
     """Mark a feature array as finished, so that zarr and xarray see it."""
-    if name in read_array_metadata(store):
+    if name in read_layouts(store):
         return
     store.write(f"{name}/{METADATA_FILE}", metadata)
+    with _edit_nodes(store) as nodes:
+        nodes[name] = json.loads(metadata)
+
+
+def unregister_arrays(store: OutputFolder, names: Collection[str]) -> None:
+    """Hide feature arrays from zarr and xarray, before they lose shards."""
+    if names and (listed_names := read_layouts(store).keys() & set(names)):
+        with _edit_nodes(store) as nodes:
+            for name in listed_names:
+                nodes.pop(name, None)
+
+
+@contextmanager
+def _edit_nodes(store: OutputFolder) -> Iterator[dict[str, Any]]:
     root = json.loads(store.read(METADATA_FILE) or b"")
-    root["consolidated_metadata"]["metadata"][name] = json.loads(metadata)
+    yield root["consolidated_metadata"]["metadata"]
     store.write(METADATA_FILE, json.dumps(root, indent=2).encode())
 
 

@@ -127,8 +127,8 @@ def describe(store: Store) -> StoreDescription:
             cast(SkippedRecord, dict(entry)) for entry in store.metadata.get("skipped", ())
         ],
         "features": {
-            name: {"shape": array.get("shape", [])[1:], "provenance": array["provenance"]}
-            for name, array in feature_index.read_array_metadata(OutputFolder(store.url)).items()
+            name: {"shape": list(layout.shape), "provenance": dict(layout.provenance)}
+            for name, layout in feature_index.read_layouts(OutputFolder(store.url)).items()
         },
         "attributes": _describe_attributes(store.read_attribute_table()),
     }

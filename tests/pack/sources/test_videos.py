@@ -197,13 +197,13 @@ def test_masks_can_come_later_without_new_flow(pack, computed):
 
 @pytest.fixture
 def encoded(monkeypatch):
-    """The frames whose features are written. Shards have 4 frames."""
+    """The frames whose features are computed for a shard. Shards have 4 frames."""
     frames = []
     write_shard = encoder_worker.FeatureWriter.__call__
 
-    def count(self, part, *rest):
-        frames.extend(part)
-        write_shard(self, part, *rest)
+    def count(self, task, *rest):
+        frames.extend(frame for frame in task.frames if frame not in task.stored)
+        write_shard(self, task, *rest)
 
     monkeypatch.setattr(features, "MAX_SHARD_FRAMES", 4)
     monkeypatch.setattr(encoder_worker.FeatureWriter, "__call__", count)
@@ -242,7 +242,7 @@ def test_an_interrupted_move_of_features_continues(pack, encoded, monkeypatch):
         cache_features("s.zarr")
     encoded.clear()
     cache_features("s.zarr")
-    assert encoded == list(range(20, 26))
+    assert encoded == list(range(23, 26))
     pack(out="once.zarr")
     cache_features("once.zarr")
     assert read_features("s.zarr") == read_features("once.zarr")
@@ -259,7 +259,7 @@ def test_features_of_annotated_frames_grow_too(pack, encoded):
     pack("--masks", "masks")
     encoded.clear()
     cache_features("s.zarr")
-    assert encoded == [21, 23, 25]
+    assert encoded == [23, 25]
     pack("--masks", "masks", out="once.zarr")
     cache_features("once.zarr")
     assert read_features("s.zarr") == read_features("once.zarr")

@@ -293,9 +293,9 @@ def test_cached_features_survive(project, monkeypatch):
     encoded = []
     encode_frames = encoder_worker.encode_frames
 
-    def count(encoder, store, frames, *rest):
+    def count(encoder, store, frames, data, device):
         encoded.extend(frames)
-        return encode_frames(encoder, store, frames, *rest)
+        return encode_frames(encoder, store, frames, data, device)
 
     def cache_features(url):
         torch.manual_seed(0)
@@ -310,7 +310,7 @@ def test_cached_features_survive(project, monkeypatch):
     project.add("c", 3)
     project.pack()
     grown = cache_features(project.url)
-    assert set(encoded) - {0} <= set(range(8, 14)), "the first frame shows that it is that encoder"
+    assert encoded == [0, 11, 12, 13], "the first frame shows that it is that encoder"
     project.create(out="fresh.zarr")
     assert grown == cache_features("fresh.zarr")
     project.add("a", 2, seed=0)
@@ -318,7 +318,7 @@ def test_cached_features_survive(project, monkeypatch):
     project.pack()
     project.pack("--remove", "ab")
     shifted = cache_features(project.url)
-    assert set(encoded) <= set(range(5)), "those of the shard of the changed video"
+    assert encoded == [0, 2, 0, 1], "the first frames are compared, and the changed video is new"
     project.create("--force", "--remove", "ab", out="fresh.zarr")
     assert shifted == cache_features("fresh.zarr")
 

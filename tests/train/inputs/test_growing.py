@@ -192,14 +192,17 @@ def test_what_is_derived_from_a_read_only_store_goes_to_the_cache(
 
     def count_computed(run, manifest):
         computed = []
+
+        def count_and_write(writer, task, advance):
+            computed.extend(frame for frame in task.frames if frame not in task.stored)
+            write_shard(writer, task, advance)
+
         data = OutputFolder(url.rpartition("/")[0])
         files = data.measure_files()
         with monkeypatch.context() as patch:
             patch.setattr(remote, "write_file", refuse)
             patch.setattr("os.access", lambda path, *_, **__: "datasets" not in str(path))
-            patch.setattr(
-                FeatureWriter, "__call__", lambda *a: (computed.extend(a[1]), write_shard(*a))
-            )
+            patch.setattr(FeatureWriter, "__call__", count_and_write)
             err = train(run, *words, manifest=manifest)
         assert data.measure_files() == files
         assert not computed or (
