@@ -6,6 +6,7 @@ other programs. Opening reads zarr.json, and then all tables in parallel.
 
 import json
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Literal
@@ -163,6 +164,15 @@ def _describe_chunk(shape: Sequence[int], dtype: str, dimensions: Sequence[str])
         "node_type": "array",
         "storage_transformers": [],
     }
+
+
+def is_table(node: Any) -> bool:
+    """Return whether the `zarr.json` of an array is exactly what `pack` writes for a table."""
+    with suppress(LookupError, TypeError):
+        dimensions = node["dimension_names"]
+        expected = _describe_chunk(node["shape"], node["data_type"], dimensions)
+        return bool(node == expected and dimensions[0] in ("frame", "video"))
+    return False
 
 
 def _encode_table(table: NDArray[Any]) -> bytes:

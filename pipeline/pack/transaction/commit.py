@@ -14,6 +14,7 @@ arrays with a row for each frame or video, such as names and checksums; see `sto
 
 import hashlib
 import json
+import re
 import shutil
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
@@ -64,8 +65,8 @@ from vsodpipe.store.zarr_format import METADATA_FILE
 
 HDF5_FILE = "store.h5"
 """Name of an HDF5 store while it lies beside the shards that it is assembled from."""
-_STORE_FOLDER_PREFIXES = ("has_", "size_", features.PREFIX)
-"""Prefixes of the folders of a store that the schema does not list."""
+_SIZE_GROUP = re.compile(r"size_\d+x\d+")
+_CHUNK_FILE = re.compile(r".*/c(/\d+)+")
 _METADATA_NAMES = (
     *(METADATA_FILE, record_files.OUTGROWN_FEATURES),
     record_files.SPARE_METADATA.rpartition("/")[2],
@@ -178,6 +179,11 @@ def _commit_zarr(
     else:  # no shard becomes obsolete, and listing a large store is slow
         existing_files = output.match_files(f"{features.PREFIX}*/*")
         existing_files = [*existing_files, *zarr_format.list_attribute_files(commit.old_metadata)]
+    own_paths = user_arrays.list_own_paths(commit.old_metadata) | user_arrays.list_own_paths(
+        metadata
+    )
+    user_files = user_arrays.select_user_files(output, existing_files, own_paths)
+    existing_files = [name for name in existing_files if name not in user_files]
     kept_files, feature_markers = outgrown_features.plan_kept_features(
         output, existing_files, old_store, metadata["videos"], tables
     )
@@ -201,7 +207,6 @@ def _commit_zarr(
     for name in staged_files:
         commit.journal.staging.write(name, new_files[name])
     kept_files.update(new_files)
-    kept_files |= user_arrays.select_user_files(existing_files, commit.old_metadata)
     for shard in layout.shards:
         kept_files.update(shard.name_files(metadata["arrays"]))
     for change in commit.changes:
@@ -263,7 +268,8 @@ def abandon_work(journal: PackJournal, metadata: Mapping[str, Any]) -> None:
         journal.discard()
         return
     files = journal.output.list_files()
-    committed_files |= user_arrays.select_user_files(files, metadata)
+    own_paths = user_arrays.list_own_paths(metadata)
+    committed_files |= user_arrays.select_user_files(journal.output, files, own_paths)
     journal.discard(
         [name for name in files if _is_shard_file(name) and name not in committed_files]
     )
@@ -306,13 +312,14 @@ def _is_store_file(name: str) -> bool:
         return False
     folder, _, rest = name.partition("/")
     is_array = (
-        bool(find_array(folder))
+        find_array(folder.removeprefix("has_"))
         or folder in (*schema.TABLES, video_attributes.GROUP)
-        or folder.startswith(_STORE_FOLDER_PREFIXES)
+        or _SIZE_GROUP.fullmatch(folder)
+        or features.is_array_name(folder)
     )
     file_name = rest.rpartition("/")[2]
-    is_ours = file_name.isdecimal() or file_name in _METADATA_NAMES or is_leftover(file_name)
-    return (is_array and is_ours) or is_leftover(name)
+    is_ours = _CHUNK_FILE.fullmatch(name) or file_name in _METADATA_NAMES or is_leftover(file_name)
+    return bool(is_array and is_ours) or is_leftover(name)
 
 
 def _is_shard_file(name: str) -> bool:

@@ -1,11 +1,11 @@
 """The arrays and groups that a user has added to a store with zarr, which an update keeps.
 
-Arrays and groups are *nodes*. A node is the user's if the `metadata` of the existing store does not
-account for it.
+Arrays and groups are *nodes*. A node is the user's, whatever its name, unless the `metadata` of the
+store accounts for it, or its own metadata shows that it holds cached features.
 """
 
 import json
-from collections.abc import Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping
 from contextlib import suppress
 from typing import Any
 
@@ -13,33 +13,59 @@ from vsodpipe import record_files
 from vsodpipe.errors import DataError
 from vsodpipe.io.output import OutputFolder
 from vsodpipe.pack.writer.layout import ShardLayout
-from vsodpipe.store import features, schema, video_attributes
+from vsodpipe.store import features, pack_record, schema, video_attributes, zarr_format
 from vsodpipe.store.zarr_format import METADATA_FILE
 
+_SOURCES = record_files.SOURCE_LIST.partition("/")[0]
 
-def select_user_nodes(paths: Iterable[str], metadata: Mapping[str, Any]) -> list[str]:
-    """Return the user's nodes among `paths`; none if the store is new or corrupt."""
+
+def list_own_paths(metadata: Mapping[str, Any]) -> set[str]:
+    """Return the nodes that `pack` has written; none if the store is new or corrupt."""
     try:
         about = schema.parse_metadata(metadata, "")
     except DataError:
-        return []
+        return set()
     own_paths = {
-        record_files.SOURCE_LIST.partition("/")[0],
         *schema.compute_table_shapes(about),
         *video_attributes.list_paths(metadata),
         *(group.path for group in about.groups),
         *(group.named(array) for group in about.groups for array in about.arrays),
     }
-    return [p for p in paths if p not in own_paths and not p.startswith(features.PREFIX)]
+    record = pack_record.read_record(metadata)
+    may_be_decoded = "engine" in record.settings or not record.settings
+    if may_be_decoded and not record.is_from_arrays:
+        own_paths.add(_SOURCES)
+    return own_paths
 
 
-def select_user_files(files: Iterable[str], metadata: Mapping[str, Any]) -> set[str]:
-    """Return those of a store's `files` that belong to the user's nodes, whatever their names."""
-    files = list(files)
+def select_user_nodes(nodes: Mapping[str, Any], metadata: Mapping[str, Any]) -> dict[str, Any]:
+    """Return the user's among the `nodes` that the root lists; none if its metadata is corrupt."""
+    own_paths = list_own_paths(metadata)
+    return {
+        path: node
+        for path, node in nodes.items()
+        if own_paths and path not in own_paths and not features.read_layout(path, node)
+    }
+
+
+def select_user_files(
+    output: OutputFolder, files: Collection[str], own_paths: Collection[str]
+) -> set[str]:
+    """Return those of the `files` of a store that belong to the user's nodes."""
     suffix = f"/{METADATA_FILE}"
     paths = (file.removesuffix(suffix) for file in files if file.endswith(suffix))
-    folders = tuple(f"{path}/" for path in select_user_nodes(paths, metadata))
+    folders = tuple(
+        f"{path}/" for path in paths if path not in own_paths and not _has_features(output, path)
+    )
     return {file for file in files if file.startswith(folders)}
+
+
+def _has_features(output: OutputFolder, path: str) -> bool:
+    if not features.is_array_name(path):
+        return False
+    return (
+        features.read_layout(path, _parse_node(output.read(f"{path}/{METADATA_FILE}"))) is not None
+    )
 
 
 def check_names_free(
@@ -49,23 +75,40 @@ def check_names_free(
     layout: ShardLayout[Any],
     further_paths: Iterable[str],
 ) -> None:
-    """Raise DataError if `layout` or `further_paths` would overwrite an array of the user."""
-    paths = [group.named(array) for group, _ in layout.groups for array in layout.arrays]
-    paths += (f"has_{array}" for array in layout.arrays if array != "img")
-    if any(video.facts.times for video in layout.videos):
-        paths.append(schema.TIME)
-    paths = select_user_nodes([*paths, *further_paths], metadata)
+    """Raise DataError if `layout` or `further_paths` would overwrite a node of the user."""
+    own_paths = list_own_paths(metadata)
+    if not own_paths:  # the store is new, or the user has agreed to replace a corrupt one
+        return
+    paths = [path for path in (*_list_paths(layout), *further_paths) if path not in own_paths]
     files = output.read_many(f"{path}/{METADATA_FILE}" for path in paths)
     for path, data in zip(paths, files, strict=True):
-        if data is not None and not _is_table(data):
+        # The update of an earlier version may have left a table behind.
+        if data is not None and not zarr_format.is_table(_parse_node(data)):
             raise DataError(
                 f"{store}: has an array {path} that vsodpipe has not written, and this update "
                 f"needs that name. Rename the folder {store}/{path}, and run again."
             )
 
 
-def _is_table(metadata: bytes) -> bool:
-    """Return whether an array is a table that the update of an earlier version has left behind."""
-    with suppress(ValueError, LookupError, TypeError):
-        return bool(json.loads(metadata)["codecs"][-1] == {"name": "crc32c"})
-    return False
+def _list_paths(layout: ShardLayout[Any]) -> list[str]:
+    """Return the arrays and tables that a store with this layout may have, and others may lack."""
+    paths = []
+    for group, _ in layout.groups:
+        paths += map(group.named, layout.arrays)
+        if group.path:
+            paths.append(group.named("order"))
+    paths += (f"has_{array}" for array in layout.arrays if array != "img")
+    if any(video.cuts is not None for video in layout.videos):
+        paths.append("cut")
+    if any(video.facts.times for video in layout.videos):
+        paths.append(schema.TIME)
+    if any(video.facts.flow_status for video in layout.videos):
+        paths.append(schema.FLOW_STATUS)
+    return paths
+
+
+def _parse_node(data: bytes | None) -> Any:
+    """Return the content of a `zarr.json`; None if it is missing or no JSON."""
+    with suppress(ValueError):
+        return json.loads(data or b"")
+    return None

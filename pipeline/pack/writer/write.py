@@ -10,6 +10,7 @@ from dataclasses import asdict, replace
 from functools import partial
 from itertools import product
 from pathlib import Path
+from posixpath import dirname
 from typing import Any, Generic
 
 from vsodpipe.datasets import keeping
@@ -396,10 +397,10 @@ class _StoreUpdate(Generic[V]):
         output = self._target.output
         nodes = feature_index.read_nodes(output)
         feature_arrays = feature_index.select_feature_arrays(nodes)
-        user_nodes = {p: nodes[p] for p in user_arrays.select_user_nodes(nodes, self.metadata)}
+        user_nodes = user_arrays.select_user_nodes(nodes, self.metadata)
         entries, arrays = table.encode([video.name for video in layout.videos])
         if not self._target.is_hdf5:
-            paths = video_attributes.list_paths(entries)
+            paths = [*video_attributes.list_paths(entries), *map(dirname, provenance.files)]
             user_arrays.check_names_free(self._target.name, output, self.metadata, layout, paths)
         is_resumed = any(map(journal_files.is_journal_file, self._files))
         journal = self._claim_store()
