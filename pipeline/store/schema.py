@@ -49,6 +49,13 @@ TIME = "time"
 FLOW_STATUS = "flow_status"
 FACT_TABLES = {TIME: "has_times", FLOW_STATUS: "has_flow_status"}
 """The tables of `frame_facts.py`, each with the key that announces it."""
+OPTIONAL_KEYS = (
+    *("has_cuts", *FACT_TABLES.values(), "table_fingerprints"),
+    *("keeps_soft_masks", "has_lossy_source", "skipped", "part"),
+    *("video_attributes", "attribute_sources"),
+)
+"""The keys of the metadata that only some stores have. Any other key that `pack` does not write is
+the user's, and outlasts an update."""
 
 
 def codec(array: str, compression: str, container: str) -> Codec:

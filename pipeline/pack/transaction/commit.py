@@ -75,15 +75,6 @@ _METADATA_NAMES = (
 NOT_CONTENT = (pack_record.KEY, "created_with")
 """The keys that the fingerprint leaves out: it covers the content, not where that came from."""
 _ATTRIBUTE_KEYS = (video_attributes.GROUP, attribute_sources.RECORD_KEY)
-_OPTIONAL_KEYS = (
-    *("has_cuts", "keeps_soft_masks", "has_lossy_source", "skipped"),
-    *schema.FACT_TABLES.values(),
-    optional_tables.METADATA_KEY,
-    inheritance.METADATA_KEY,
-    *_ATTRIBUTE_KEYS,
-)
-"""The keys that `_build_metadata` may leave out. An update keeps all other old keys that
-it does not write, as the user has added them."""
 
 
 @dataclass(frozen=True)
@@ -125,7 +116,7 @@ def commit_store(commit: Commit) -> None:
     metadata, tables = _describe_store(layout, commit.provenance, notes, stored_rows)
     metadata |= commit.attribute_entries
     for key, value in commit.old_metadata.items():
-        if key not in _OPTIONAL_KEYS:
+        if key not in schema.OPTIONAL_KEYS:
             metadata.setdefault(key, value)
     if layout.settings.container == "hdf5":
         _commit_hdf5(commit, metadata, tables)

@@ -92,7 +92,7 @@ def check_names_free(
 
 def _list_paths(layout: ShardLayout[Any]) -> list[str]:
     """Return the arrays and tables that a store with this layout may have, and others may lack."""
-    paths = []
+    paths: list[str] = []
     for group, _ in layout.groups:
         paths += map(group.named, layout.arrays)
         if group.path:

@@ -24,7 +24,7 @@ from vsodpipe.io import derived
 from vsodpipe.io.output import OutputFolder
 from vsodpipe.runtime.option_fields import collect_given
 from vsodpipe.runtime.python_call import spell_options
-from vsodpipe.store import hdf5_format, pack_record, reader, schema
+from vsodpipe.store import hdf5_format, pack_record, reader, schema, spare_metadata
 from vsodpipe.store.reader import Store
 from vsodpipe.store.settings import FLOW_WORDS, PackSettings, format_size
 from vsodpipe.store.zarr_format import METADATA_FILE
@@ -231,13 +231,18 @@ def is_packed_from_files(store: Store) -> bool:
 
 
 def read_metadata(url: str) -> dict[str, Any] | None:
-    """Return the metadata of a store of any version, None if it is not a store."""
-    try:
+    """Return the metadata of a store of any version, None if it is not a store.
+
+    Raises DamagedMetadataError if the store has lost its metadata, but has a spare copy.
+    """
+    root = None
+    with suppress(DataError, ValueError, KeyError, TypeError, NotADirectoryError):
         if url.endswith(hdf5_format.SUFFIXES):
             return reader.Store(url).metadata
-        # A missing file fails below, as invalid JSON.
-        zarr_metadata = OutputFolder(url).read(METADATA_FILE) or b""
-        metadata = json.loads(zarr_metadata)["attributes"]
-        return dict(metadata) if metadata["schema"]["name"] == schema.SCHEMA else None
-    except (DataError, ValueError, KeyError, TypeError, NotADirectoryError):
-        return None
+        root = OutputFolder(url).read(METADATA_FILE)
+        metadata = json.loads(root or b"")["attributes"]  # a missing file fails as invalid JSON
+        if metadata["schema"]["name"] == schema.SCHEMA:
+            return dict(metadata)
+    if root is not None:
+        spare_metadata.check_metadata(url)
+    return None

@@ -1,0 +1,77 @@
+"""The spare copy brings back the metadata that xarray has replaced."""
+
+import json
+
+import numpy as np
+import pytest
+import xarray
+import zarr
+
+import vsodpipe as vp
+from helpers.growing import add_videos, check_video, make_video
+from vsodpipe.errors import DataError
+from vsodpipe.io.output import OutputFolder
+from vsodpipe.store import spare_metadata
+
+pytestmark = pytest.mark.filterwarnings("ignore:Consolidated metadata", "ignore:Object at")
+DISK = "lab.zarr"
+BUCKET = "memory://bucket/lab.zarr"
+PLACES = [DISK, pytest.param(BUCKET, marks=pytest.mark.slow)]
+
+
+def append_scores(url, attributes):
+    scores = xarray.Dataset({"score": ("frame", np.arange(3.0))}, attrs=attributes)
+    scores.to_zarr(url, mode="a")
+
+
+def assert_restored(url):
+    root = zarr.open_group(url, mode="r", use_consolidated=True)
+    assert root["score"][:].tolist() == [0, 1, 2] and root.attrs["rater"] == "ann"
+    check_video(vp.Store(url), "v1")
+
+
+@pytest.mark.parametrize("url", PLACES)
+def test_the_error_names_the_command_that_restores_the_store(vsodpipe, url):
+    add_videos(url, 1)
+    metadata = vp.Store(url).metadata
+    append_scores(url, {"rater": "ann"})
+    for open_store in (vp.Store, vp.VideoDataset):
+        with pytest.raises(DataError, match=f"Run: vsodpipe store {url} --check$"):
+            open_store(url)
+    code, _, err = vsodpipe("store", url, "--check")
+    assert code == 0 and "restored zarr.json" in err
+    assert vp.Store(url).metadata == metadata | {"rater": "ann"}
+    assert_restored(url)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("url", PLACES)
+def test_an_update_restores_the_store_first(vsodpipe, url):
+    add_videos(url, 1)
+    append_scores(url, {"rater": "ann"})
+    add_videos(url, 2)
+    assert vp.Store(url).videos == ["v1", "v2"]
+    assert_restored(url)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("url", PLACES)
+def test_metadata_from_before_an_update_is_replaced(vsodpipe, url):
+    vp.write_store(url, {"v1": make_video(6) | {"attributes": {"label": 3}}}, size="native")
+    outdated = dict(zarr.open_group(url, mode="r").attrs)
+    vp.write_store(url, {"v1": make_video(1) | {"attributes": {}}}, force=True)
+    metadata = vp.Store(url).metadata
+    append_scores(url, outdated | {"rater": "ann"})
+    assert vsodpipe("store", url, "--check")[0] == 0
+    assert vp.Store(url).metadata == metadata | {"rater": "ann"}
+    assert_restored(url)
+
+
+@pytest.mark.slow
+def test_the_root_of_an_earlier_version_is_not_replaced(vsodpipe):
+    add_videos(DISK, 1)
+    output = OutputFolder(DISK)
+    root = json.loads(output.read("zarr.json"))
+    root["attributes"] |= {"videos": ["v9"], "fingerprint": "9", "created_with": "vsodpipe 0.1.0"}
+    output.write("zarr.json", json.dumps(root).encode())
+    assert spare_metadata.find_repairs(DISK) == {}
