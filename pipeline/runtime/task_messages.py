@@ -53,11 +53,24 @@ def get_job() -> str:
 
 
 class _LogForwarder(logging.Handler):
+    """A handler of the root logger, since an engine may log under any name."""
+
     def emit(self, record: logging.LogRecord) -> None:
+        handlers = [handler for handler in _list_handlers(record.name) if handler is not self]
+        if handlers and all(isinstance(handler, logging.NullHandler) for handler in handlers):
+            return  # a library that is silent by default
         is_sent = send_message("log", record.getMessage())
         # Python uses its last resort only if it finds no handler, not even this one.
-        if not (is_sent or logging.root.handlers) and logging.lastResort is not None:
+        if not (is_sent or handlers) and logging.lastResort is not None:
             logging.lastResort.handle(record)
+
+
+def _list_handlers(name: str) -> Iterator[logging.Handler]:
+    """Yield the handlers of a logger and of all loggers above it."""
+    logger: logging.Logger | None = logging.getLogger(name)
+    while logger is not None:
+        yield from logger.handlers
+        logger = logger.parent
 
 
 _FORWARDER = _LogForwarder(logging.WARNING)
@@ -76,10 +89,10 @@ class _WarningForwarder:
 
 @contextmanager
 def open_outbox(outbox: Outbox) -> Iterator[None]:
-    """Send the messages of the block to `outbox`, with the package's log and Python's warnings."""
+    """Send the messages of the block to `outbox`, with logged warnings and Python's own."""
     if not isinstance(warnings.showwarning, _WarningForwarder):
         warnings.showwarning = _WarningForwarder(warnings.showwarning)  # type: ignore[assignment]
-    logging.getLogger("vsodpipe").addHandler(_FORWARDER)
+    logging.root.addHandler(_FORWARDER)
     token = current_outbox.set(outbox)
     try:
         yield

@@ -212,6 +212,16 @@ def test_the_warnings_of_an_engine_reach_the_client(monkeypatch):
     assert (outbox.messages, shown) == ([("log", "UserWarning: slow")], ["outside"])
 
 
+def test_the_log_of_an_engine_reaches_the_client(monkeypatch, capsys):
+    monkeypatch.setattr(logging.root, "handlers", [])
+    monkeypatch.setattr(logging.getLogger("lab_library"), "handlers", [logging.NullHandler()])
+    with task_messages.open_outbox(outbox := task_messages.Outbox("job", lambda _: None)):
+        logging.getLogger("lab_engine").warning("slow")
+        logging.getLogger("lab_library.pool").warning("silent in a local job, too")
+    logging.getLogger("lab_engine").warning("outside")
+    assert (outbox.messages, capsys.readouterr().err) == ([("log", "slow")], "outside\n")
+
+
 def test_a_built_in_engine_is_created_again_for_each_job(monkeypatch):
     first = workers.get_engine(start_job("dis"))
     assert isinstance(first, flows.Engine) and workers.get_engine(start_job("dis")) is not first
