@@ -53,7 +53,7 @@ def iterate_tree(url: str) -> Iterator[tuple[str, FileStatus | None]]:
         for file, status in list_tree(url).items():
             yield "/".join(_split_names(file.partition("::")[0])[depth:]), status
         return
-    bucket, _, key = path.strip("/").partition("/")
+    bucket, key, _ = system.split_path(path.strip("/"))  # the ARN of an access point has a slash
     prefix = f"{key}/".lstrip("/")
     request = partial(
         system.call_s3, "list_objects_v2", Bucket=bucket, Prefix=prefix, **system.req_kw

@@ -84,6 +84,17 @@ def test_many_videos_get_the_cheaper_listing(root, listed, monkeypatch, others, 
     assert len(listed) == count
 
 
+def test_the_arn_of_an_access_point_is_listed_as_the_bucket(monkeypatch):
+    bucket = "arn:aws:s3:eu-west-1:123456789012:accesspoint/lab"
+    system = fsspec.filesystem("s3", anon=True, skip_instance_cache=True)
+    requests = []
+    monkeypatch.setattr(system, "call_s3", lambda _, **request: requests.append(request) or {})
+    monkeypatch.setattr(url_listing.remote, "open_filesystem", lambda url: (system, url[5:]))
+    for url in (f"s3://{bucket}/masks/", f"s3://{bucket}"):
+        assert not list(url_listing.iterate_tree(url))
+    assert requests == [{"Bucket": bucket, "Prefix": prefix} for prefix in ("masks/", "")]
+
+
 @pytest.mark.slow
 def test_s3_is_listed_page_by_page_with_the_usual_stamps():
     with serve_bucket("lab"):
