@@ -29,6 +29,8 @@ from vsodpipe.io.images import MAX_PIXELS
 from vsodpipe.runtime.background import Submit
 
 STORE = "flow.zarr"
+INDEX_FILES = (f"{STORE}/flow/zarr.json", f"{STORE}/frame_name/c/0/0")
+"""The files from which `open_raw_flow` takes the shape of the flow and the names of the frames."""
 SHARD_BYTES = 64 * 2**20
 """Approximate shard size in bytes before compression."""
 _MAX_NAMES_BYTES = 256 * 2**24

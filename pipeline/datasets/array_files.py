@@ -11,7 +11,9 @@ Depth and thermal maps (`arrays.USUAL_MAPS`) are special: they are reduced to 8 
 import io
 import logging
 import re
+import time
 from collections.abc import Iterable, Sequence
+from dataclasses import dataclass, field
 from functools import cache, lru_cache
 from pathlib import Path
 from typing import Any
@@ -34,11 +36,16 @@ from vsodpipe.datasets.masks.mask_decoding import WHITE_ON_BLACK, MaskEncoding
 from vsodpipe.errors import DataError
 from vsodpipe.io import images, numpy_files
 from vsodpipe.io.files import read_bytes
-from vsodpipe.io.fingerprints import read_time_stamp
 from vsodpipe.runtime import task_messages
 from vsodpipe.runtime.python_call import spell_options
+from vsodpipe.runtime.stamps import Stamp, read_stamp
 
 log = logging.getLogger(__name__)
+
+MAX_COMPARED_FILES = 256
+"""Files of a series whose stamps are all compared for each file that is scaled to 8 bits."""
+COMPARISON_SECONDS = 0.5
+"""Interval of that comparison in a longer series, where it would take more time than decoding."""
 
 NUMPY_SUFFIX = ".npy"
 MAX_LABELS = 256
@@ -150,38 +157,49 @@ def _find_value_range(file: Path) -> tuple[float, float]:
     They are the extremes of its series: the files of its folder whose names differ only in digits.
     A series within 0..1 keeps the range 0..1.
     """
-    series = file.parent, _strip_digits(file.name), file.parent.stat().st_mtime_ns
-    low, high, stamps = _measure_series(*series)
-    if stamps.get(file.name) != read_time_stamp(str(file)):  # it was overwritten
+    key = file.parent, _strip_digits(file.name), read_stamp(file.parent)
+    series = _measure_series(*key)
+    if series.has_changed(file):
         _measure_series.cache_clear()
-        low, high, _ = _measure_series(*series)
-    return (0.0, 1.0) if 0 <= low and high <= 1 else (low, high)
+        series = _measure_series(*key)
+    return (0.0, 1.0) if 0 <= series.low and series.high <= 1 else (series.low, series.high)
+
+
+@dataclass
+class _Series:
+    """The extremes of some files, and the stamps that the files had when they were read."""
+
+    low: float
+    high: float
+    stamps: dict[Path, Stamp | None]
+    compared_at: float = field(default_factory=time.monotonic)
+
+    def has_changed(self, wanted: Path) -> bool:
+        """Return whether a file was overwritten since, at least the `wanted` one."""
+        files: Iterable[Path] = [wanted]
+        now = time.monotonic()
+        if len(self.stamps) <= MAX_COMPARED_FILES or now - self.compared_at > COMPARISON_SECONDS:
+            files = self.stamps
+            self.compared_at = now
+        return any(read_stamp(file) != self.stamps.get(file) for file in files)
 
 
 @lru_cache(maxsize=16)
-def _measure_series(
-    folder: Path, name: str, _mtime_ns: int
-) -> tuple[float, float, dict[str, str | None]]:
-    """Read a series of files, and return (minimum, maximum, file name -> stamp).
-
-    Args:
-        folder: The folder of the files.
-        name: Their common name without digits, such as `depth_.npy`.
-        _mtime_ns: The folder's modification time, which only invalidates the cache.
-    """
+def _measure_series(folder: Path, name: str, _folder_stamp: Stamp | None) -> _Series:
+    """Read the files whose `name` without digits is the same, such as `depth_.npy`."""
     low = np.inf
     high = -np.inf
     stamps = {}
     for file in folder.iterdir():
         if _strip_digits(file.name) != name:
             continue
-        stamps[file.name] = read_time_stamp(str(file))
+        stamps[file] = read_stamp(file)
         values = decode_values(file, read_bytes(file))
         finite = values[np.isfinite(values)]
         if finite.size:
             low = min(low, float(finite.min()))
             high = max(high, float(finite.max()))
-    return low, high, stamps
+    return _Series(low, high, stamps)
 
 
 def _strip_digits(name: str) -> str:

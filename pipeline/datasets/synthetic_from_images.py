@@ -16,6 +16,7 @@ from vsodpipe.datasets.masks import mask_decoding, mask_survey
 from vsodpipe.errors import DataError
 from vsodpipe.io.fingerprints import compute_fingerprints
 from vsodpipe.io.images import check_size, read_image
+from vsodpipe.runtime.stamps import read_stamp
 from vsodpipe.synthetic import photographs
 from vsodpipe.synthetic.layers import WIDTH
 
@@ -74,7 +75,8 @@ def render_clip(
     rng = np.random.default_rng([seed, number, 1])  # the 1 gives this choice its own random stream
     for index in rng.permutation(len(images.pairs)):
         image_file, mask_file = images.pairs[index]
-        if cutout := _load_object(image_file, mask_file, images.encoding):
+        stamps = read_stamp(image_file), read_stamp(mask_file)
+        if cutout := _load_object(image_file, mask_file, images.encoding, stamps):
             objects.append(cutout)
         if len(objects) == IMAGES_PER_CLIP:
             break
@@ -88,7 +90,7 @@ def render_clip(
 
 @lru_cache(maxsize=512)
 def _load_object(
-    image_file: Path, mask_file: Path, encoding: mask_decoding.MaskEncoding
+    image_file: Path, mask_file: Path, encoding: mask_decoding.MaskEncoding, _stamps: object
 ) -> photographs.Photo | None:
     """Load an image and its mask, reduced to `MAX_SIDE`; None if the object is too small."""
     image = read_image(image_file)

@@ -1,8 +1,8 @@
 """Content digests of files.
 
-Digests are cached with size, inode and modification times, as version control systems do, so that a
-file is read again only after a change. The cache is `vsodpipe/digests.sqlite` in the user's cache
-folder; if it cannot be used, all files are read.
+Digests are cached with the `Stamp` of their file, as version control systems do, so that a file is
+read again only after a change. The cache is `vsodpipe/digests.sqlite` in the user's cache folder;
+if it cannot be used, all files are read.
 """
 
 import hashlib
@@ -20,10 +20,9 @@ from vsodpipe import environment, record_files
 from vsodpipe.io.files import make_read_error
 from vsodpipe.runtime.background import map_ahead
 from vsodpipe.runtime.cores import choose_threads
+from vsodpipe.runtime.stamps import Stamp
 
-Stamp = list[int]
-"""Size, inode, and the modification and status change times in nanoseconds."""
-DigestCache = dict[str, dict[str, tuple[Stamp, str]]]
+DigestCache = dict[str, dict[str, tuple[Sequence[int], str]]]
 """Folder -> name -> (stamp, digest)."""
 
 SETTLE_SECONDS = 2.0
@@ -70,7 +69,7 @@ def read_fingerprint(files: Mapping[str, Path | str]) -> str:
 
 def read_digests(files: Sequence[Path | str]) -> list[str]:
     """Return the result of `compute_digests` without the cache, as for files that will move."""
-    return _hash_files(files, sum(_read_stamp(file)[0] for file in files))
+    return _hash_files(files, sum(_require_stamp(file).size for file in files))
 
 
 def combine_digests(digest_by_name: Mapping[str, str]) -> str:
@@ -99,22 +98,22 @@ def _iter_digests(files: Iterable[Path | str]) -> Iterator[str]:
 def _digest_batch(files: Sequence[Path | str]) -> tuple[list[str], int]:
     """Return the digests of `files`, and about how many the cache has of their folders."""
     folders_and_names = [os.path.split(os.path.abspath(file)) for file in files]
-    stamps = [_read_stamp(file) for file in files]
+    stamps = [_require_stamp(file) for file in files]
     settled_before = (time.time() - SETTLE_SECONDS) * 1e9
-    is_settled = [max(stamp[2:]) < settled_before for stamp in stamps]
+    is_settled = [stamp.changed_ns < settled_before for stamp in stamps]
     if not any(is_settled):  # the cache neither has nor takes such files
-        return _hash_files(files, sum(stamp[0] for stamp in stamps)), 0
+        return _hash_files(files, sum(stamp.size for stamp in stamps)), 0
     cached = _load_cache({folder for folder, _ in folders_and_names})
     digests: list[str] = []
     missing = []
     for number, ((folder, name), stamp) in enumerate(zip(folders_and_names, stamps, strict=True)):
-        cached_stamp, digest = cached[folder].get(name, (None, ""))
+        cached_stamp, digest = cached[folder].get(name, ((), ""))
         digests.append(digest)
-        if cached_stamp != stamp:
+        if tuple(cached_stamp) != stamp:
             missing.append(number)
     if missing:
         new: DigestCache = {}
-        size = sum(stamps[number][0] for number in missing)
+        size = sum(stamps[number].size for number in missing)
         computed = _hash_files([files[number] for number in missing], size)
         for number, digest in zip(missing, computed, strict=True):
             digests[number] = digest
@@ -137,12 +136,11 @@ def _hash_files(files: Sequence[Path | str], size: int) -> list[str]:
         return list(map_ahead(_hash_file, files, pool, WAITING_FILES))
 
 
-def _read_stamp(file: Path | str) -> Stamp:
+def _require_stamp(file: Path | str) -> Stamp:
     try:
-        state = os.stat(file)
+        return Stamp.from_status(os.stat(file))
     except (OSError, ValueError) as error:
         raise make_read_error(file, error) from error
-    return [state.st_size, state.st_ino, state.st_mtime_ns, state.st_ctime_ns]
 
 
 def _hash_file(file: Path | str) -> str:

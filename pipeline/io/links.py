@@ -12,6 +12,7 @@ from pathlib import Path
 
 from vsodpipe import record_files
 from vsodpipe.io.files import replace_atomically
+from vsodpipe.runtime.stamps import Stamp, read_stamp
 
 
 def hand_over_files(root: Path, files: Iterable[Path]) -> None:
@@ -23,7 +24,7 @@ def hand_over_files(root: Path, files: Iterable[Path]) -> None:
             continue
         is_changing = os.path.exists(dataset / record_files.UNFINISHED_IMPORT)
         index_links = _index_links.__wrapped__ if is_changing else _index_links
-        links_by_file = index_links(dataset, dataset.stat().st_ctime_ns)
+        links_by_file = index_links(dataset, read_stamp(dataset))
         for file in real_files:
             for link in links_by_file.get(file, ()):
                 if os.path.realpath(link) == file:
@@ -52,7 +53,7 @@ def share_file(source: str | Path, target: Path) -> None:
 
 
 @lru_cache(maxsize=256)
-def _index_links(dataset: Path, _changed_ns: int) -> dict[str, list[str]]:
+def _index_links(dataset: Path, _stamp: Stamp | None) -> dict[str, list[str]]:
     """Return file in `.sources` -> the links to it.
 
     A client deletes thousands of copies one by one, hence the cache. Each import changes the time

@@ -6,10 +6,9 @@ file. `pack` records them, and later checks compute them again to detect edited 
 their own, so `VectorFiles` reads them to get their checksum.
 """
 
-import hashlib
 import os
 from collections.abc import Mapping, Sequence
-from functools import lru_cache
+from pathlib import Path
 
 import numpy as np
 
@@ -17,10 +16,8 @@ from vsodpipe.io.files import make_read_error, read_bytes
 from vsodpipe.io.remote.seekable_file import RemoteFile
 from vsodpipe.io.video import Location
 from vsodpipe.resolve.store_inputs import VectorFiles
+from vsodpipe.runtime.downloads import compute_sha256
 from vsodpipe.store import shards
-
-MIN_REMEMBERED_BYTES = 2**24
-"""The size from which a process hashes a file only once, as a recording for all its segments."""
 
 FrameFile = str | Sequence[str] | Mapping[str, int] | None
 """The source of one array of one frame.
@@ -57,21 +54,6 @@ def hash_file(location: Location) -> str:
     if isinstance(location, RemoteFile):
         return location.compute_sha256()[:16]
     try:
-        status = os.stat(location)
-        if status.st_size < MIN_REMEMBERED_BYTES:
-            return _hash_content(str(location))
-        return _hash_once(
-            os.path.abspath(location), status.st_size, status.st_ctime_ns, status.st_mtime_ns
-        )
+        return compute_sha256(Path(location))[:16]
     except OSError as error:
         raise make_read_error(location, error) from error
-
-
-def _hash_content(path: str) -> str:
-    with open(path, "rb") as file:
-        return hashlib.file_digest(file, "sha256").hexdigest()[:16]
-
-
-@lru_cache(maxsize=1024)
-def _hash_once(path: str, *_stamp: int) -> str:
-    return _hash_content(path)

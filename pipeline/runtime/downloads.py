@@ -11,7 +11,7 @@ import threading
 import time
 from collections.abc import Callable
 from concurrent.futures import Future, wait
-from functools import cache
+from functools import lru_cache
 from http.client import HTTPResponse, IncompleteRead
 from pathlib import Path
 from typing import Any, TypeVar
@@ -22,6 +22,7 @@ from rich import progress
 from rich.console import Console
 
 from vsodpipe.runtime.connections import urlopen
+from vsodpipe.runtime.stamps import Stamp
 
 T = TypeVar("T")
 
@@ -58,6 +59,8 @@ _DROPPED_CONNECTION_ERRORS = {
     "ReadError",
     "RemoteProtocolError",
 }
+MIN_REMEMBERED_BYTES = 2**24
+"""The size from which a process hashes a file only once, as a recording for all its segments."""
 
 
 class DownloadError(Exception):
@@ -73,13 +76,17 @@ class DownloadError(Exception):
 
 
 def compute_sha256(file: Path) -> str:
-    """Return the SHA-256 of a file; a process reads an unchanged file only once."""
-    status = file.stat()
-    return _compute_sha256_cached(file, status.st_ino, status.st_size, status.st_mtime_ns)
+    """Return the SHA-256 of a file; a process reads a large unchanged file only once."""
+    stamp = Stamp.from_status(file.stat())
+    return _hash_file(file) if stamp.size < MIN_REMEMBERED_BYTES else _hash_once(file, stamp)
 
 
-@cache
-def _compute_sha256_cached(file: Path, *_identity: int) -> str:
+@lru_cache(maxsize=1024)
+def _hash_once(file: Path, _stamp: Stamp) -> str:
+    return _hash_file(file)
+
+
+def _hash_file(file: Path) -> str:
     with file.open("rb") as stream:
         return hashlib.file_digest(stream, "sha256").hexdigest()
 

@@ -10,14 +10,15 @@ import hashlib
 import os
 import sys
 from collections.abc import Iterable, Iterator, Sequence
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
 
 from vsodpipe.errors import VsodpipeError
 from vsodpipe.runtime import own_code
+from vsodpipe.runtime.stamps import Stamp, read_stamp
 
-_file_stamps: dict[str, dict[str, tuple[int, int] | None]] = {}
+_file_stamps: dict[str, dict[str, Stamp | None]] = {}
 """Engine name or file -> the size and time of each module that its creation has imported."""
 
 
@@ -138,8 +139,7 @@ def record_imports(name: str) -> Iterator[None]:
                 stamps[file] = _read_stamp(file)
 
 
-def _read_stamp(file: str) -> tuple[int, int] | None:
-    with suppress(OSError):
-        status = os.stat(file)
-        return status.st_size, status.st_mtime_ns
-    return None
+def _read_stamp(file: str) -> Stamp | None:
+    """Return a stamp that stays when an installer links the file into another environment."""
+    stamp = read_stamp(file)
+    return None if stamp is None else stamp._replace(ctime_ns=0)

@@ -13,6 +13,7 @@ from types import ModuleType
 from typing import TypeVar
 
 from vsodpipe.errors import UsageError
+from vsodpipe.runtime.stamps import read_stamp
 
 R = TypeVar("R")
 
@@ -59,7 +60,7 @@ def import_file(file: Path) -> ModuleType:
     if not file.is_file():
         raise UsageError(f"{file}: no such file. Check the path.", path=file)
     files = (file.resolve(), *list_own_imports(file))
-    return _import_file_cached(file, files, tuple(own.stat().st_mtime_ns for own in files))
+    return _import_file_cached(file, files, tuple(map(read_stamp, files)))
 
 
 def forget_files(files: Sequence[Path]) -> None:
@@ -126,8 +127,8 @@ def _parse_imports(source: bytes) -> tuple[tuple[int, str], ...]:
 
 
 @cache
-def _import_file_cached(file: Path, files: tuple[Path, ...], _times: object) -> ModuleType:
-    """Import a user's file, the first of `files`; their times are only part of the cache key."""
+def _import_file_cached(file: Path, files: tuple[Path, ...], _stamps: object) -> ModuleType:
+    """Import a user's file, the first of `files`; their stamps are only part of the cache key."""
     path = files[0]
     _unload_local_modules()
     for name in [name for name in sys.modules if name.startswith(_PREFIX)]:

@@ -7,7 +7,6 @@ separate process, `python -m vsodpipe.store.hdf5_format FILE`.
 
 import json
 import math
-import os
 import signal
 import subprocess
 import sys
@@ -146,21 +145,16 @@ def has_other_content(path: str) -> bool:
 
 def load(files: Files) -> schema.Parts:
     """Open an HDF5 store. Raises DataError if its layout is not what `pack` writes."""
-    version: tuple[int, ...] = ()
-    if files.is_local:
-        if not Path(files.url).is_file():
-            raise DataError(
-                f"{files.url}: not a store. Make one with vsodpipe pack --format hdf5.",
-                path=files.url,
-            )
-        state = os.stat(files.url)
-        version = state.st_dev, state.st_ino, state.st_size, state.st_mtime_ns
-    _probe_in_subprocess(files.url, version)
+    if files.is_local and not Path(files.url).is_file():
+        raise DataError(
+            f"{files.url}: not a store. Make one with vsodpipe pack --format hdf5.", path=files.url
+        )
+    _probe_in_subprocess(files.url, files.revision.root)
     return _read_metadata(files)
 
 
 @cache  # exceptions are not cached
-def _probe_in_subprocess(url: str, _version: tuple[int, ...]) -> None:
+def _probe_in_subprocess(url: str, _stamp: str | None) -> None:
     """Read the metadata in a separate process; raise DataError if that crashes or hangs.
 
     Other errors are left to the main process, which reports them properly.

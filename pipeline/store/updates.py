@@ -21,6 +21,7 @@ from vsodpipe import record_files
 from vsodpipe.errors import DataError, RefusedError, shell
 from vsodpipe.io import remote
 from vsodpipe.io.files import read_bytes
+from vsodpipe.runtime.stamps import Stamp
 
 COMMIT = f"{record_files.PACK_JOURNAL}/commit.json"
 """Exists while an update moves its files into place; see `pack.transaction.journal`."""
@@ -142,7 +143,7 @@ def read_fresh_status(path: str) -> os.stat_result:
 
 
 def format_stamp(status: os.stat_result) -> str:
-    return f"{status.st_ino} {status.st_size} {status.st_mtime_ns}"
+    return str(Stamp.from_status(status))
 
 
 class StagedFiles:

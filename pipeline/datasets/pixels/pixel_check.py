@@ -29,6 +29,7 @@ from vsodpipe.errors import DataError, few
 from vsodpipe.io.fingerprints import locate_cache
 from vsodpipe.runtime.opencv import use_one_thread
 from vsodpipe.runtime.progress import Reporter
+from vsodpipe.runtime.stamps import read_stamp
 
 SAMPLED_VIDEOS = 6
 """Videos that vote for a dataset, or that are compared with each other."""
@@ -131,10 +132,7 @@ def _hash_sample(sample: Sequence[SampledVideo]) -> str:
             continue
         paths = (file_list[n] for n in video.positions for file_list in (files.frames, files.masks))
         for path in filter(None, paths):
-            parts.append(path)
-            with suppress(OSError):
-                state = os.stat(path)
-                parts += [state.st_size, state.st_ino, state.st_mtime_ns, state.st_ctime_ns]
+            parts += [path, read_stamp(path)]
     return hashlib.sha256(json.dumps(parts).encode()).hexdigest()
 
 

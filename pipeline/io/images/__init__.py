@@ -27,6 +27,7 @@ from vsodpipe.errors import DataError
 from vsodpipe.io.files import make_read_error, read_bytes, summarise_error
 from vsodpipe.io.images import grey_png
 from vsodpipe.io.images.bit_depth import LevelRange
+from vsodpipe.runtime.stamps import Stamp, read_stamp
 
 T = TypeVar("T")
 
@@ -87,14 +88,12 @@ def is_still_gif(path: Path) -> bool:
 
 def _read_animation(path: Path) -> bool | None:
     """Return whether an image file has several frames; None if it cannot be read."""
-    with suppress(OSError):
-        status = path.stat()
-        return _read_animation_once(status.st_ino, status.st_mtime_ns, status.st_size, str(path))
-    return None
+    stamp = read_stamp(path)
+    return None if stamp is None else _read_animation_once(str(path), stamp)
 
 
 @functools.lru_cache(maxsize=2**16)
-def _read_animation_once(_inode: int, _mtime_ns: int, _size: int, path: str) -> bool | None:
+def _read_animation_once(path: str, _stamp: Stamp) -> bool | None:
     with suppress(DataError), stored(path, Path(path)) as image:
         return bool(getattr(image, "is_animated", False))
     return None
@@ -244,7 +243,8 @@ def _find_level_range(path: str | Path, deep: NDArray[Any]) -> LevelRange:
     folder = Path(path).parent
     if not folder.is_dir():  # at a URL: all bits are used
         return LevelRange(0, 2**16 - 1)
-    folder_range = _estimate_folder_range(folder, folder.stat().st_mtime_ns)
+    files = _sample_images(folder, read_stamp(folder))
+    folder_range = _estimate_range(files, tuple(map(read_stamp, files)))
     if folder_range is None:
         folder_range = LevelRange.estimate([deep])
     if not folder_range.is_stretched and deep.max(initial=0) > folder_range.white:
@@ -256,11 +256,16 @@ def _find_level_range(path: str | Path, deep: NDArray[Any]) -> LevelRange:
 
 
 @functools.lru_cache(maxsize=256)
-def _estimate_folder_range(folder: Path, _mtime_ns: int) -> LevelRange | None:
-    """Return the range of the images in `folder`, None if those examined have 8 bits."""
+def _sample_images(folder: Path, _stamp: Stamp | None) -> tuple[Path, ...]:
     files = sorted(p for p in folder.iterdir() if p.suffix.lower() in IMAGE_SUFFIXES)
+    return tuple(files[:: -(-len(files) // SAMPLED)])
+
+
+@functools.lru_cache(maxsize=256)
+def _estimate_range(files: tuple[Path, ...], _stamps: object) -> LevelRange | None:
+    """Return the range of some images, None if they have 8 bits."""
     samples = []
-    for file in files[:: -(-len(files) // SAMPLED)]:
+    for file in files:
         data = read_bytes(file)
         with stored(file, io.BytesIO(data)) as image:
             samples.append(deep_pixels(file, image, data))

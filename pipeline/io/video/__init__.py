@@ -36,6 +36,7 @@ from vsodpipe.io.images.bit_depth import LevelRange
 from vsodpipe.io.remote.seekable_file import RemoteFile
 from vsodpipe.io.video import signatures, stacks
 from vsodpipe.io.video.video_colour import RgbConverter, read_deep_grey
+from vsodpipe.runtime.stamps import Stamp, read_stamp
 
 Warn = Callable[[str], None]
 Location = str | Path | RemoteFile
@@ -126,14 +127,14 @@ def make_converter(
     if read_deep_grey(first) is None:
         return RgbConverter(str(path), first, needed_size=needed_size)
     if isinstance(path, RemoteFile):  # a copy without the bytes, which the cache would keep
-        return RgbConverter(str(path), first, _estimate_level_range(dataclasses.replace(path), 0))
-    return RgbConverter(
-        path, first, _estimate_level_range(Path(path), Path(path).stat().st_mtime_ns)
-    )
+        return RgbConverter(
+            str(path), first, _estimate_level_range(dataclasses.replace(path), None)
+        )
+    return RgbConverter(path, first, _estimate_level_range(Path(path), read_stamp(path)))
 
 
 @functools.lru_cache(maxsize=256)
-def _estimate_level_range(path: Path | RemoteFile, _mtime_ns: int) -> LevelRange:
+def _estimate_level_range(path: Path | RemoteFile, _stamp: Stamp | None) -> LevelRange:
     """Return the range of a grey video of more than 8 bits, from several of its frames."""
     step = max(1, -(-length(path) // images.SAMPLED))
     sample = map(read_deep_grey, itertools.islice(decode(path, ignore), 0, None, step))

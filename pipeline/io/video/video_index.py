@@ -36,6 +36,7 @@ from vsodpipe.io.remote.seekable_file import RemoteFile
 from vsodpipe.io.video import Location, stacks
 from vsodpipe.io.video.thumbnails import Change, Thumbnail, compare_thumbnails, make_thumbnail
 from vsodpipe.runtime.background import check_cancelled
+from vsodpipe.runtime.stamps import read_stamp
 
 MIN_SEEK_DISTANCE = 64
 """Minimum number of frames between two seek points; decoding fewer is quicker than seeking."""
@@ -327,10 +328,7 @@ def _identify_file(location: Location) -> Hashable:
     """Return a value that differs for another file, and for another version of this one."""
     if isinstance(location, RemoteFile):
         return location
-    with suppress(OSError):  # the decoder reports it
-        status = os.stat(location)
-        return os.path.abspath(location), status.st_ino, status.st_size, status.st_mtime_ns
-    return None
+    return os.path.abspath(location), read_stamp(location)
 
 
 def _decode_from(

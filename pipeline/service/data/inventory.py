@@ -23,6 +23,7 @@ from vsodpipe.errors import DataError, VsodpipeError
 from vsodpipe.flows.records import record as flow_record
 from vsodpipe.io import images
 from vsodpipe.resolve import names
+from vsodpipe.runtime.stamps import Stamp
 from vsodpipe.service.data import stores as store_contents
 from vsodpipe.service.server.settings import Settings
 
@@ -50,9 +51,9 @@ class VideoFolders:
 
 @dataclass(frozen=True)
 class _CacheEntry:
-    """A value read from a path, with the path's modification time and the monotonic time."""
+    """A value read from a path, with the path's stamp and the monotonic time."""
 
-    mtime_ns: int
+    stamp: Stamp
     read_at: float
     value: Any
 
@@ -126,18 +127,18 @@ class Inventory:
         """
         key = f"{make.__name__}:{path}"
         try:
-            mtime_ns = path.stat().st_mtime_ns
+            stamp = Stamp.from_status(path.stat())
             now = time.monotonic()
             entry = self._cache.get(key)
-            if entry and entry.mtime_ns == mtime_ns and now - entry.read_at < seconds:
+            if entry and entry.stamp == stamp and now - entry.read_at < seconds:
                 cached: T = entry.value
                 return cached
             value = make(path)
         except (OSError, ValueError, KeyError, TypeError, AttributeError, VsodpipeError):
             return None
         # not cached while recent: a second change within one clock tick would be missed
-        if time.time_ns() - mtime_ns > 2e9:
-            self._cache[key] = _CacheEntry(mtime_ns, now, value)
+        if time.time_ns() - stamp.mtime_ns > 2e9:
+            self._cache[key] = _CacheEntry(stamp, now, value)
         return value
 
     def count_images(self, folder: Path | None) -> tuple[int, int]:

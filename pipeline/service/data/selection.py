@@ -10,7 +10,6 @@ import os
 import threading
 import time
 from collections.abc import Callable
-from contextlib import suppress
 from dataclasses import asdict, dataclass
 from functools import cache
 from itertools import chain
@@ -32,6 +31,7 @@ from vsodpipe.manifest.schema import Video
 from vsodpipe.resolve import names
 from vsodpipe.resolve.dataset import Dataset, list_datasets
 from vsodpipe.runtime.progress import Reporter
+from vsodpipe.runtime.stamps import read_stamp
 from vsodpipe.service.data.inventory import Inventory
 from vsodpipe.service.data.stores import JPEG_QUALITY, locate_metadata, open_store
 from vsodpipe.service.server import schemas
@@ -203,7 +203,7 @@ class _OpenDatasets:
 
 
 def _stamp_files(*paths: Path) -> str | None:
-    """Return a hash of the names, sizes and times of all files at or below `paths`.
+    """Return a hash of the names and stamps of all files at or below `paths`.
 
     It is None while a file is so recent that another change could keep its time.
     """
@@ -212,10 +212,9 @@ def _stamp_files(*paths: Path) -> str | None:
     walks = (os.walk(path, followlinks=True) for path in paths)
     below = (os.path.join(top, name) for top, _, files in chain(*walks) for name in files)
     for file in chain(map(str, filter(Path.is_file, paths)), below):
-        with suppress(OSError):  # a broken link, which opening the dataset reports
-            status = os.stat(file)
-            newest_ns = max(newest_ns, status.st_mtime_ns)
-            digest.update(ascii((file, status.st_ino, status.st_size, status.st_mtime_ns)).encode())
+        if stamp := read_stamp(file):  # else a broken link, which opening the dataset reports
+            newest_ns = max(newest_ns, stamp.mtime_ns)
+            digest.update(ascii((file, *stamp)).encode())
     return digest.hexdigest() if abs(time.time_ns() - newest_ns) > CLOCK_TICK_NS else None
 
 

@@ -13,6 +13,7 @@ from vsodpipe.datasets.masks.objects import colour_objects
 from vsodpipe.io import images
 from vsodpipe.pack.sources.decoded.label_arrays import to_file_list
 from vsodpipe.provenance.records.scanned import Labels
+from vsodpipe.runtime.stamps import Stamp
 from vsodpipe.store.reader import Store
 
 JPEG_QUALITY = 88
@@ -49,12 +50,11 @@ def _follow_link(file: str) -> str:
 
 def open_store(path: Path) -> Store:
     """Return the store at `path` as it is now. Raises DataError and OSError."""
-    status = locate_metadata(path).stat()
-    return _open_version(path, status.st_ino, status.st_mtime_ns)
+    return _open_version(path, Stamp.from_status(locate_metadata(path).stat()))
 
 
 @lru_cache(OPEN_STORES)
-def _open_version(path: Path, _inode: int, _mtime_ns: int) -> Store:
+def _open_version(path: Path, _stamp: Stamp) -> Store:
     return Store(str(path))
 
 

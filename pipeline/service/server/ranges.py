@@ -15,6 +15,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import NamedTuple
 from urllib.parse import unquote
 
+from vsodpipe.runtime.stamps import Stamp
 from vsodpipe.service.data.files import ServedFolder, describe_file
 from vsodpipe.service.server.guard import SECURITY_HEADERS, Guard
 
@@ -50,7 +51,7 @@ class _File(NamedTuple):
     """A file that may be served."""
 
     path: str
-    version: tuple[int, ...]
+    stamp: Stamp
     headers: bytes
 
 
@@ -162,7 +163,7 @@ class RangeServer:
                 status = os.fstat(descriptor)
             except OSError:  # as on NFS, when the file has been replaced
                 status = None
-            if status is not None and _get_version(status) == file.version:
+            if status is not None and Stamp.from_status(status) == file.stamp:
                 return descriptor, file, status.st_size
             os.close(descriptor)
         return None
@@ -185,13 +186,9 @@ class RangeServer:
         if len(self._files) >= KNOWN_FILES:
             self._files.clear()
         # It is opened by its own path, since a link may lead elsewhere by then.
-        file = _File(self._folder.locate(path), _get_version(status), _format_headers(headers))
+        file = _File(self._folder.locate(path), Stamp.from_status(status), _format_headers(headers))
         self._files[target] = file
         yield file
-
-
-def _get_version(status: os.stat_result) -> tuple[int, ...]:
-    return status.st_dev, status.st_ino, status.st_ctime_ns, status.st_mtime_ns, status.st_size
 
 
 def _format_headers(headers: Mapping[str, str]) -> bytes:
