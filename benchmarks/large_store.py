@@ -17,7 +17,7 @@ import numpy as np
 
 import vsodpipe as vp
 from vsodpipe import record_files
-from vsodpipe.pack.transaction import commit
+from vsodpipe.pack.transaction import store_metadata
 from vsodpipe.store import schema, zarr_format
 from vsodpipe.store.fetch import Files
 
@@ -71,7 +71,7 @@ def enlarge_store(seed: Path, out: Path, videos: int, length: int) -> None:
     metadata = json.loads((seed / zarr_format.METADATA_FILE).read_bytes())["attributes"]
     metadata |= {"videos": names, "groups": [{**group.model_dump(mode="json"), "bytes": sizes}]}
     content = {k: v for k, v in metadata.items() if k not in ("fingerprint", "skipped")}
-    metadata["fingerprint"] = commit._hash_content(content, tables)
+    metadata["fingerprint"] = store_metadata.hash_content(content, tables)
     files = dict(zarr_format.encode_metadata_files(metadata, tables, {}, {}))
     files[record_files.SOURCE_LIST] = _repeat_sources(
         json.loads((seed / record_files.SOURCE_LIST).read_bytes()), names

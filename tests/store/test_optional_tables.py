@@ -12,7 +12,7 @@ import vsodpipe as vp
 from helpers.videos import render_shot, write_file
 from vsodpipe import record_files
 from vsodpipe.pack.sources.decoded import decode, scan
-from vsodpipe.pack.transaction import commit
+from vsodpipe.pack.transaction import store_metadata
 from vsodpipe.store import optional_tables
 
 IMAGES = np.arange(4 * 8 * 12 * 3).astype(np.uint8).reshape(4, 8, 12, 3)
@@ -35,7 +35,7 @@ def update_as_earlier_version(update, monkeypatch, has_fingerprints=True):
     before = json.loads(root.read_text())["attributes"]
     shutil.copytree("s.zarr/time", "time")
     with monkeypatch.context() as patch:
-        patch.setattr(commit, "__version__", "0.7.0")
+        patch.setattr(store_metadata, "__version__", "0.7.0")
         update()
     shutil.copytree("time", "s.zarr/time", dirs_exist_ok=True)
     metadata = json.loads(root.read_text())

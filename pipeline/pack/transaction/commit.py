@@ -1,42 +1,32 @@
 """Making the new content of a store visible, once all shards are written.
 
-1. `commit_store` builds the metadata from the notes (sizes and checksums) of the shards.
+1. `commit_store` has `store_metadata` describe the shards, from their notes (sizes and checksums).
 2. Every file that replaces a file of the store is *staged*: written into the journal folder.
 3. `commit.json` lists the staged files and the obsolete files. This is the point of no return.
 4. `finish_commit` moves the staged files, the root's metadata last, and deletes obsolete files.
 
 If step 4 is interrupted, the next job repeats it. `abandon_work` undoes a job that will not commit.
 Readers see the new store from step 3 on; see `store/updates.py`.
-
-The *metadata* is the JSON in the root of the store, which zarr calls attributes. The *tables* are
-arrays with a row for each frame or video, such as names and checksums; see `store/tables.toml`.
 """
 
-import hashlib
 import json
 import re
 import shutil
-from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from dataclasses import asdict, dataclass, replace
-from itertools import pairwise
+from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-import cv2
 import numpy as np
 
-from vsodpipe import __version__, record_files
+from vsodpipe import record_files
 from vsodpipe.arrays import SOFT_MASKS, find_array
-from vsodpipe.datasets.naming import frame_names
 from vsodpipe.errors import VsodpipeError, unwritable
-from vsodpipe.flows.output import raw as flow_raw
 from vsodpipe.io.files import is_leftover, move_into_place
 from vsodpipe.io.output import OutputFolder
-from vsodpipe.manifest import inheritance
 from vsodpipe.pack.features import outgrown_features
-from vsodpipe.pack.source import PackVideo, Provenance
-from vsodpipe.pack.transaction import user_arrays
+from vsodpipe.pack.source import Provenance
+from vsodpipe.pack.transaction import store_metadata, user_arrays
 from vsodpipe.pack.transaction.journal import PackJournal, ShardNote
 from vsodpipe.pack.writer.layout import (
     Shard,
@@ -49,10 +39,8 @@ from vsodpipe.pack.writer.rows import list_copied_arrays
 from vsodpipe.provenance.records import attribute_sources
 from vsodpipe.store import (
     features,
-    frame_facts,
     hdf5_format,
     optional_tables,
-    pack_record,
     schema,
     shards,
     spare_metadata,
@@ -72,8 +60,6 @@ _METADATA_NAMES = (
     record_files.SPARE_METADATA.rpartition("/")[2],
 )
 """The files that an array may have besides its chunks."""
-NOT_CONTENT = (pack_record.KEY, "created_with")
-"""The keys that the fingerprint leaves out: it covers the content, not where that came from."""
 _ATTRIBUTE_KEYS = (video_attributes.GROUP, attribute_sources.RECORD_KEY)
 
 
@@ -113,7 +99,7 @@ def commit_store(commit: Commit) -> None:
         if not optional_tables.has_ignored_tables(commit.old_metadata, old_store.metadata):
             stored_rows = _read_unchanged_tables(old_store, stored.layout, layout)
     notes = _collect_notes(commit, old_store)
-    metadata, tables = _describe_store(layout, commit.provenance, notes, stored_rows)
+    metadata, tables = store_metadata.describe_store(layout, commit.provenance, notes, stored_rows)
     metadata |= commit.attribute_entries
     for key, value in commit.old_metadata.items():
         if key not in schema.OPTIONAL_KEYS:
@@ -354,208 +340,6 @@ def _add_kept_files(
         note["bytes"][array] = group.bytes[array][shard.number]
         note["stored"][array] = store.checksums(array)[rows]
         note["source"][array] = store.source_crc32c[rows, store.arrays.index(array)]
-
-
-# The metadata
-
-
-def _describe_store(
-    layout: ShardLayout[Any],
-    provenance: Provenance,
-    notes: Iterable[ShardNote],
-    stored_rows: Mapping[str, schema.Tables],
-) -> tuple[dict[str, Any], schema.Tables]:
-    """Return the metadata and the tables of a store whose shards are all written.
-
-    `notes` are in the order of `layout.shards`. `stored_rows` has the rows of each unchanged video
-    in the old tables, by its name.
-    """
-    tables = _build_store_tables(layout, stored_rows)
-
-    # Gather the notes. Only they show whether any mask is soft, that is, has grey levels.
-    remaining_notes = iter(notes)
-    offsets = layout.offsets
-    arrays = add_soft_array(layout.arrays)
-    stored_crcs = np.zeros((offsets[-1], len(arrays)), np.uint32)
-    source_crcs = stored_crcs.copy()
-    is_soft = np.zeros(offsets[-1], bool)
-    shard_bytes: dict[tuple[str, str], list[int]] = defaultdict(list)  # by group and array
-    for group, videos in layout.groups:
-        ranges = [np.arange(offsets[n], offsets[n + 1], dtype=np.int64) for n in videos]
-        group_frames = np.concatenate(ranges)
-        for start in range(0, group.frames, group.shard):
-            note = next(remaining_notes)
-            rows = group_frames[start : start + group.shard]
-            if "soft_rows" in note:
-                is_soft[rows[note["soft_rows"]]] = True
-            else:  # an earlier version has begun this job
-                provenance = replace(provenance, keeps_soft_masks=False)
-            note = _complete_note(note, group.shard)
-            for column, array in enumerate(arrays):
-                stored_crcs[rows, column] = note["stored"][array]
-                source_crcs[rows, column] = note["source"][array]
-                shard_bytes[group.path, array].append(note["bytes"][array])
-        if group.path:  # one of several groups: record which frames of the store it holds
-            tables[group.named("order")] = group_frames
-
-    if is_soft.any():
-        tables[f"has_{SOFT_MASKS}"] = is_soft
-    else:  # no mask has grey levels, so the store gets no array for them
-        columns = [arrays.index(array) for array in layout.arrays]
-        stored_crcs = stored_crcs.take(columns, axis=1)
-        source_crcs = source_crcs.take(columns, axis=1)
-        arrays = layout.arrays
-    tables |= {"stored_crc32c": stored_crcs, "source_crc32c": source_crcs}
-    groups = []
-    for group, _ in layout.groups:
-        shard_sizes = {array: tuple(shard_bytes[group.path, array]) for array in arrays}
-        groups.append(group.model_copy(update={"bytes": shard_sizes}))
-    return _build_metadata(layout, arrays, provenance, groups, tables), tables
-
-
-def _build_metadata(
-    layout: ShardLayout[Any],
-    arrays: Sequence[str],
-    provenance: Provenance,
-    groups: list[schema.SizeGroup],
-    tables: schema.Tables,
-) -> dict[str, Any]:
-    """Return the metadata of the store, with its fingerprint."""
-    vectors = provenance.vectors
-    compression = layout.settings.compression
-    flow_error = provenance.flow_error if "flow" in layout.arrays else None
-    coloring = "before" if provenance.is_colored_first else "after"
-    metadata: dict[str, Any] = {
-        "schema": {
-            "name": schema.SCHEMA,
-            "version": schema.choose_version(compression, arrays),
-        },
-        "dataset": provenance.dataset,
-        "split": provenance.split,
-        "compression": compression,
-        "arrays": list(arrays),
-        "color": "RGB",
-        "resize": {
-            "pictures": "area, linear where enlarged",
-            "gt": "nearest",
-            "flow": "as pictures, u and v scaled",
-            "flow_picture": f"made {coloring} the resize",
-            "library": f"opencv {cv2.__version__}",
-        },
-        "videos": [video.name for video in layout.videos],
-        "groups": [group.model_dump(mode="json") for group in groups],
-        "flow": provenance.flow,
-        "flow_vectors": {
-            "record": vectors,
-            "direction": f"t -> t+{(vectors or {}).get('gap', 1)}",
-            "last_frame": (vectors or {}).get("tail", "missing"),
-            **({} if flow_error is None else {"max_error": flow_error}),
-        },
-        **({"has_cuts": True} if "cut" in tables else {}),
-        **({inheritance.METADATA_KEY: provenance.part} if provenance.part else {}),
-        pack_record.KEY: asdict(provenance.record),
-        "created_with": f"vsodpipe {__version__}",
-    }
-    metadata["fingerprint"] = _hash_content(metadata, tables)
-    metadata |= {flag: True for name, flag in schema.FACT_TABLES.items() if name in tables}
-    if table_fingerprints := optional_tables.fingerprint_tables(metadata, tables):
-        metadata[optional_tables.METADATA_KEY] = table_fingerprints
-    if provenance.keeps_soft_masks:
-        metadata["keeps_soft_masks"] = True
-    if provenance.has_lossy_source:
-        metadata["has_lossy_source"] = True
-    if provenance.skipped is not None:
-        metadata["skipped"] = [video.as_record() for video in provenance.skipped]
-    return metadata
-
-
-def _hash_content(metadata: Mapping[str, Any], tables: schema.Tables) -> str:
-    """Return the fingerprint of a store. The tables cover the pixels through their checksums."""
-    digest = hashlib.sha256()
-    content = {key: value for key, value in metadata.items() if key not in NOT_CONTENT}
-    digest.update(json.dumps(content, sort_keys=True).encode())
-    for name in sorted(set(tables) - {"source_crc32c", *schema.FACT_TABLES}):
-        digest.update(np.ascontiguousarray(tables[name]).tobytes())
-    return digest.hexdigest()[:16]
-
-
-def _number_frames(names: Sequence[str]) -> list[int]:
-    """Return the number in each frame name; 0, 1, ... if numbers are missing or are timestamps."""
-    if all(name.isascii() and name.isdigit() for name in names):  # a shortcut for video files
-        numbers = {name: int(name) for name in names}
-    else:
-        numbers = frame_names.parse_frame_numbers(names)
-    if len(numbers) < len(names) or frame_names.are_times(names):
-        return list(range(len(names)))
-    return [numbers[name] for name in names]
-
-
-def _build_store_tables(
-    layout: ShardLayout[Any], stored_rows: Mapping[str, schema.Tables]
-) -> schema.Tables:
-    """Return all tables except the checksums, by concatenating the tables of each video.
-
-    Frame names are rows of bytes, padded with zeros to the longest name.
-    """
-    videos: Sequence[PackVideo] = layout.videos
-    tables_by_video = [
-        stored_rows.get(video.name) or _build_video_tables(video, layout) for video in videos
-    ]
-    frame_count = layout.offsets[-1]
-    name_bytes = max(video_tables["frame_name"].shape[1] for video_tables in tables_by_video)
-    tables = {
-        f"has_{array}": np.zeros(frame_count, bool) for array in layout.arrays if array != "img"
-    }
-    tables["source_frame"] = np.zeros(frame_count, np.int32)
-    names = np.zeros((frame_count, name_bytes), np.uint8)
-    cut = np.zeros(frame_count, bool)
-    for video, video_tables, (start, stop) in zip(
-        videos, tables_by_video, pairwise(layout.offsets), strict=True
-    ):
-        for name in tables.keys() & video_tables.keys():
-            tables[name][start:stop] = video_tables[name]
-        names[start:stop, : video_tables["frame_name"].shape[1]] = video_tables["frame_name"]
-        for frame in video.cuts or ():
-            cut[start + frame] = True
-    while not names[:, -1].any():  # trim padding that only a removed video needed
-        names = names[:, :-1]
-    if any(video.cuts is not None for video in videos):
-        tables["cut"] = cut
-    tables |= frame_facts.join_tables(tables_by_video, layout.offsets)
-    tables["video_offset"] = np.array(layout.offsets, np.int64)
-    tables["video_size"] = np.array([video.size for video in videos], np.int32)
-    return {**tables, "frame_name": np.ascontiguousarray(names)}
-
-
-def _build_video_tables(video: PackVideo, layout: ShardLayout[Any]) -> schema.Tables:
-    """Return for each frame of one video its name, number and facts, and which arrays it has."""
-    names = list(video.list_names())
-    arrays = video.hash_arrays(layout.settings).keys() - {"img"}
-    return {
-        "frame_name": flow_raw.encode_names(names),
-        "source_frame": np.array(_number_frames(names)).astype(np.int32),
-        **{f"has_{array}": np.array(video.list_present(array), bool) for array in arrays},
-        **video.facts.to_tables(),
-    }
-
-
-# Shards without soft masks, in a store that has some; see `add_soft_array`
-
-
-def _complete_note(note: ShardNote, capacity: int) -> ShardNote:
-    """Return a shard's note (its sizes and checksums) with entries for `gt.soft`.
-
-    A shard without soft masks gets the entries of an empty file. `capacity` is the number of frames
-    per shard.
-    """
-    if note.get("soft_rows"):
-        return note
-    empty_shard_bytes = shards.count_index_bytes(capacity)
-    return ShardNote(
-        bytes={**note["bytes"], SOFT_MASKS: empty_shard_bytes},
-        stored={**note["stored"], SOFT_MASKS: 0},
-        source={**note["source"], SOFT_MASKS: 0},
-    )
 
 
 def _build_empty_files(
