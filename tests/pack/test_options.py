@@ -1,10 +1,15 @@
 """Each option of `pack` is recorded or harmless, and is available in Python and over HTTP.
 
-An option that changes a store without a record would leave that store "already up to date".
+An option that changes a store without a record would leave that store "already up to date". One
+that changes pixels, unknown to `Store.is_exact`, would give a store that is wrongly called exact.
 """
 
 from dataclasses import fields
 
+import numpy as np
+import pytest
+
+import vsodpipe as vp
 from vsodpipe.cli import write_store
 from vsodpipe.cli.parameters import list_parameters
 from vsodpipe.datasets.engine_options import RECORDED_OPTIONS
@@ -27,6 +32,17 @@ HARMLESS = {
     "skip_bad": "the skipped videos are listed, and each update tries them again",
     "force": "rebuilds the store",
 }
+CHANGES_PIXELS = {"size": "16x24", "compression": "jpeg"}
+"""The options that can change images or masks, each with a value that does."""
+KEEPS_PIXELS = {
+    "container": "both formats hold the same arrays",
+    **dict.fromkeys(("flow", "flow_error", "direction", "occlusion", "cuts"), "is only for flow"),
+    **dict.fromkeys(("engine", "weights", "updates", "tolerance"), "is only for flow"),
+    **dict.fromkeys(("preset", "precision", "max_side"), "is only for flow"),
+    **dict.fromkeys(("stride", "fps", "segments", "remove"), "chooses frames, and changes none"),
+    **dict.fromkeys(("masks", "maps", "attributes"), "names a source"),
+    **dict.fromkeys(("masks_as", "classes", "void", "unlabelled"), "says what the source means"),
+}
 NOT_IN_WRITE_STORE = {
     **dict.fromkeys(("name", "more", "out"), "it has positional arguments for them"),
     **dict.fromkeys(("masks", "map", "attributes"), "each video has a key for them"),
@@ -41,6 +57,26 @@ def test_each_option_is_recorded_or_harmless():
     recorded = {*settings, *RECORDED_OPTIONS, *OWN_RECORDS}
     options = {parameter.name for parameter in list_parameters("pack").values()}
     assert options - recorded == HARMLESS.keys()
+
+
+def test_each_option_changes_pixels_or_has_a_reason():
+    options = {parameter.name for parameter in list_parameters("pack").values()}
+    assert options - HARMLESS.keys() - KEEPS_PIXELS.keys() == CHANGES_PIXELS.keys()
+
+
+@pytest.mark.parametrize("option", CHANGES_PIXELS)
+def test_a_store_with_changed_pixels_is_not_exact(option, tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    frames = np.random.default_rng(0).integers(0, 256, (2, 32, 48, 3), np.uint8)
+
+    def pack(name, **options):
+        vp.write_store(name, {"cat": {"img": frames}}, **{"size": "native", **options}, quiet=True)
+        is_same = np.array_equal(vp.Store(name).read("cat", 0, "img"), frames[0])
+        description = vp.commands.store(name)
+        return is_same, description["exact"], not description["changes"]
+
+    assert pack("plain.zarr") == (True, True, True)
+    assert pack("changed.zarr", **{option: CHANGES_PIXELS[option]}) == (False, False, False)
 
 
 def test_write_store_takes_each_option_or_has_a_reason():
