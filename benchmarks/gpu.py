@@ -299,7 +299,10 @@ def write_dataset(folder: Path, small: bool) -> Source:
 def choose_stage(name: str, small: bool) -> Stage:
     """Return the first published stage of a network, or its small one, on the made clips."""
     model = models.load(name)
-    stage = models.stages(name)["debug" if small else model.CHAIN[0]]
+    stages = models.stages(name)
+    stage = stages[model.CHAIN[0]]
+    if small:
+        stage = stages.get("debug") or recipe.debug(stage, stage.network, stage.optim)
     network = recipe.without_backbone_weights(stage.network)
     data = replace(stage.data, datasets=(SPLIT,), anchor_stride={}, frame_steps={})
     validate = replace(stage.validate, split="none")

@@ -25,6 +25,7 @@ and optionally:
     SAMPLING    input of the network: "frame" (B,3,H,W) by default, "clip" (B,T,3,H,W),
                 "references" (a frame and its reference frames)
     LOSSES      names of the parts of the loss: output heads or terms (default: saliency)
+    DOWNLOADS   ids on Hugging Face of the pretrained weights that `vsodpipe download` fetches
     TAKES       names of other networks whose weights `--init` accepts
     objective   objective(network, sample, stage, epoch) -> scalar, if a training step needs more
                 than forward and loss; random numbers must come from torch's generator

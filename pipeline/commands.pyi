@@ -229,8 +229,7 @@ def train(
     weights select the full network, which takes weeks, unless you add --stage cpu.
 
     Args:
-        model: dbsnet, dpa, ianet, smcf, a2s-v2, objects, motion, or your own FILE.py. Parts of
-            these: dpa_pretrain, a2s, cornet, midnet.
+        model: Network, such as dbsnet, or your own: FILE.py. a2s-v2 runs both stages of A2S-v2.
         manifest: Manifest (.json, .txt, .csv), dataset, folder or store; a name, path or URL.
         stage: Stage to run; or a list (default: the full recipe; without a GPU: cpu).
         recipe: Recipe file, as printed by `vsodpipe recipe`.

@@ -21,7 +21,7 @@ from vsodpipe.models.networks._a2s_losses import (
     confidence_loss,
     consistency_loss,
 )
-from vsodpipe.models.networks._backbones import ResNet
+from vsodpipe.models.networks._backbones import ResNet, name_hub_model
 from vsodpipe.models.networks._blocks import check_images, resize_aligned
 from vsodpipe.models.networks._dinov2_features import (
     NetworkWithDino,
@@ -218,5 +218,6 @@ def objective(network: nn.Module, sample: dict[str, Tensor], stage: Stage, epoch
 build = A2S
 LOSSES = tuple(TERMS)
 CHAIN = ("cdot",)
+DOWNLOADS = (name_hub_model("resnet50"),)
 STAGES = read_stages(__file__, Options)
 PUBLISHED = read_rules(__file__)

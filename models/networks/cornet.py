@@ -15,6 +15,7 @@ import torch.nn.functional as F
 from torch import Tensor, nn
 
 from vsodpipe.models.networks._a2s_losses import label_loss
+from vsodpipe.models.networks._backbones import name_hub_model
 from vsodpipe.models.networks._blocks import check_images
 from vsodpipe.models.networks._dinov2_features import (
     NetworkWithDino,
@@ -109,5 +110,6 @@ def loss(logits: Tensors, sample: Tensors, weights: Mapping[str, float] = {}) ->
 build = CORNet
 LOSSES = ("saliency",)
 CHAIN = ("c",)
+DOWNLOADS = (name_hub_model("resnet50"),)
 STAGES = read_stages(__file__, Options)
 PUBLISHED = read_rules(__file__)

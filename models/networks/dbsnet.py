@@ -25,8 +25,8 @@ import torch.nn.functional as F
 from torch import Tensor, nn
 
 from vsodpipe.errors import UsageError
-from vsodpipe.models.networks import _timm
-from vsodpipe.models.networks._backbones import MOBILEVITS
+from vsodpipe.models.networks import _downloads, _timm
+from vsodpipe.models.networks._backbones import MOBILEVITS, name_hub_model
 from vsodpipe.models.networks._blocks import check_images, conv_bn_relu
 from vsodpipe.models.networks._dbsnet import augment, encoders
 from vsodpipe.models.networks._dinov2_features import FrozenDino, NetworkWithDino
@@ -396,4 +396,5 @@ LOSSES = ("saliency", *SIDES)
 SAMPLING: Literal["clip"] = "clip"
 CHAIN = ("pretrain", "finetune")
 CPU_CHAIN = ("cpu",)
+DOWNLOADS = (*map(name_hub_model, MOBILEVITS), _downloads.DINO)
 STAGES = read_stages(__file__, Options)

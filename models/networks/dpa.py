@@ -21,6 +21,7 @@ from torch import Tensor, nn
 
 from vsodpipe.errors import UsageError
 from vsodpipe.models.networks import dpa_pretrain
+from vsodpipe.models.networks._backbones import name_hub_model
 from vsodpipe.models.networks._blocks import check_images, conv_bn_relu
 from vsodpipe.models.networks._dinov2_features import NetworkWithDino
 from vsodpipe.models.recipe import read_rules, read_stages
@@ -259,6 +260,7 @@ SAMPLING: Literal["references"] = "references"
 CHAIN = ("pretrain", "finetune")
 CPU_CHAIN = ("cpu_pretrain", "cpu")
 TAKES = ("dpa_pretrain",)
+DOWNLOADS = (name_hub_model("vgg16"),)
 STAGES = read_stages(__file__, Options)
 PUBLISHED = (*read_rules(__file__), *dpa_pretrain.PUBLISHED)
 PUBLISHED_UNDER = "model_state_dict"

@@ -18,7 +18,7 @@ import torch.nn.functional as F
 from torch import Tensor, nn
 
 from vsodpipe.errors import UsageError
-from vsodpipe.models.networks._backbones import VGG16, load_backbones
+from vsodpipe.models.networks._backbones import VGG16, load_backbones, name_hub_model
 from vsodpipe.models.networks._blocks import (
     ASPP,
     check_images,
@@ -350,6 +350,7 @@ def loss(logits: Tensors, sample: Tensors, weights: Mapping[str, float] = {}) ->
 build = DPAPretrain
 LOSSES = HEADS
 CHAIN = ("pretrain",)
+DOWNLOADS = (name_hub_model("vgg16"),)
 STAGES = read_stages(__file__, Options)
 PUBLISHED = read_rules(__file__)
 PUBLISHED_UNDER = "model_state_dict"

@@ -17,7 +17,7 @@ from typing import Literal
 import torch
 from torch import Tensor, nn
 
-from vsodpipe.models.networks._backbones import ResNet, load_backbones
+from vsodpipe.models.networks._backbones import ResNet, load_backbones, name_hub_model
 from vsodpipe.models.networks._blocks import (
     ASPP,
     check_images,
@@ -262,5 +262,6 @@ build = IANet
 LOSSES = HEADS
 CHAIN = ("train",)
 CPU_CHAIN = ("cpu",)
+DOWNLOADS = (name_hub_model("resnet34"),)
 STAGES = read_stages(__file__, Options)
 PUBLISHED = read_rules(__file__)

@@ -15,7 +15,7 @@ import torch
 from torch import Tensor, nn
 
 from vsodpipe.models.networks._a2s_losses import label_loss
-from vsodpipe.models.networks._backbones import ResNet
+from vsodpipe.models.networks._backbones import ResNet, name_hub_model
 from vsodpipe.models.networks._blocks import (
     check_images,
     conv_bn_relu,
@@ -181,5 +181,6 @@ def loss(logits: Tensors, sample: Tensors, weights: Mapping[str, float] = {}) ->
 build = MIDNet
 LOSSES = tuple(HEAD_WEIGHTS)
 CHAIN = ("o",)
+DOWNLOADS = (name_hub_model("resnet50"),)
 STAGES = read_stages(__file__, Options)
 PUBLISHED = read_rules(__file__)

@@ -183,4 +183,5 @@ INFERENCE_TRAITS = InferenceTraits(
 REVISION = 4
 FLOW = {"engine": "dis", "preset": "medium", "max_side": 640}
 CHAIN = ("train", "crowds")
+DOWNLOADS = _downloads.ALL
 STAGES = read_stages(__file__, Options)

@@ -18,7 +18,7 @@ import torch.nn.functional as F
 from torch import Tensor, nn
 
 from vsodpipe.errors import UsageError
-from vsodpipe.models.networks._backbones import ResNet, load_backbones
+from vsodpipe.models.networks._backbones import ResNet, load_backbones, name_hub_model
 from vsodpipe.models.networks._blocks import (
     check_images,
     conv_bn,
@@ -302,5 +302,6 @@ build = SMCF
 LOSSES = HEADS
 CHAIN = ("pretrain_rgb", "pretrain_flow", "finetune")
 CPU_CHAIN = ("cpu_pretrain_rgb", "cpu_pretrain_flow", "cpu")
+DOWNLOADS = (name_hub_model("resnet50"),)
 STAGES = read_stages(__file__, Options)
 PUBLISHED = read_rules(__file__)

@@ -26,11 +26,6 @@ RAFT_WEIGHTS = {
     "raft_small": ("C_T_V1", "C_T_V2"),
 }
 """Names of torchvision's weights for each engine."""
-DOWNLOADS = (
-    *("objects", "raft_large", "raft_small", "dbsnet", "ianet", "smcf"),
-    *("dpa", "dpa_pretrain", "a2s", "cornet", "midnet"),
-)
-"""Networks and engines that have pretrained weights to download."""
 MAX_MANIFEST_BYTES = 32 * 2**20
 """Larger manifests, in bytes, are not read for completion."""
 
@@ -97,8 +92,11 @@ def suggest_stages(ctx: typer.Context) -> tuple[str, ...]:
     arguments = (ctx.params.get("model"), *ctx.args)
     if "a2s-v2" in arguments:
         return "msra", "debug"
-    recipes = (resources.files("vsodpipe.models") / f"networks/{word}.toml" for word in arguments)
-    return next(tuple(tomllib.loads(file.read_text())) for file in recipes if file.is_file())
+    networks = list(_import_names("models", "list_built_in"))
+    network = next(word for word in arguments if word in networks)
+    recipes = resources.files("vsodpipe.models") / f"networks/{network}.toml"
+    # a file with only the class of its network has no recipes, and one stage
+    return tuple(tomllib.loads(recipes.read_text())) if recipes.is_file() else ("train",)
 
 
 def _import_names(module: str, name: str) -> Iterable[str]:
@@ -112,6 +110,9 @@ suggest_cards_and_datasets = make_completer(
 )
 suggest_models = make_completer(lambda _: _import_names("models", "names"))
 suggest_trainable_models = make_completer(lambda _: [*_import_names("models", "names"), "a2s-v2"])
+suggest_downloads = make_completer(
+    lambda _: [*_import_names("models", "list_built_in"), *RAFT_WEIGHTS]
+)
 suggest_engines = make_completer(lambda _: _import_names("flows", "names"))
 suggest_raft_weights = make_completer(
     lambda ctx: RAFT_WEIGHTS.get(ctx.params.get("engine") or "raft_large", ())

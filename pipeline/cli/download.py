@@ -14,7 +14,7 @@ def download(
         list[str] | None,
         Argument(
             help="Networks and flow engines, such as objects, dbsnet, raft_large (default: all).",
-            autocompletion=completion.suggest_values(*completion.DOWNLOADS),
+            autocompletion=completion.suggest_downloads,
         ),
     ] = None,
     out: Annotated[

@@ -204,6 +204,10 @@ def _describe_parameter(parameter: Any, annotation: Any) -> str:
         from vsodpipe import flows  # imports NumPy, which the other pages do not need
 
         text += f" Choices: {flows.format_engines()}."
+    if parameter.name == "model":
+        from vsodpipe import models
+
+        text += f" Built in: {', '.join(models.list_built_in())}."
     if parameter.required and not _is_argument(parameter):  # the usage line shows the arguments
         text += " Required."
     return text

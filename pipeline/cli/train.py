@@ -55,8 +55,7 @@ def recipe(
 TrainableArgument = Annotated[
     str,
     Argument(
-        help="dbsnet, dpa, ianet, smcf, a2s-v2, objects, motion, or your own FILE.py. Parts of "
-        "these: dpa_pretrain, a2s, cornet, midnet.",
+        help="Network, such as dbsnet, or your own: FILE.py. a2s-v2 runs both stages of A2S-v2.",
         autocompletion=completion.suggest_trainable_models,
     ),
 ]

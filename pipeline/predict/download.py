@@ -11,30 +11,14 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
+from vsodpipe import models
 from vsodpipe.errors import WeightsError, shell, unknown
 from vsodpipe.flows.engines.raft import weights as raft_weights
 from vsodpipe.io.files import replace_atomically, write_bytes
-from vsodpipe.models.networks import _backbones, _downloads, _hub
+from vsodpipe.models.networks import _downloads, _hub
 from vsodpipe.runtime.downloads import DownloadError, compute_sha256
 from vsodpipe.runtime.outcome import Outcome
 from vsodpipe.runtime.progress import Reporter
-
-_RESNET50 = (_backbones.name_hub_model("resnet50"),)
-_VGG16 = (_backbones.name_hub_model("vgg16"),)
-NEEDS = {
-    "objects": _downloads.ALL,
-    "raft_large": ("raft_large",),
-    "raft_small": ("raft_small",),
-    "dbsnet": (*map(_backbones.name_hub_model, _backbones.MOBILEVITS), _downloads.DINO),
-    "ianet": (_backbones.name_hub_model("resnet34"),),
-    "smcf": _RESNET50,
-    "dpa": _VGG16,
-    "dpa_pretrain": _VGG16,
-    "a2s": _RESNET50,
-    "cornet": _RESNET50,
-    "midnet": _RESNET50,
-}
-"""What each network and flow engine can download: ids on the hub, and names of RAFT."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -48,10 +32,10 @@ class DownloadOptions:
 
 def run(options: DownloadOptions, reporter: Reporter) -> Outcome:
     """Download and verify the weights. One that fails does not stop the others."""
-    for name in options.names:
-        if name not in NEEDS:
-            raise unknown("network or engine with downloads", name, NEEDS)
-    items = dict.fromkeys(item for name in options.names or NEEDS for item in NEEDS[name])
+    items = list_downloads(options.names)
+    if not items:
+        line = f"{', '.join(options.names)}: needs no download"
+        return Outcome({"files": {}, "failed": {}}, (line,))
     files = {}
     failures = {}
     for item in items:
@@ -83,6 +67,23 @@ def run(options: DownloadOptions, reporter: Reporter) -> Outcome:
         "set HF_HOME and TORCH_HOME there to its folders huggingface and torch"
     )
     return Outcome(value, next=following)
+
+
+def list_downloads(names: Sequence[str]) -> list[str]:
+    """Return the ids on the hub and the names of RAFT that some networks and engines need.
+
+    Without `names`, those of all built-in ones. Raises UsageError for an unknown name.
+    """
+    known = (*models.list_built_in(), *raft_weights.DEFAULT_WEIGHTS)
+    items = []
+    for name in names or known:
+        if name not in known:
+            raise unknown("network or engine with downloads", name, known)
+        if name in raft_weights.DEFAULT_WEIGHTS:
+            items.append(name)
+        else:
+            items += getattr(models.load(name), "DOWNLOADS", ())
+    return list(dict.fromkeys(items))
 
 
 def _fetch(item: str, reporter: Reporter) -> Path:

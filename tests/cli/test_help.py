@@ -129,4 +129,4 @@ def test_the_short_main_page_names_all_commands_on_one_screen(vsodpipe: Run, mon
 def test_mask_options_stand_together_and_train_lists_its_networks(vsodpipe: Run) -> None:
     flags = " ".join(term.split()[0] for term in parse_rows(vsodpipe("pack", "--help")[1]))
     assert "--masks --class --void --masks-as --unlabelled" in flags
-    assert {*models.list_built_in()} < {*re.findall(r"\w+", COMMANDS["train"].params[0].help)}
+    assert {*models.list_built_in()} < {*re.findall(r"\w+", vsodpipe("train", "--help")[1])}

@@ -3,8 +3,26 @@
 import torch
 from torch import Tensor
 
-from vsodpipe.models import Sampling
+from vsodpipe import models
+from vsodpipe.models import Sampling, contract, outputs, recipe
 from vsodpipe.models.recipe import Stage
+
+
+def has_own_recipes(name: str) -> bool:
+    """Return whether the file of a network has `build` and the rest, and not only its class."""
+    return not isinstance(models.load(name), contract.ModuleModel)
+
+
+def get_debug_stage(name: str) -> Stage:
+    """Return the stage `debug` of a network; of a mere class, a small version of its stage."""
+    if has_own_recipes(name):
+        return models.stages(name)["debug"]
+    (stage,) = models.stages(name).values()
+    return recipe.debug(stage, stage.network, stage.optim)
+
+
+def get_saliency(output: outputs.Output) -> Tensor:
+    return next(iter(outputs.name_heads(output).values()))
 
 
 def make_debug_batch(stage: Stage, sampling: Sampling) -> dict[str, Tensor]:

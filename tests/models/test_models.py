@@ -19,16 +19,17 @@ import torch
 from safetensors.torch import save_file
 from torch import Tensor
 
-from helpers import skeleton
-from helpers.batches import make_debug_batch
+from helpers import ROOT, skeleton
+from helpers.batches import get_debug_stage, get_saliency, has_own_recipes, make_debug_batch
 from vsodpipe import models
 from vsodpipe.errors import UsageError, WeightsError
-from vsodpipe.models import networks
+from vsodpipe.models import networks, outputs
 from vsodpipe.models.networks import dbsnet
 from vsodpipe.models.networks._timm import build_encoder
 from vsodpipe.models.networks.dbsnet import DBSNet
 from vsodpipe.models.recipe import Stage, from_dict, to_toml
 
+README = "models/networks/README.md"
 TINY: dict[str, Any] = {"backbone": "mobilevit_xxs", "dim": 16, "depth": 1, "num_frames": 3}
 
 
@@ -44,8 +45,7 @@ def name(request: pytest.FixtureRequest) -> str:
 
 
 def test_names_are_the_public_files_of_the_folder() -> None:
-    folder = Path(networks.__path__[0])
-    files = sorted(f.stem for f in folder.glob("*.py") if not f.stem.startswith("_"))
+    files = sorted(f.stem for folder in networks.__path__ for f in Path(folder).glob("[!_]*.py"))
     assert models.names() == tuple(files)
     assert "dbsnet" in files
 
@@ -62,12 +62,12 @@ def test_listing_names_imports_neither_torch_nor_a_model() -> None:
 
 
 def test_one_new_file_is_a_new_model(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    (tmp_path / "novelnet.py").write_text(skeleton("models/networks/README.md"))
+    (tmp_path / "novelnet.py").write_text(skeleton(README))
     (tmp_path / "_helper.py").write_text("")
     monkeypatch.setattr(networks, "__path__", [*networks.__path__, str(tmp_path)])
     assert "novelnet" in models.names() and "_helper" not in models.names()
     try:
-        net = models.create("novelnet", kernel=1)
+        net = models.create("novelnet", dilation=2)
         sample = {key: torch.zeros(2, 3, 4, 6) for key in ("img", "flow")}
         logits = net(**sample)
         assert logits.shape == (2, 1, 4, 6)
@@ -76,6 +76,29 @@ def test_one_new_file_is_a_new_model(tmp_path: Path, monkeypatch: pytest.MonkeyP
         assert list(models.stages("novelnet")) == ["train"]
     finally:
         sys.modules.pop("vsodpipe.models.networks.novelnet", None)
+
+
+@pytest.mark.slow
+def test_the_example_of_the_readme_passes_the_tests_of_all_networks(tmp_path: Path) -> None:
+    """Run the default tests that list the networks, and the slow cases of the new one."""
+    (name,) = re.findall(r"`(\w+)\.py` is `vsodpipe train", (ROOT / README).read_text())
+    assert not (ROOT / f"tests/extra_models/{name}.py").exists()
+    if name in models.names():
+        pytest.skip("the example is in the folder, so the other tests cover it")
+    (tmp_path / f"{name}.py").write_text(skeleton(README))
+    listing = re.compile(r"models\.(names|list_built_in)\(\)")
+    files = [
+        file for file in (ROOT / "tests").rglob("test_*.py") if listing.search(file.read_text())
+    ]
+    program = (
+        "import sys, pytest; from vsodpipe.models import networks; "
+        "networks.__path__.append(sys.argv[1]); sys.exit(pytest.main(sys.argv[2:]))"
+    )
+    selection = ("-m", "not cuda and not checkout", "-k", f"{name} or not slow")
+    options = ("-v", "-p", "no:cacheprovider", f"--basetemp={tmp_path / 'runs'}", *selection)
+    command = [sys.executable, "-c", program, tmp_path, *options, *files]
+    done = subprocess.run(command, cwd=ROOT, capture_output=True, text=True)
+    assert done.returncode == 0 and f"[{name}] PASSED" in done.stdout, done.stdout[-4000:]
 
 
 def test_unknown_model_names_the_nearest() -> None:
@@ -92,6 +115,7 @@ def test_unknown_option_names_the_nearest() -> None:
         models.create("dbsnet", dim="wide")
 
 
+@pytest.mark.parametrize("name", list(filter(has_own_recipes, models.names())))
 def test_options_are_documented_frozen_and_saved_in_toml(name: str) -> None:
     kind = models.load(name).Options
     assert kind.__dataclass_params__.frozen and all(f.kw_only for f in dataclasses.fields(kind))
@@ -103,6 +127,7 @@ def test_options_are_documented_frozen_and_saved_in_toml(name: str) -> None:
 
 
 @pytest.mark.slow
+@pytest.mark.parametrize("name", list(filter(has_own_recipes, models.names())))
 def test_stages_are_complete(name: str) -> None:
     model, stages = models.load(name), models.stages(name)
     assert len(stages) == len(model.STAGES) and "debug" in stages
@@ -118,14 +143,14 @@ def test_stages_are_complete(name: str) -> None:
 
 @pytest.mark.slow
 def test_debug_stage_starts_without_files_and_trains(name: str, device: str) -> None:
-    model, stage = models.load(name), models.stages(name)["debug"]
+    model, stage = models.load(name), get_debug_stage(name)
     assert getattr(stage.network, "backbone_weights", None) is None
     sample = {k: v.to(device) for k, v in make_debug_batch(stage, model.SAMPLING).items()}
     net = model.build(stage.network).to(device)
     assert net.training
     logits = net(*(sample[key] for key in stage.data.inputs))
-    assert next(iter(logits)) == "saliency"
-    assert all(x.dtype == torch.float32 for x in logits.values())
+    assert not has_own_recipes(name) or next(iter(logits)) == "saliency"
+    assert all(x.dtype == torch.float32 for x in outputs.name_heads(logits).values())
     loss = model.loss(logits, sample)
     assert loss.shape == () and loss.dtype == torch.float32 and torch.isfinite(loss)
     loss.backward()
@@ -133,7 +158,7 @@ def test_debug_stage_starts_without_files_and_trains(name: str, device: str) -> 
         if parameter.requires_grad:  # published files may contain unused weights
             assert parameter.grad is not None and torch.isfinite(parameter.grad).all(), key
     with torch.no_grad():
-        maps = net.eval()(*(sample[key] for key in stage.data.inputs))["saliency"]
+        maps = get_saliency(net.eval()(*(sample[key] for key in stage.data.inputs)))
     assert maps.shape[:-2] == sample["gt"].shape[:-2]
 
 

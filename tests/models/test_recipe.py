@@ -5,6 +5,7 @@ from dataclasses import dataclass, fields, replace
 
 import pytest
 
+from helpers.batches import has_own_recipes
 from vsodpipe import models
 from vsodpipe.errors import UsageError
 from vsodpipe.models import recipe
@@ -58,7 +59,10 @@ def test_published_recipes_survive_toml(name: str, stage: Stage) -> None:
 def test_every_key_is_explained() -> None:
     """Field by field, in the text that `vsodpipe recipe` prints above each key."""
     kinds: tuple[type, ...] = (Stage, Data, Augment, Optim, ParameterGroup, Validate, Maps)
-    for kind in (*kinds, *(models.load(name).Options for name in models.names())):
+    for kind in (
+        *kinds,
+        *(models.load(name).Options for name in filter(has_own_recipes, models.names())),
+    ):
         notes = read_field_docs(kind)
         assert set(notes) == {each.name for each in fields(kind)}, kind
         assert all(note.endswith((".", ")")) for note in notes.values()), kind

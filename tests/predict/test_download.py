@@ -16,7 +16,6 @@ from huggingface_hub import constants
 
 from helpers import backbone
 from vsodpipe import models
-from vsodpipe.cli import completion
 from vsodpipe.errors import WeightsError
 from vsodpipe.flows.engines.raft import weights as raft_weights
 from vsodpipe.io import images
@@ -223,7 +222,7 @@ def test_the_folder_of_download_serves_a_machine_without_internet(
     code, out, err = vsodpipe("download", "--out", "stick", "--json")
     assert code == 0, err
     files = json.loads(out)["files"]
-    assert set(files) == {item for items in download.NEEDS.values() for item in items}
+    assert set(files) == set(download.list_downloads(()))
     assert not any(path.is_symlink() for path in (tmp_path / "stick").rglob("*"))
     monkeypatch.setattr(constants, "HF_HUB_CACHE", str(tmp_path / "stick/huggingface/hub"))
     monkeypatch.setenv("TORCH_HOME", str(tmp_path / "stick/torch"))
@@ -243,9 +242,17 @@ def test_download_goes_on_after_a_failure(hub, vsodpipe):
     assert code == 2 and "Did you mean raft_" in err
 
 
-def test_download_knows_every_network():
-    assert tuple(download.NEEDS) == completion.DOWNLOADS
-    assert set(models.names()) - set(download.NEEDS) == {"motion"}
+def test_each_network_names_its_downloads(vsodpipe):
+    assert download.list_downloads(["dpa", "raft_small", "dpa_pretrain", "ianet"]) == [
+        "timm/vgg16.tv_in1k",
+        "raft_small",
+        "timm/resnet34.tv_in1k",
+    ]
+    for name in models.names():
+        has_backbone = hasattr(models.load(name).Options(), "backbone_weights")
+        assert download.list_downloads([name]) or not has_backbone, name
+    code, _, err = vsodpipe("download", "motion")
+    assert code == 0 and "motion: needs no download" in err
 
 
 @pytest.mark.slow

@@ -10,7 +10,7 @@ import pytest
 from torch import Tensor, nn
 from torch._subclasses import FakeTensorMode
 
-from helpers.batches import make_debug_batch
+from helpers.batches import get_debug_stage, make_debug_batch
 from helpers.fake_gpu import GPU, place, present, watched
 from vsodpipe import models
 from vsodpipe.models.recipe import Stage
@@ -31,7 +31,7 @@ def test_maps_have_one_device_and_no_waiting(name: str, monkeypatch: pytest.Monk
         raise Read
 
     monkeypatch.setattr(frame_predictor, "start_copy_to_host", read)
-    stage = models.stages(name)["debug"]
+    stage = get_debug_stage(name)
     network = models.load(name).build(stage.network)
     with FakeTensorMode(), present():
         place(network)

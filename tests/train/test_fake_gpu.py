@@ -18,7 +18,7 @@ from torch._subclasses.fake_tensor import (
 )
 from torchvision.transforms.functional import normalize
 
-from helpers.batches import make_debug_batch
+from helpers.batches import get_debug_stage, make_debug_batch
 from helpers.fake_gpu import GPU, Waits, place, present, watched
 from vsodpipe import models
 from vsodpipe.models import contract, recipe
@@ -59,7 +59,7 @@ def no_fake_constants() -> Any:
 @pytest.mark.parametrize("name", [name for name in models.names() if name != "objects"])
 def test_a_step_has_one_device_and_no_waiting(name: str, monkeypatch: pytest.MonkeyPatch) -> None:
     """In the precision that such a GPU gets by default. `backward` alone needs a real one."""
-    model, stage = models.load(name), models.stages(name)["debug"]
+    model, stage = models.load(name), get_debug_stage(name)
     stage = replace(stage, scales=stage.scales[:1])
     network = model.build(stage.network)
     monkeypatch.setattr(Tensor, "backward", lambda self: None)
@@ -87,6 +87,21 @@ def test_a2s_normalises_its_images_without_waiting(monkeypatch: pytest.MonkeyPat
         sample = {"img": torch.rand(2, 3, 4, 4, device=GPU)}
         with watched():
             assert a2s.objective(lambda *_: None, sample, stage, 0).device == GPU
+
+
+@pytest.mark.parametrize("options", [{}, {"half": True}])
+def test_dinov2_computes_in_half_precision_only_on_request(options, monkeypatch) -> None:
+    """SAM needs the exact tokens, also within the mixed precision of a training."""
+    is_half = []
+
+    def note_precision(img: Tensor) -> Tensor:
+        is_half.append(torch.is_autocast_enabled("cuda"))
+        return img
+
+    monkeypatch.setattr(_dinov2, "load_backbone", lambda device: note_precision)
+    with FakeTensorMode(), present(), torch.autocast("cuda"):
+        _dinov2.extract_tokens(torch.rand(1, 3, 14, 14, device=GPU), **options)
+    assert is_half == [bool(options)]
 
 
 def test_the_cache_of_objects_moves_whole_examples() -> None:

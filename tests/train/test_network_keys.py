@@ -7,7 +7,7 @@ import pytest
 import torch
 
 from helpers import backbone
-from helpers.batches import make_debug_batch
+from helpers.batches import get_debug_stage, has_own_recipes, make_debug_batch
 from helpers.slow import slow_except
 from vsodpipe import models
 from vsodpipe.errors import WeightsError
@@ -57,7 +57,7 @@ def change_option(stage, key):
 @pytest.mark.slow
 @pytest.mark.parametrize("name", slow_except(["motion"], models.names()))
 def test_each_option_changes_the_loss(name):
-    stage = models.stages(name)["debug"]
+    stage = get_debug_stage(name)
     keys = {field.name for field in fields(stage.network)}
     if "backbone_weights" in keys:  # the tests of each network compare the loaded values
         with pytest.raises(WeightsError, match="missing"):
@@ -74,11 +74,13 @@ def test_each_option_changes_the_loss(name):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("name", slow_except(["motion", "objects"], models.names()))
+@pytest.mark.parametrize(
+    "name", slow_except(["motion", "objects"], filter(has_own_recipes, models.names()))
+)
 def test_the_loss_is_the_weighted_sum_of_its_terms(name):
     def weigh(weights):
         changes = {"loss_weights": dict.fromkeys(terms, 0) | weights}
-        return compute_loss(name, recipe.update(models.stages(name)["debug"], changes))
+        return compute_loss(name, recipe.update(get_debug_stage(name), changes))
 
     terms = models.load(name).LOSSES
     alone = {term: weigh({term: 1}) for term in terms}

@@ -10,7 +10,7 @@ import torch
 import torch.nn.functional as F
 
 from helpers import backbone, small_job
-from helpers.batches import make_debug_batch
+from helpers.batches import get_debug_stage, get_saliency, make_debug_batch
 from helpers.slow import slow_except
 from vsodpipe import models
 from vsodpipe.models import checkpoint, recipe
@@ -92,7 +92,7 @@ def test_multi_scale_training_scales_flow_vectors():
 @pytest.mark.parametrize("name", slow_except(["dbsnet"], models.names()))
 def test_each_input_changes_the_output(name, monkeypatch):
     backbone.use(monkeypatch)
-    model, stage = models.load(name), models.stages(name)["debug"]
+    model, stage = models.load(name), get_debug_stage(name)
     # in eval mode, untrained batch norm lets signals vanish; `objects` trains on other inputs
     network = model.build(stage.network).train(name != "objects")
     if name == "objects":
@@ -102,7 +102,7 @@ def test_each_input_changes_the_output(name, monkeypatch):
     @torch.no_grad()
     def predict(sample):
         torch.manual_seed(0)
-        return deepcopy(network)(*(sample[key] for key in stage.data.inputs))["saliency"]
+        return get_saliency(deepcopy(network)(*(sample[key] for key in stage.data.inputs)))
 
     saliency = predict(batch)
     assert torch.equal(predict(batch), saliency)

@@ -10,13 +10,13 @@ import timm
 import torch
 
 from helpers import ROOT
-from helpers.batches import make_debug_batch
+from helpers.batches import get_debug_stage, has_own_recipes, make_debug_batch
 from vsodpipe import models
 from vsodpipe.models import weights_io
 from vsodpipe.models.networks._timm import build_encoder
 from vsodpipe.train.state import CheckpointedBlocks
 
-NETWORKS = [name for name in models.names() if name not in ("motion", "objects")]
+NETWORKS = [n for n in filter(has_own_recipes, models.names()) if n not in ("motion", "objects")]
 LIMITED = """
 import os
 import torch
@@ -134,7 +134,7 @@ def test_splitting_keeps_the_loss_of_sparse_masks(train, data_root, tmp_path, re
 @pytest.mark.slow
 @pytest.mark.parametrize("name", NETWORKS)
 def test_gradients_and_statistics_equal_those_without_checkpointing(name):
-    model, stage = models.load(name), models.stages(name)["debug"]
+    model, stage = models.load(name), get_debug_stage(name)
     batch = make_debug_batch(stage, model.SAMPLING)
 
     def run_step(network):
