@@ -3,6 +3,8 @@
 A *subject* is a value of the attribute of `--by`, such as a patient.
 """
 
+import re
+import unicodedata
 from collections import Counter, defaultdict
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import replace
@@ -12,6 +14,7 @@ from vsodpipe.io.attribute_names import name_flag
 from vsodpipe.io.attribute_table import Value, format_value
 from vsodpipe.manifest.schema import Split
 from vsodpipe.manifest.source import Source
+from vsodpipe.resolve.dataset import list_datasets
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.stats import selection, where
 from vsodpipe.stats.leaks import VideoKey
@@ -119,3 +122,34 @@ def find_parted_subjects(
         first, *others = place_by_split.values()
         for other in others:
             yield other, f"has the {name} {subject}, like {first}"
+
+
+def warn_of_subjects(source: Source, name: str, reporter: Reporter) -> None:
+    """Warn of subjects that are in several splits, and of subjects that may be the same."""
+    attributes = VideoAttributes(list_datasets(source), Reporter(quiet=True))
+    splits = source.manifest.datasets
+    if leaks := [" ".join(leak) for leak in find_parted_subjects(splits, name, attributes)]:
+        reporter.warn(
+            f"{few(leaks, 3)}. Leave one of them out, or split all of them with --hold-out and "
+            f"--by {name}."
+        )
+    values = _list_values(splits, name, attributes)
+    if lacking := [video for (_, video), value in values.items() if value is None]:
+        reporter.warn(
+            f"no {name} is known for {counted(len(lacking), 'video')} ({few(lacking, 3)}), so "
+            "nothing shows that the splits have different ones. Complete the table."
+        )
+    spellings = defaultdict(set)
+    for subject in (_name_subject(value) for value in values.values() if value is not None):
+        spellings[_simplify_spelling(subject)].add(subject)
+    groups = sorted(sorted(map(ascii, group)) for group in spellings.values() if len(group) > 1)
+    if groups:
+        reporter.warn(
+            f"--by {name} takes {few([' and '.join(group) for group in groups], 3)} for different "
+            "values. If they are the same, spell them alike in the table."
+        )
+
+
+def _simplify_spelling(subject: str) -> str:
+    """Return a text without its letter case, its Unicode form, and the leading zeros of numbers."""
+    return re.sub(r"(?<![0-9.])0+(?=[0-9])", "", unicodedata.normalize("NFKC", subject).casefold())

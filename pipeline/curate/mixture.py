@@ -18,8 +18,9 @@ from vsodpipe.curate.options import ManifestOptions, build_command, collect_argu
 from vsodpipe.datasets import catalogue
 from vsodpipe.datasets.hints import manifest_commands
 from vsodpipe.datasets.masks.mask_options import ReadingUpdate
-from vsodpipe.errors import DataError, few, shell
+from vsodpipe.errors import DataError, shell
 from vsodpipe.manifest import freshness, subset
+from vsodpipe.manifest.arguments import parse_old_command
 from vsodpipe.manifest.source import Source, read_outline
 from vsodpipe.resolve.dataset import list_datasets
 from vsodpipe.resolve.names import (
@@ -93,15 +94,22 @@ def build_mixture(
     hashes = _inherit_hashes(
         parts, open_attributes().hash_columns(used_names) if used_names else {}
     )
+    # A manifest that is made from a split by subjects has to keep these subjects apart too.
+    inherited = (part.manifest.arguments for part in parts)
+    subject_names = [options.by, *(arguments.by for arguments in inherited if arguments)]
+    checked_names = list(dict.fromkeys(filter(None, subject_names)))
+    kept_arguments = {"attributes": hashes or None, "by": next(iter(checked_names), None)}
     command_fields = {
         "made_by": _format_made_by(options, parts),
-        "made_with": collect_arguments(options).model_copy(update={"attributes": hashes or None}),
+        "made_with": collect_arguments(options).model_copy(update=kept_arguments),
         "converted_by": None,
     }
     source = replace(source, manifest=manifest.model_copy(update=command_fields))
-    if options.hold_out is None:
-        return source
-    return _split_source(source, options, held_out, open_attributes, reporter)
+    if options.hold_out is not None:
+        source = _split_source(source, options, held_out, open_attributes, reporter)
+    for subject_name in checked_names:
+        attribute_splits.warn_of_subjects(source, subject_name, reporter)
+    return source
 
 
 def _split_source(
@@ -113,6 +121,7 @@ def _split_source(
 ) -> Source:
     """Apply `--hold-out`, which is a fraction unless there is an `expression`, and `--by`."""
     training = hold_out.list_training_data(source, options.hold_out_of)
+    _warn_of_dropped_subjects(options, reporter)
     subjects = {}
     if options.by is not None:
         subjects = attribute_splits.find_subjects(training, options.by, open_attributes())
@@ -123,26 +132,34 @@ def _split_source(
 
     if expression is None:
         assert isinstance(options.hold_out, float)
-        earlier = _read_earlier_sides(options)
         settings = hold_out.HoldOut(
-            options.hold_out, options.seed or 0, earlier, options.by, subjects
+            options.hold_out, options.seed or 0, _read_earlier_sides(options), options.by, subjects
         )
-        result = hold_out.split_source(
+        return hold_out.split_source(
             source, settings, reporter, format_command, options.hold_out_of
         )
-    else:
-        videos = attribute_splits.choose_by_expression(
-            source, training, expression, open_attributes(), reporter
+    videos = attribute_splits.choose_by_expression(
+        source, training, expression, open_attributes(), reporter
+    )
+    attribute_splits.check_subjects_whole(str(options.by), subjects, videos)
+    return hold_out.apply_split(source, videos, shell("--hold-out", expression.text), "", reporter)
+
+
+def _warn_of_dropped_subjects(options: ManifestOptions, reporter: Reporter) -> None:
+    """Warn if the manifest that will be replaced was split by subjects, and this one is not."""
+    if options.by is None and (earlier := _read_given_subject(options)):
+        reporter.warn(
+            f"{options.name}: was split with --by {earlier}, which this command lacks, so the "
+            f"videos of one {earlier} may get into both splits. To keep them together, add --by "
+            f"{earlier}"
         )
-        attribute_splits.check_subjects_whole(str(options.by), subjects, videos)
-        option = shell("--hold-out", expression.text)
-        result = hold_out.apply_split(source, videos, option, "", reporter)
-    if options.by is not None:
-        attributes = VideoAttributes(list_datasets(result), Reporter(quiet=True))
-        splits = result.manifest.datasets
-        if leaks := list(attribute_splits.find_parted_subjects(splits, options.by, attributes)):
-            reporter.warn(f"{few([' '.join(leak) for leak in leaks], 3)}. Leave one of them out.")
-    return result
+
+
+def _read_given_subject(options: ManifestOptions) -> str | None:
+    """Return the `--by` of the command that wrote the manifest, without that of its inputs."""
+    head = manifest_commands.read_head(options.out / f"{options.name}.json")
+    given = parse_old_command(head.get("made_by"))
+    return given.by if given else None
 
 
 def _inherit_hashes(
@@ -183,7 +200,7 @@ def _read_earlier_sides(options: ManifestOptions) -> dict[str, hold_out.Sides]:
         earlier = read_outline(options.out / f"{options.name}.json")
         given = earlier.arguments
         settings = options.hold_out, options.by, options.seed or 0
-        if given and (given.hold_out, given.by, given.seed) == settings:
+        if given and (given.hold_out, _read_given_subject(options), given.seed) == settings:
             return hold_out.read_sides(earlier)
     return {}
 

@@ -6,7 +6,7 @@ from pathlib import Path
 import cv2
 import numpy as np
 import pytest
-from sequences.shell import refuse, succeed
+from sequences.shell import refuse, run_command, succeed
 
 import vsodpipe as vp
 from helpers.videos import render_shot
@@ -147,3 +147,44 @@ def test_eval_gives_the_metrics_of_each_value():
         f"fold={fold}": 6 + fold for fold in range(4)
     }
     assert "Did you mean fold" in refuse(f"{command} fodl").error
+
+
+def test_a_join_keeps_the_subjects_of_its_split():
+    write_store("early_train.zarr", range(8))
+    succeed("manifest early_train.zarr --name part --hold-out 0.4 --by patient")
+    write_store("late_train.zarr", range(8, 16))
+    said = succeed("manifest manifests/part.json late_train.zarr --name mix").text
+    assert f"has the patient 00{list_numbers()[1][0]}" in said
+    assert "patient" in run_command(["manifest", "--check", "mix", "--quick"]).text
+
+
+def test_repeating_a_split_without_its_subjects_says_so():
+    command = "manifest lab.zarr --name part --hold-out 0.4"
+    succeed(f"{command} --by patient")
+    assert "warning: part: was split with --by patient" in succeed(command).text
+    assert "--by" not in succeed(command).text
+
+
+@pytest.mark.parametrize(
+    ("first", "second", "is_alike"),
+    [
+        ("P01", "p01", True),
+        ("007", "7", True),
+        ("P01", "P1", True),
+        ("r\xe9f", "re\u0301f", True),
+        ("P101", "P11", False),
+    ],
+)
+def test_two_spellings_of_a_subject_get_a_warning(first, second, is_alike):
+    write_store("s.zarr", range(4), lambda n: {"patient": (first, second, "x", "y")[n]})
+    said = succeed("manifest s.zarr --name part --hold-out 0.4 --by patient").text
+    assert ("spell them alike" in said) == is_alike
+
+
+def test_a_subject_keeps_its_side_if_its_column_becomes_float():
+    sides = []
+    for kind in (int, float):
+        write_store(f"{kind.__name__}.zarr", describe=lambda n, kind=kind: {"patient": kind(n)})
+        succeed(f"manifest {kind.__name__}.zarr --name x{len(sides)} --hold-out 0.4 --by patient")
+        sides.append(list_numbers(f"x{len(sides)}"))
+    assert sides[0] == sides[1]
