@@ -64,7 +64,7 @@ def _import_and_summarize(options: ImportOptions, root: Path, reporter: Reporter
     """Import and verify the datasets; return their counts, a summary and the next command."""
     name = options.name
     card = None
-    attributes = AttributeImport(options.attributes, options.force, reporter)
+    attributes = AttributeImport(options.attributes, root / name, options.force, reporter)
     is_first_import = not any(map(is_imported, folders.list_entries(root)))
     if options.own:
         if options.source:
@@ -76,7 +76,7 @@ def _import_and_summarize(options: ImportOptions, root: Path, reporter: Reporter
         card = load_cards(root)[name]
     for split in imported:
         read_back.verify_or_roll_back(split, reporter)
-    attributes.update_datasets([split.folder for split in imported])
+    attributes.update_datasets(imported)
     lines = []
     for split in imported:
         if split.videos:  # the number of videos, which is 0 for still images

@@ -88,13 +88,11 @@ def find_columns(file: str, header: Sequence[str], first_row: Sequence[str]) -> 
 def find_video_column(file: str, header: Sequence[str], first_row: Sequence[str]) -> int | None:
     """Return the position of the column that names the video, if any. Raises DataError."""
     titles = list(map(normalise, header))
-    # A column of file names comes before one of IDs, whatever its title.
+    # Among the titles that name a video, one with file names comes before one with IDs.
     files = [n for n, cell in enumerate(first_row[: len(titles)]) if is_video_file(cell)]
     file_titles = [title for title in SPELLINGS["video"] if title in (titles[n] for n in files)]
-    video = _find_title(file, titles, ["video", *file_titles])
-    if video is None:
-        return files[0] if files else _find_title(file, titles, SPELLINGS["video"])
-    return video
+    video = _find_title(file, titles, ["video", *file_titles, *SPELLINGS["video"]])
+    return files[0] if video is None and files else video
 
 
 def _find_title(file: str, titles: Sequence[str], spellings: Sequence[str]) -> int | None:

@@ -7,11 +7,10 @@ for each missing range of frames, and `check_unchanged` before the commit.
 
 from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, field
-from pathlib import Path
 from typing import Any, Generic, Protocol, TypedDict, TypeVar
 
 from vsodpipe.datasets.attributes.kept_tables import KeptTable
-from vsodpipe.datasets.attributes.matching import VideoPlace
+from vsodpipe.datasets.owners import VideoPlace
 from vsodpipe.io.attribute_table import AttributeRows
 from vsodpipe.io.derived import Record
 from vsodpipe.pack.transaction.journal import PackJournal
@@ -182,16 +181,19 @@ class VideoOutline:
 class SourceAttributes:
     """What a source knows of the attributes of the videos of a store."""
 
-    places: Sequence[VideoPlace]
-    """Each video, as a table may name it."""
+    recordings: Mapping[str, str]
+    """The name of each video -> for a segment that of its recording, else ""."""
+    locate_videos: Callable[[], Mapping[str, VideoPlace]] = dict
+    """Returns the places that are known, perhaps also of videos that the store leaves out."""
     inherited: Sequence[AttributeRows] = ()
     """Those of its dataset, store or arrays."""
     segments: Sequence[AttributeRows] = ()
     """Those of each table of segments that was read."""
     files: list[KeptTable] | None = None
     """The files of a dataset that `inherited` was read from; None if no dataset was read."""
-    dataset_folders: Sequence[Path] = ()
-    """Where the dataset of the videos may be, which knows the paths that it has imported."""
+
+    def list_segments(self) -> set[str]:
+        return {video for video, recording in self.recordings.items() if recording}
 
 
 class PackSource(Protocol[V]):

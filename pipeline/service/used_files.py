@@ -31,8 +31,8 @@ from vsodpipe.datasets.importing import official
 from vsodpipe.datasets.importing.annotations import yolo
 from vsodpipe.datasets.importing.official_frames import collect_split
 from vsodpipe.datasets.naming import folders
+from vsodpipe.datasets.owners import VideoPlace, find_owners
 from vsodpipe.datasets.removal import Removal
-from vsodpipe.datasets.segment_recordings import RecordingFinder
 from vsodpipe.errors import DataError, few
 from vsodpipe.flows.compute import video_plan
 from vsodpipe.flows.flow_options import OUTPUT_FORMATS, FlowOptions
@@ -359,12 +359,14 @@ class _FileSearch:
         if not inputs.segments or not all(map(_is_local, inputs.segments)):
             return set()
         names = name_recordings(self._discovery.videos)
-        index = RecordingFinder(names)
+        places = [VideoPlace(name, url) for url, name in names.items()]
         unused_urls = set(names)
         for table in inputs.segments:
             cells = {row.segment.recording for row in segments.read_table(table)}
-            for match in index.match_cells(table, cells).values():
-                unused_urls.difference_update(match.urls)
+            if "" in cells:  # the table has no column video
+                return set()
+            for owner in find_owners(table, sorted(cells), places).values():
+                unused_urls.difference_update(v.url for v in (*owner.videos, *owner.rivals))
         stored_keys = set(inputs.recording_keys)
         for video in self._discovery.videos if stored_keys else ():
             with suppress(DataError):  # a missing file cannot be sent

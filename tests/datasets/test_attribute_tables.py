@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from vsodpipe.datasets.attributes import cells, dataset_file, matching, table_file
-from vsodpipe.datasets.attributes.matching import VideoPlace
+from vsodpipe.datasets.owners import VideoPlace
 from vsodpipe.errors import DataError
 from vsodpipe.io import attribute_names
 from vsodpipe.io.attribute_table import AttributeTable
@@ -22,7 +22,8 @@ def enter_empty_folder(tmp_path, monkeypatch):
 def read(text, *places, encoding="utf-8", say=lambda _: None):
     Path("t.csv").write_bytes(text.encode(encoding))
     places = [VideoPlace(p) if isinstance(p, str) else p for p in places or ("cat", "dog")]
-    return matching.match_table(table_file.read_table("t.csv", say), places).rows.table
+    videos = matching.VideoList({place.name: place for place in places})
+    return matching.match_table(table_file.read_table("t.csv", say), videos).rows.table
 
 
 @pytest.mark.parametrize(
@@ -128,25 +129,6 @@ def test_no_attribute_hides_a_key_or_a_column():
     assert not any(
         attribute_names.find_conflict(key, ()) for key in ("label", "has_audio", "class", "key")
     )
-
-
-def test_a_row_means_the_video_at_its_path():
-    train = VideoPlace("001", str(Path("train/001.mp4").absolute()))
-    assert read("video,a\ntest/001.mp4,1\n", train).columns == {"a": {}}
-    assert read("video,a\ntest/001.mp4,1\ntrain/001.mp4,2\n", train).columns == {"a": {"001": 2}}
-    both = read("video,a\nx/day1/a.mp4,1\nday2/a.mp4,2\nday2/a.mp4,2\n", "day1-a", "day2-a")
-    assert both.columns == {"a": {"day1-a": 1, "day2-a": 2}}
-    namesakes = [VideoPlace(f"{day}-a", f"/{day}/a.mp4") for day in ("day1", "day2")]
-    with pytest.raises(DataError, match="Write its folder too"):
-        read("video,a\na.mp4,1\n", *namesakes)
-
-
-def test_a_segment_has_its_own_row_or_that_of_its_recording():
-    places = [VideoPlace(name, "/clips/walk.mp4", "walk") for name in ("first", "second")]
-    assert read("video,a\nsecond,2\nwalk.mp4,1\n", *places).columns["a"] == {
-        "first": 1,
-        "second": 2,
-    }
 
 
 def test_the_file_of_a_dataset_gives_back_what_was_written():

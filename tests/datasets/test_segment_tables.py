@@ -5,7 +5,6 @@ from fractions import Fraction
 import numpy as np
 import pytest
 
-from vsodpipe.datasets.segment_recordings import RecordingFinder
 from vsodpipe.datasets.segments import Segment, read_table
 from vsodpipe.errors import DataError
 
@@ -111,17 +110,3 @@ def test_a_rounded_time_means_its_frame(rate):
         spans = [Segment("a", *bounds[n : n + 2], True).locate(values) for n in range(199)]
         assert spans == [range(n, n + 1) for n in range(199)]
     assert Segment("a", 1.0012, None, True).locate(np.arange(3.0)) == range(2, 3)
-
-
-def test_paths_of_another_machine_fit_by_their_end():
-    index = RecordingFinder({"/here/day2/a.mp4": "a", "/here/day2/b.mp4": "b"})
-    cells = ["C:\\x\\day1\\a.mp4", "/gone/day2/a.mp4", "day1/b.mp4", "b.eaf"]
-    matches = index.match_cells("/here/table.csv", cells)
-    assert [m.urls for m in matches.values()] == [
-        [],
-        ["/here/day2/a.mp4"],
-        [],
-        ["/here/day2/b.mp4"],
-    ]
-    matches = index.match_cells("/here/table.csv", ["day2/a.mp4", "/gone/day1/a.mp4"])
-    assert [m.urls for m in matches.values()] == [["/here/day2/a.mp4"], []]

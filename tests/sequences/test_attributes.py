@@ -258,7 +258,7 @@ def test_a_name_that_two_folders_share_means_the_video_beside_the_table():
     write("first.csv", "video,label\ncat,1\n"), write("second.csv", "video,label\ncat,2\n")
     succeed(f"{PACK} --attributes first.csv")
     second = "pack two --out lab.zarr --attributes"
-    assert "Write its folder too" in refuse(f"{second} second.csv").error
+    assert "clips/cat.mp4 or two/cat.mp4" in refuse(f"{second} second.csv").error
     Path("second.csv").rename("two/labels.csv")
     succeed(f"{second} two/labels.csv"), succeed(f"{PACK} --attributes first.csv")
     assert read("lab.zarr") == {"cat": {"label": 1}, "fox": {}, "two-cat": {"label": 2}}
@@ -355,7 +355,7 @@ def test_a_name_that_two_files_have_had_is_not_guessed(command, result):
     succeed(command)
     assert read(result) == {"cat": {"label": 1}, "fox": {"label": 2}}
     write("t.csv", "video,label\nfox,1\ncat,3\n")
-    assert "fox may be clips/fox.mp4, or the video fox" in refuse(command).text
+    assert "mean: clips/fox.mp4 or clips/cat.mp4" in refuse(command).text
     write("t.csv", "video,label\nclips/fox.mp4,1\nclips/cat.mp4,3\n")
     succeed(command)
     assert read(result) == {"cat": {"label": 1}, "fox": {"label": 3}}

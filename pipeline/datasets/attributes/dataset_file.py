@@ -8,8 +8,10 @@ from itertools import takewhile
 from pathlib import Path, PurePosixPath
 
 from vsodpipe import record_files
+from vsodpipe.datasets import owners
 from vsodpipe.datasets.attributes import cells, matching, table_file
-from vsodpipe.datasets.attributes.matching import VideoPlace
+from vsodpipe.datasets.attributes.matching import TableMatch, VideoList
+from vsodpipe.datasets.owners import VideoPlace
 from vsodpipe.errors import RefusedError
 from vsodpipe.io import remote
 from vsodpipe.io.attribute_table import AttributeTable, Value, format_value
@@ -64,15 +66,19 @@ def read_file(file: str | Path, videos: Iterable[str] = ()) -> AttributeTable:
     Raises DataError.
     """
     table = table_file.read_table(shorten_location(os.fspath(file)))
-    rows, unused_positions, *_ = matching.match_table(table, list(map(VideoPlace, videos)))
+    rows, unused_positions, *_ = _match_names(table, videos)
     other_cells = filter(None, (table.videos[position] for position in unused_positions))
-    other_names = set(map(matching.derive_name, other_cells)).difference(rows.videos)
+    other_names = set(map(owners.derive_name, other_cells)).difference(rows.videos)
     if not other_names:
         return rows.table
-    other_rows, *_ = matching.match_table(table, list(map(VideoPlace, sorted(other_names))))
+    other_rows, *_ = _match_names(table, sorted(other_names))
     for name, column in other_rows.table.columns.items():
         rows.table.columns[name] = column | rows.table.columns[name]
     return rows.table
+
+
+def _match_names(table: table_file.TableFile, videos: Iterable[str]) -> TableMatch:
+    return matching.match_table(table, VideoList({name: VideoPlace(name) for name in videos}))
 
 
 def read_folder(folder: Path, videos: Iterable[str] = ()) -> AttributeTable:

@@ -7,13 +7,14 @@ replaces the remembered ones with which it shares a cell.
 
 import hashlib
 import os
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from functools import partial
 from typing import NamedTuple
 
 from pydantic import BaseModel
 
 from vsodpipe.datasets.attributes import matching, table_file
-from vsodpipe.datasets.attributes.matching import VideoPlace
+from vsodpipe.datasets.attributes.matching import EarlierRows, HeldRows, VideoList
 from vsodpipe.datasets.attributes.table_file import TableFile
 from vsodpipe.errors import counted, few
 from vsodpipe.io.attribute_table import AttributeRows, AttributeTable
@@ -30,6 +31,8 @@ class KeptTable(BaseModel):
     content: str
     """A hash of the file; empty for a URL."""
     columns: list[str]
+    held: HeldRows | None = None
+    """The rows that stay with their videos; None in earlier releases."""
 
     def is_edited(self) -> bool:
         return os.path.isfile(self.file) and hash_table(self.file) != self.content
@@ -45,6 +48,12 @@ class ReadTable(NamedTuple):
     source: TableFile | None = None
     unused_positions: frozenset[int] = frozenset()
     named_segments: frozenset[str] = frozenset()
+    misled_videos: frozenset[str] = frozenset()
+    """The videos without a row whose earlier values from this table were another video's."""
+
+
+ReadHash = Callable[[KeptTable, str, str], str]
+"""Returns the `matching.hash_value` of what a table has given an attribute of a video."""
 
 
 def hash_table(file: str) -> str:
@@ -88,14 +97,15 @@ class TableReader:
         return self._files[key]
 
     def read_tables(
-        self, place: str, kept: Sequence[KeptTable], videos: Sequence[VideoPlace]
+        self, place: str, kept: Sequence[KeptTable], videos: VideoList, read_hash: ReadHash
     ) -> list[ReadTable]:
         """Return the tables that the store or dataset `place` is to remember, with their rows."""
-        tables = [self._read_kept(place, t, videos) for t in kept if t.file != self._named]
+        others = [table for table in kept if table.file != self._named]
+        tables = [self._read_kept(place, table, videos, read_hash) for table in others]
         if not self._named:
             return tables
         earlier = next((table for table in kept if table.file == self._named), None)
-        named = self._match_file(self._named, earlier, videos)
+        named = self._match_file(self._named, earlier, videos, read_hash)
         staying = []
         for table in tables:
             if not _is_replaced(table, named):
@@ -107,7 +117,9 @@ class TableReader:
             )
         return [*staying, named]
 
-    def _read_kept(self, place: str, table: KeptTable, videos: Sequence[VideoPlace]) -> ReadTable:
+    def _read_kept(
+        self, place: str, table: KeptTable, videos: VideoList, read_hash: ReadHash
+    ) -> ReadTable:
         file = shorten_location(table.file)
         # A URL may need a signature, and one in a foreign store may lead anywhere.
         if "://" in file or not os.path.isfile(file):
@@ -115,28 +127,42 @@ class TableReader:
             self._reporter.say(f"note: {file} {reason}, so its attributes stay as they are")
             return ReadTable(table, None)
         self._reporter.say(f"note: {place} keeps --attributes {file}")
-        return self._match_file(table.file, table, videos)
+        return self._match_file(table.file, table, videos, read_hash)
 
     def _match_file(
-        self, file: str, earlier: KeptTable | None, videos: Sequence[VideoPlace]
+        self, file: str, kept: KeptTable | None, videos: VideoList, read_hash: ReadHash
     ) -> ReadTable:
         table, content = self._read_file(file)
-        earlier_columns = earlier.columns if earlier else []
-        is_edited = earlier is not None and (not content or content != earlier.content)
-        match = matching.match_table(table, videos, is_new=not earlier_columns, is_edited=is_edited)
-        if match.doubtful_cells and not earlier_columns:
+        earlier = EarlierRows()
+        if kept is not None:
+            earlier = EarlierRows(kept.columns, kept.held, partial(read_hash, kept))
+        match = matching.match_table(table, videos, earlier)
+        if match.doubtful_cells and kept is None:
             self._reporter.warn(
                 f"{table.file}: the folders of the videos are unknown, so only the file names of "
                 f"{few(match.doubtful_cells, 3)} count. Check that these rows mean these videos."
             )
-        record = KeptTable(file=file, content=content, columns=list(table.columns))
-        unused, segments = frozenset(match.unused_positions), frozenset(match.named_segments)
-        return ReadTable(record, match.rows, earlier_columns, table, unused, segments)
+        if cells := match.withheld_cells:
+            respelled = cells[0].removeprefix("./") if cells[0][:2] == "./" else f"./{cells[0]}"
+            self._reporter.warn(
+                f"{table.file}: the rows of {few(cells, 3)} were written for earlier videos of "
+                "these names, so the present ones do not get them. If a row is meant for the "
+                f"present video, correct its values, or write its cell as {respelled}"
+            )
+        return ReadTable(
+            KeptTable(file=file, content=content, columns=list(table.columns), held=match.held),
+            match.rows,
+            earlier.columns,
+            table,
+            frozenset(match.unused_positions),
+            frozenset(match.named_segments),
+            frozenset(match.misled_videos),
+        )
 
     def check_named_table(self, tables: Iterable[ReadTable], videos: Sequence[str]) -> None:
-        """Raise DataError if the named table has a row for none of the videos."""
+        """Raise DataError if the named table is new, and has a row for none of the videos."""
         named = [table for table in tables if table.record.file == self._named]
-        is_matched = any(table.rows and table.rows.videos for table in named)
+        is_matched = any(t.earlier_columns or (t.rows and t.rows.videos) for t in named)
         if self._named and not is_matched and not self.has_several_targets:
             raise matching.make_no_match_error(self._files[self._named][0], videos)
 
@@ -180,6 +206,22 @@ def warn_of_unmatched(
                 kept_count += any(video in result.columns.get(name, ()) for name in lacking)
     if warning := matching.describe_unmatched(list(unused.values()), lone_videos, kept_count):
         reporter.warn(warning)
+
+
+def warn_of_kept_values(
+    videos: Iterable[str], old: AttributeTable, new: AttributeTable, reporter: Reporter
+) -> None:
+    """Warn if `videos`, which get other frames, keep all their `old` values."""
+    names = []
+    for video in sorted(videos):
+        values = {name: column[video] for name, column in old.columns.items() if video in column}
+        if values and all(new.columns.get(name, {}).get(video) == values[name] for name in values):
+            names.append(video)
+    if names:
+        reporter.warn(
+            f"the frames of {few(names)} have changed, but not the attributes. If these are other "
+            "videos now, correct their rows."
+        )
 
 
 def report_changes(

@@ -1,32 +1,57 @@
-"""Decide which video each row of a table of attributes means."""
+"""Give each video its row of a table of attributes. `datasets.owners` says whose a row is.
 
-import os
-from collections import defaultdict
-from collections.abc import Iterable, Mapping, Sequence
-from pathlib import PurePosixPath
+A row that may mean another video than its own is *held*: the store or dataset remembers its video,
+and the row stays with that video until the user edits it.
+"""
+
+import json
+import zlib
+from collections.abc import Callable, Collection, Mapping, Sequence
+from dataclasses import dataclass
+from functools import cached_property
 from typing import NamedTuple
 
+from vsodpipe.datasets import owners
 from vsodpipe.datasets.attributes.table_file import TableFile
-from vsodpipe.datasets.discovery.locations import is_video_file
 from vsodpipe.datasets.discovery.recognition import clean_name
-from vsodpipe.datasets.segment_recordings import RecordingFinder
+from vsodpipe.datasets.owners import Owner, VideoPlace
 from vsodpipe.errors import DataError, counted, few
-from vsodpipe.io.attribute_table import AttributeRows
-from vsodpipe.io.files import shorten_location
-from vsodpipe.io.images import IMAGE_SUFFIXES
+from vsodpipe.io.attribute_table import AttributeRows, Value, format_value
 
-Whole = tuple[str, str]
-"""The name and the URL of a video, or of the recording of a segment."""
+EMPTY_CELL = "-"
+"""The hash of an empty cell."""
+HeldRows = dict[str, tuple[str, str]]
+"""Cell -> its video, and a hash of its row. A video whose file is gone is named by its content."""
 
 
-class VideoPlace(NamedTuple):
-    """What a row may call a video by."""
+@dataclass(frozen=True)
+class VideoList:
+    """The videos that a table may speak of."""
 
-    name: str
-    url: str = ""
-    """The video file or the folder of frames that it came from; empty if that is unknown."""
-    recording: str = ""
-    """For a segment, the name of its recording, which `url` then locates."""
+    places: Mapping[str, VideoPlace]
+    """The name of each video -> where it came from. A segment has the place of its recording."""
+    segments: Collection[str] = ()
+    left_out: Sequence[VideoPlace] = ()
+    """Removed and skipped videos, whose rows no other video may get."""
+    replaced: Collection[str] = ()
+    """The videos that have other frames than before the update."""
+
+    @cached_property
+    def names_by_place(self) -> dict[VideoPlace, list[str]]:
+        names: dict[VideoPlace, list[str]] = {}
+        for name, place in self.places.items():
+            names.setdefault(place, []).append(name)
+        return names
+
+
+class EarlierRows(NamedTuple):
+    """What the last update has read from a table."""
+
+    columns: Sequence[str] = ()
+    held: HeldRows | None = None
+    """None if an earlier release has read the table."""
+    read_hash: Callable[[str, str], str] = lambda attribute, video: EMPTY_CELL
+    """Returns the `hash_value` of the value that a video has got."""
 
 
 class TableMatch(NamedTuple):
@@ -37,163 +62,173 @@ class TableMatch(NamedTuple):
     """The segments that have a row of their own."""
     doubtful_cells: list[str]
     """Paths that were matched by their last part, as the video's folder is unknown."""
+    held: HeldRows
+    withheld_cells: list[str]
+    """Held rows whose path has another video now, which has no row."""
+    misled_videos: set[str]
+    """The videos without a row whose stored values are those of another video."""
 
 
 def match_table(
-    table: TableFile, places: Sequence[VideoPlace], *, is_new: bool = False, is_edited: bool = False
+    table: TableFile, videos: VideoList, earlier: EarlierRows | None = None
 ) -> TableMatch:
     """Return the row of each video. A segment without a row has that of its recording.
 
-    A table that `is_new` may mean a later namesake by a video's name; an older one cannot. One
-    that is new or `is_edited` may also mean a renamed file by its present name.
     Raises DataError for a row that fits several videos, and for different rows of one video.
     """
-    wholes = {(p.recording or p.name, p.url) for p in places}
-    segment_names = {place.name for place in places if place.recording}
-    if is_new or is_edited:
-        _check_renamed_files(table, wholes)
-    whole_by_cell = _match_cells(table, wholes, segment_names, is_new)
-    positions: dict[Whole | str, int] = {}
+    history = _History(table, videos, earlier or EarlierRows())
+    segment_names = set(videos.segments) - {place.name for place in videos.names_by_place}
+    found = history.find_owners([c for c in table.videos if clean_name(c) not in segment_names])
+    positions: dict[VideoPlace | str, int] = {}
     unused_positions = set()
     for position, cell in enumerate(table.videos):
-        name = clean_name(cell)
-        key = whole_by_cell.get(cell) or (name if cell and name in segment_names else None)
-        if key is None:
+        key = _require_one(table, position, found[cell]) if cell in found else clean_name(cell)
+        if key is None or not (key in videos.names_by_place or key in segment_names):
             unused_positions.add(position)
         elif not table.is_same_row(first := positions.setdefault(key, position), position):
+            name = key if isinstance(key, str) else key.name
             raise DataError(
                 f"{table.file}, line {table.lines[position]}: differs from line "
-                f"{table.lines[first]}, which also names {key if isinstance(key, str) else key[0]}."
-                " Keep one row for each video; further captions need further columns."
+                f"{table.lines[first]}, which also names {name}. Keep one row for each video; "
+                "further captions need further columns."
             )
-    position_by_video = {}
-    for place in places:
-        own = positions.get(place.name) if place.recording else None
-        row = positions.get((place.recording or place.name, place.url)) if own is None else own
-        if row is not None:
-            position_by_video[place.name] = row
-    doubtful_cells = [
+    position_by_video = {
+        video: positions[video if video in positions else place]
+        for video, place in videos.places.items()
+        if video in positions or place in positions
+    }
+    held = history.hold_rows(found)
+    lone_places = videos.names_by_place.keys() - positions.keys()
+    withheld_cells = [
         cell
-        for cell, (name, url) in whole_by_cell.items()
-        if not url and "/" in _to_stem(cell) and "-" not in name
+        for cell in held
+        if found[cell].is_former
+        and any(rival in lone_places and not rival.is_gone for rival in found[cell].rivals)
     ]
-    named_segments = {key for key in positions if isinstance(key, str)}
-    rows = table.select_rows(position_by_video)
-    return TableMatch(rows, unused_positions, named_segments, doubtful_cells)
-
-
-def _check_renamed_files(table: TableFile, wholes: set[Whole]) -> None:
-    """Raise DataError for a row with the name of one video, which only another's file has now."""
-    url_by_name = {name: url for name, url in wholes if url}
-    url_by_stem = {_name_file(url): url for _, url in sorted(wholes) if url}
-    for line, cell in zip(table.lines, table.videos, strict=True):
-        if cell in url_by_name and cell in url_by_stem and _name_file(url_by_name[cell]) != cell:
-            file, other = map(shorten_location, (url_by_name[cell], url_by_stem[cell]))
-            raise DataError(
-                f"{table.file}, line {line}: {cell} may be {other}, or the video {cell}, which is "
-                f"{file} now. Write the path of the file that you mean."
-            )
-
-
-def _name_file(url: str) -> str:
-    """Return the name that a video at `url` gets if no other video has it."""
-    return clean_name(_strip_suffix(os.path.basename(url)))
-
-
-def _match_cells(
-    table: TableFile, wholes: set[Whole], segment_names: set[str], is_new: bool
-) -> dict[str, Whole]:
-    """Return (name, URL) of the whole video that each cell names, if there is one."""
-    name_by_url = {url: name for name, url in wholes if url}
-    by_name = defaultdict(list)
-    for whole in sorted(wholes):
-        by_name[whole[0]].append(whole)
-    cells = [cell for cell in dict.fromkeys(table.videos) if cell]
-    found = {cell: by_name[cell] for cell in cells if len(by_name.get(cell, ())) == 1}
-    found |= _match_namesakes(table.file, found, wholes, is_new)
-    cells = [cell for cell in cells if cell not in found and cell not in segment_names]
-    if name_by_url and cells:
-        for cell, match in RecordingFinder(name_by_url).match_cells(table.file, cells).items():
-            if match.urls:
-                found[cell] = [(name_by_url[url], url) for url in match.urls]
-
-    # Without a path to compare with, the names decide. The longest that fits comes first.
-    claims = defaultdict(list)
-    claimed = {whole for matches in found.values() for whole in matches}
-    for cell in (cell for cell in cells if cell not in found):
-        stem = _to_stem(cell)
-        for rank, name in enumerate(_list_names(stem, cell)):
-            if matches := [w for w in by_name.get(name, ()) if _may_be_at(w[1], stem)]:
-                claims[tuple(matches)].append((rank, cell))
-                break
-    for whole_group, claimants in claims.items():
-        best_rank = min(claimants)[0]
-        for rank, cell in claimants:
-            if rank == best_rank and not (claimed.intersection(whole_group) and rank):
-                found[cell] = list(whole_group)
-
-    for cell, matches in found.items():
-        if len(matches) > 1:
-            line = table.lines[table.videos.index(cell)]
-            urls = few([url or name for name, url in matches])
-            raise DataError(
-                f"{table.file}, line {line}: {cell} may be {urls}. Write its folder too."
-            )
-    return {cell: matches[0] for cell, matches in found.items()}
-
-
-def _match_namesakes(
-    file: str, by_name: Mapping[str, list[Whole]], wholes: Iterable[Whole], is_new: bool
-) -> dict[str, list[Whole]]:
-    """Return the videos for each name that another video's file has too, as `two-cat` has `cat`.
-
-    The only one in the table's folder is meant. Else the name is, if the others have their rows.
-    """
-    namesakes = defaultdict(list)
-    for name, url in sorted(wholes):
-        stem = _name_file(url) if url else name
-        if stem != name and stem in by_name:
-            namesakes[stem].append((name, url))
-    folder = os.path.join(os.path.dirname(os.path.realpath(file)), "")
-    found = {}
-    for cell, others in namesakes.items():
-        candidates = by_name[cell] + [other for other in others if other[0] not in by_name]
-        near = [whole for whole in candidates if os.path.realpath(whole[1]).startswith(folder)]
-        if len(near) == 1 or is_new:
-            found[cell] = near if len(near) == 1 else candidates
-    return found
-
-
-def derive_name(cell: str) -> str:
-    """Return the name of the video that a cell would fit best."""
-    return clean_name(_to_stem(cell).replace("/", "-"))
-
-
-def _to_stem(cell: str) -> str:
-    return _strip_suffix(cell.replace("\\", "/").removeprefix("./").strip("/"))
-
-
-def _strip_suffix(path: str) -> str:
-    suffix = PurePosixPath(path).suffix
-    return (
-        path.removesuffix(suffix)
-        if is_video_file(path) or suffix.lower() in IMAGE_SUFFIXES
-        else path
+    return TableMatch(
+        rows=table.select_rows(position_by_video),
+        unused_positions=unused_positions,
+        named_segments=segment_names.intersection(positions),
+        doubtful_cells=[cell for cell, owner in found.items() if _is_doubtful(cell, owner)],
+        held=held,
+        withheld_cells=withheld_cells,
+        misled_videos=history.list_misled(lone_places) - position_by_video.keys(),
     )
 
 
-def _list_names(stem: str, cell: str) -> Iterable[str]:
-    """Return the names that a video at this path may have: `day1-cat` and `cat` for `day1/cat`."""
-    parts = stem.split("/")
-    names = ("-".join(parts[start:]) for start in range(len(parts)))
-    return map(clean_name, (*names, PurePosixPath(cell).name))
+def _require_one(table: TableFile, position: int, owner: Owner) -> VideoPlace | None:
+    if len(owner.videos) > 1:
+        raise DataError(
+            f"{table.file}, line {table.lines[position]}: {table.videos[position]} "
+            f"{owners.describe_choices(table.file, owner.videos)}"
+        )
+    return owner.videos[0] if owner.videos else None
 
 
-def _may_be_at(url: str, stem: str) -> bool:
-    """Return whether a video from `url` may be the one at the path `stem`, which has no suffix."""
-    if not url or "/" not in stem:
-        return True
-    return _strip_suffix(url.replace(os.sep, "/")).endswith(f"/{stem}")
+def _is_doubtful(cell: str, owner: Owner) -> bool:
+    has_folder = "/" in cell.replace("\\", "/").removeprefix("./").strip("/")
+    return has_folder and any(not video.url and "-" not in video.name for video in owner.videos)
+
+
+class _History:
+    """Compares the rows of a table with what the last update has read from it."""
+
+    def __init__(self, table: TableFile, videos: VideoList, earlier: EarlierRows) -> None:
+        self._table = table
+        self._videos = videos
+        self._earlier = earlier
+        self._positions = {cell: position for position, cell in enumerate(table.videos)}
+        self._columns = [name for name in earlier.columns if name in table.columns]
+        self._holders: dict[str, str] = {}
+        """Each held cell whose row is unchanged -> the name or content of its video."""
+        self._edited_cells: set[str] = set()
+        for cell, (holder, row) in (earlier.held or {}).items():
+            if cell in self._positions and self._hash_row(cell, self._columns) == row:
+                self._holders[cell] = holder
+            elif len(self._columns) == len(earlier.columns):
+                self._edited_cells.add(_drop_dot(cell))
+
+    def find_owners(self, cells: Sequence[str]) -> dict[str, Owner]:
+        """Do `owners.find_owners`, but leave a held row without a video if its own is absent."""
+        places = [*self._videos.names_by_place, *self._videos.left_out]
+        found = owners.find_owners(self._table.file, cells, places, self._is_written_for)
+        orphans = {}
+        for cell in self._holders.keys() & found.keys():
+            candidates = [*found[cell].videos, *found[cell].rivals]
+            if not any(self._is_written_for(cell, video) for video in candidates):
+                orphans[cell] = Owner([], is_former=True, rivals=candidates)
+        if orphans:
+            others = [cell for cell in cells if cell not in orphans]
+            found |= owners.find_owners(self._table.file, others, places, self._is_written_for)
+        return found | orphans
+
+    def hold_rows(self, found: Mapping[str, Owner]) -> HeldRows:
+        """Return the rows that the next update has to remember."""
+        # If a whole source is gone, as with an unmounted disk, none of its paths has a new video.
+        has_files = not all(place.is_gone for place in self._videos.names_by_place)
+        held = {}
+        for cell, owner in found.items():
+            holder = None if owner.videos else self._holders.get(cell)
+            for video in owner.videos:
+                is_left_out = video not in self._videos.names_by_place
+                if video.contents and (is_left_out or (video.is_gone and has_files)):
+                    holder = video.contents[0]
+                elif owner.rivals:
+                    holder = video.name
+            if holder is not None:
+                held[cell] = holder, self._hash_row(cell, self._table.columns)
+        return held
+
+    def list_misled(self, lone_places: Collection[VideoPlace]) -> set[str]:
+        """Return the videos whose values from this table are those of another video.
+
+        These are new recordings in place of old ones, and videos to which an earlier release has
+        given the row of a namesake.
+        """
+        misled = set(self._videos.replaced) if self._columns else set()
+        if self._earlier.held is None and self._columns:
+            cells_by_stem: dict[str, list[str]] = {}
+            for cell in self._positions:
+                cells_by_stem.setdefault(owners.get_stem(cell), []).append(cell)
+            for place in lone_places:
+                cells = cells_by_stem.get(owners.get_stem(place.url or place.name), ())
+                if any(self._has_values(cell, place) for cell in cells):
+                    misled.update(self._videos.names_by_place[place])
+        return misled
+
+    def _is_written_for(self, cell: str, video: VideoPlace) -> bool:
+        if cell in self._holders:
+            return self._holders[cell] in (video.name, *video.contents)
+        return _drop_dot(cell) not in self._edited_cells and self._has_values(cell, video)
+
+    def _has_values(self, cell: str, video: VideoPlace) -> bool:
+        """Return whether a video, or one of its segments, has got the values of a row."""
+        row = self._hash_cells(cell, self._columns)
+        return not set(row) <= {EMPTY_CELL} and any(
+            row == [self._earlier.read_hash(column, name) for column in self._columns]
+            for name in self._videos.names_by_place.get(video, [video.name])
+        )
+
+    def _hash_row(self, cell: str, columns: Collection[str]) -> str:
+        return hash_value(" ".join(self._hash_cells(cell, sorted(columns))))
+
+    def _hash_cells(self, cell: str, columns: Sequence[str]) -> list[str]:
+        position = self._positions[cell]
+        return [hash_value(self._table.columns[name].values[position]) for name in columns]
+
+
+def _drop_dot(cell: str) -> str:
+    """Return `cat` for `./cat`, which is how a user gives a held row to the video at its path."""
+    return cell.removeprefix("./")
+
+
+def hash_value(value: Value | None) -> str:
+    """Return a hash that stays the same if the column gets a wider type."""
+    if value is None:
+        return EMPTY_CELL
+    is_whole = isinstance(value, float) and value.is_integer()
+    text = format_value(int(value) if is_whole else value)
+    return f"{zlib.crc32(json.dumps(text).encode()):x}"
 
 
 def describe_unmatched(
@@ -212,12 +247,13 @@ def describe_unmatched(
         parts.append(f"{counted(len(videos), 'video')} without a row ({few(videos, 3)})")
     if not parts:
         return None
-    kept = (
-        f" Of these, {kept_count} keep their earlier attributes; to delete a value, leave its cell "
-        "empty."
-    )
-    files = few([table.file for table, _ in tables])
-    return f"{files}: {' and '.join(parts)}.{kept * bool(kept_count)}"
+    warning = f"{few([table.file for table, _ in tables])}: {' and '.join(parts)}."
+    if kept_count:
+        warning += (
+            f" Of these, {kept_count} keep their earlier attributes; to delete a value, leave its "
+            "cell empty."
+        )
+    return warning
 
 
 def make_no_match_error(table: TableFile, videos: Sequence[str]) -> DataError:

@@ -21,10 +21,18 @@ class Footage:
     """Answers which of the `videos` a mask file or folder belongs to.
 
     Pass `has_neighbours=False` if the searched masks cannot include masks of other videos.
+    `absent_paths` are those of deleted videos, which count as neighbours.
     """
 
-    def __init__(self, videos: Sequence[FoundVideo], *, has_neighbours: bool = True) -> None:
+    def __init__(
+        self,
+        videos: Sequence[FoundVideo],
+        *,
+        has_neighbours: bool = True,
+        absent_paths: Sequence[str] = (),
+    ) -> None:
         self.videos = videos
+        self.absent_paths = absent_paths
         self._has_neighbours = has_neighbours
         self._sizes: dict[str, tuple[int, int]] = {}
 
@@ -35,7 +43,7 @@ class Footage:
         for video in self.videos:
             names = found.list_aliases(video.name, video.path, is_file=not video.frames)
             aliases[video.url] = list(map(make_name_key, names))
-        return aliases
+        return found.add_old_aliases(aliases, {v.url: v.old_paths for v in self.videos})
 
     @cached_property
     def by_alias(self) -> dict[str, list[FoundVideo]]:
@@ -58,7 +66,8 @@ class Footage:
     @cached_property
     def parent_names(self) -> set[str]:
         """The names of all folders above the videos, such as those of classes."""
-        parents = {locations.get_folder(video.url) for video in self.videos}
+        urls = [url for video in self.videos for url in (video.url, *video.old_paths)]
+        parents = set(map(locations.get_folder, (*urls, *self.absent_paths)))
         return {name for parent in parents for name in locations.to_path(parent).parts}
 
     @cached_property
@@ -80,6 +89,9 @@ class Footage:
                 name = make_name_key(mask_siblings.strip_suffix(path).name)
                 if name not in self.by_alias and path not in ancestors:
                     neighbours[name] = path
+        for url in self.absent_paths:
+            if (name := make_name_key(found.derive_video_name(url))) not in self.by_alias:
+                neighbours.setdefault(name, Path(url))
         return neighbours
 
     def is_other_video(self, name: str) -> bool:

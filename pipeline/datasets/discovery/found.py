@@ -19,6 +19,7 @@ from vsodpipe.datasets.file_model import FrameFiles, VideoFiles
 from vsodpipe.datasets.naming import folders
 from vsodpipe.errors import DataError, UsageError
 from vsodpipe.io import conversion_loss
+from vsodpipe.io.text import make_name_key
 from vsodpipe.runtime.progress import Reporter
 
 
@@ -104,6 +105,8 @@ class FoundVideo:
     """The pattern that has named the video, if any."""
     shares_folder: bool = False
     """Whether the folder of its frames may also have frames of other videos."""
+    old_paths: tuple[str, ...] = ()
+    """Where an earlier command has found it, and where no other video is now; the latest first."""
 
     @property
     def path(self) -> Path:
@@ -133,7 +136,7 @@ def is_named_by_folder(name: str, path: Path) -> bool:
     """Return whether a video such as `cat/video.mp4` has got its `name` from its folder."""
     if name == path.stem or not folders.is_inner_name(path):
         return False
-    return path.parent.name in name
+    return f"-{path.parent.name}-" in f"-{name}-"
 
 
 def list_aliases(name: str, path: Path, is_file: bool) -> list[str]:
@@ -146,6 +149,33 @@ def list_aliases(name: str, path: Path, is_file: bool) -> list[str]:
     if is_named_by_folder(name, path):
         aliases.append(path.parent.name)
     return list(dict.fromkeys(aliases))
+
+
+def derive_video_name(url: str) -> str:
+    """Return the name of a video without namesakes: `cat` for `cat.mp4` and for `cat/RGB`."""
+    path = locations.to_path(url)
+    if folders.is_inner_name(path):
+        return path.parent.name
+    return path.stem if locations.is_video_file(url) else path.name
+
+
+def add_old_aliases(
+    aliases: Mapping[str, Sequence[str]], old_paths: Mapping[str, Sequence[str]]
+) -> dict[str, list[str]]:
+    """Give renamed videos their old names too, unless another video has or has had that name.
+
+    Both arguments have an entry for a key of each video.
+    """
+    taken = {make_name_key(name) for names in aliases.values() for name in names}
+    old_names = {
+        key: dict.fromkeys(make_name_key(derive_video_name(path)) for path in paths)
+        for key, paths in old_paths.items()
+    }
+    counts = Counter(name for names in old_names.values() for name in names)
+    return {
+        key: [*names, *(n for n in old_names.get(key, ()) if n not in taken and counts[n] == 1)]
+        for key, names in aliases.items()
+    }
 
 
 def make_found_video(url: str, stamp: str | None = None) -> FoundVideo:

@@ -92,7 +92,8 @@ class MaskFinder:
             if "://" in video.url or (video.has_masks and not needs_names):
                 continue
             sources = self._nearby.list_sources(video.path, is_file=not video.frames)
-            if sibling := self._nearby.find_sibling(video.locate_outer_path()):
+            paths = (video.locate_outer_path(), *map(Path, video.old_paths))
+            if sibling := next(filter(None, map(self._nearby.find_sibling, paths)), None):
                 self._siblings[video.url] = sibling
                 sources.insert(0, sibling)
             if video.pattern:  # with a pattern, nothing is guessed
@@ -130,7 +131,11 @@ class MaskFinder:
         # clip/GT always has the masks of clip/RGB or clip, even if there are other videos
         is_inside = video.locate_outer_path() in (path, path.parent) or path == video_path
         is_private = (is_sibling or is_inside) and not video.shares_folder
-        footage = Footage(self._videos_near[path], has_neighbours=not is_private)
+        footage = Footage(
+            self._videos_near[path],
+            has_neighbours=not is_private,
+            absent_paths=self._footage.absent_paths,
+        )
         is_beside = path in (video_path, video_path.parent)
         try:
             source = self._open_source(str(path), footage, is_beside)
@@ -153,8 +158,7 @@ class MaskFinder:
         A folder or image that is named after the video is preferred. Other folders are only
         considered if the source is private, or if there is just one video.
         """
-        if named_folders := source.list_named_folders(video):
-            candidates = source.drop_namesakes(video, named_folders)
+        if (candidates := source.list_own_folders(video)) or source.list_named_folders(video):
             folder = source.index.choose_folder(video.name, candidates, is_certain=bool(candidates))
         elif first_frame_mask := source.find_first_frame_mask(video):
             return first_frame_mask

@@ -8,6 +8,7 @@ builds the index `MaskFolders`, and `MaskFinder` calls its `choose_folder`.
 import os
 import re
 from collections.abc import Collection, Iterable, Sequence
+from functools import cached_property
 from itertools import chain
 from pathlib import PurePath, PurePosixPath
 
@@ -92,6 +93,18 @@ class MaskFolders:
     def list_named(self, video: str) -> list[PurePosixPath]:
         """Return the folders that have the name of a video in their path."""
         return self._by_name.get(video, [])
+
+    def are_siblings(self, name: str, other: str) -> bool:
+        """Return whether folders with these two names lie in the same folder."""
+        return not self._parents.get(name, set()).isdisjoint(self._parents.get(other, ()))
+
+    @cached_property
+    def _parents(self) -> dict[str, set[PurePosixPath]]:
+        """The name of each folder that has folders of masks -> the folders that it lies in."""
+        parents: dict[str, set[PurePosixPath]] = {}
+        for folder in {parent for path in self.names for parent in path.parents[:-1]}:
+            parents.setdefault(folder.name, set()).add(folder.parent)
+        return parents
 
     def choose_folder(
         self, video: str, named_folders: Sequence[PurePosixPath], is_certain: bool

@@ -15,7 +15,7 @@ from pathlib import Path, PurePosixPath
 
 from vsodpipe.datasets.discovery import locations, roboflow
 from vsodpipe.datasets.discovery.footage import Footage
-from vsodpipe.datasets.discovery.found import FileSet, FoundVideo
+from vsodpipe.datasets.discovery.found import FileSet, FoundVideo, derive_video_name
 from vsodpipe.datasets.discovery.mask_folders import MaskFolders
 from vsodpipe.datasets.discovery.patterns import PatternFile
 from vsodpipe.datasets.discovery.remote_masks import RemoteMasks
@@ -23,6 +23,7 @@ from vsodpipe.datasets.importing.annotations import annotation_masks, array_mask
 from vsodpipe.datasets.importing.annotations.label_review import LabelReview
 from vsodpipe.datasets.naming import file_tree, flat, folders
 from vsodpipe.io import archive
+from vsodpipe.io.text import make_name_key
 from vsodpipe.runtime.progress import Reporter
 
 
@@ -161,23 +162,37 @@ class MaskSource:
                 return named_folders
         return []
 
-    def drop_namesakes(
-        self, video: FoundVideo, candidates: list[PurePosixPath]
+    def list_own_folders(self, video: FoundVideo) -> list[PurePosixPath]:
+        """Return the named folders of `video` under its present path, or else under an old one."""
+        old_names = [make_name_key(derive_video_name(path)) for path in video.old_paths]
+        aliases = self._footage.aliases[video.url]
+        own_folders = self._drop_namesakes(video.path, aliases, self.list_named_folders(video))
+        for path, name in zip(video.old_paths, old_names, strict=True):
+            candidates = self.index.list_named(name)
+            if name not in aliases:  # a video has this name now, so only its folder can tell
+                parent = locations.to_path(path).parent.name
+                candidates = [f for f in candidates if parent in self.index.names[f]]
+            if not own_folders:
+                own_folders = self._drop_namesakes(Path(path), [name], candidates)
+        return own_folders
+
+    def _drop_namesakes(
+        self, path: Path, aliases: Sequence[str], candidates: list[PurePosixPath]
     ) -> list[PurePosixPath]:
         """Return the mask folders in `candidates`, except those of another video of that name.
 
-        For the video `cats/a.mp4`, this drops `dogs/a`.
+        For the video at the `path` cats/a.mp4, this drops `dogs/a`.
         """
         if len(candidates) == 1 and len(self.index.names[candidates[0]]) == 1:
             return candidates
-        path = video.path
-        names = {*path.parent.parts, *self._footage.aliases[video.url]}
+        names = {*path.parent.parts, *aliases}
 
         def is_other_parent(name: str) -> bool:
             """Return whether `name` is the folder of another video, as `dogs` above."""
             namesake = path.parent.parent / name / path.name
             is_video = os.path.exists(namesake) and not namesake.is_relative_to(self._root)
-            return is_video or name in self._footage.parent_names
+            is_beside_own = self.index.are_siblings(name, path.parent.name)
+            return is_video or is_beside_own or name in self._footage.parent_names
 
         extra_names = {folder: self.index.names[folder] - names for folder in candidates}
         plausible_folders = [
@@ -204,8 +219,11 @@ class MaskSource:
 
     def find_first_frame_mask(self, video: FoundVideo) -> FileSet | None:
         """Return the first frame's mask if it is named like the video, as `cat.png`; else None."""
-        files = self._top_images.get(video.name)
-        if not files or any(frame.name == video.name for frame in video.frames):
+        old_names = set(map(derive_video_name, video.old_paths))
+        names = (video.name, *(n for n in self._footage.aliases[video.url] if n in old_names))
+        name = next((name for name in names if name in self._top_images), video.name)
+        files = self._top_images.get(name)
+        if not files or any(frame.name == name for frame in video.frames):
             return None
         stamps = {file: self._top_stamps[file.removeprefix(f"{self._root}/")] for file in files}
         return self._add_source_details(FileSet(files=tuple(files)).add_stamps(stamps))

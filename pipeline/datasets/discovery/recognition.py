@@ -10,6 +10,7 @@ from contextlib import suppress
 from pathlib import PurePath
 from typing import NamedTuple
 
+from vsodpipe.datasets.discovery.locations import get_folder
 from vsodpipe.errors import DataError, counted, few
 from vsodpipe.io.text import make_name_key
 from vsodpipe.io.validation import MAX_NAME
@@ -62,6 +63,20 @@ def match_videos(known: Sequence[Identity], listed: Sequence[Identity]) -> dict[
     return url_by_name
 
 
+def vacate_path(url: str, name: str = "") -> str:
+    """Return what to record in place of a `url` that the video `name` has lost to another one.
+
+    No file has that path, so that no command reads the other video's files in its place.
+    """
+    folder = get_folder(url)
+    return f"{folder}/.{name}.gone{url.removeprefix(folder)}"
+
+
+def undo_vacating(url: str) -> str:
+    """Return the argument of `vacate_path` for its result, and any other `url` as it is."""
+    return re.sub(r"/\.[^/\\]*\.gone(?=[/\\][^/\\]*$)", "", url)
+
+
 def note_moved_videos(names: Sequence[str], reporter: Reporter) -> None:
     """Say that these videos, if there are any, were recognised at another path."""
     if names:
@@ -69,11 +84,16 @@ def note_moved_videos(names: Sequence[str], reporter: Reporter) -> None:
         reporter.say(f"note: {count} moved or renamed, and not stored again: {few(names)}")
 
 
-def refuse_masks_of_namesake(url: str, renamed_url: str) -> DataError:
-    """Return the error for a video that has taken the name of another one, whose masks stayed."""
+def refuse_masks_of_namesake(url: str, renamed_url: str | None) -> DataError:
+    """Return the error for a video that has taken the name of another one, whose masks stayed.
+
+    `renamed_url` is the new path of the other video; None if that video was deleted.
+    """
+    fate = f"is now {renamed_url}" if renamed_url else "was deleted"
+    remedy = "Rename" if renamed_url else "Delete these masks, and rename"
     return DataError(
-        f"{url}: would get the masks of the video that had this name, and is now {renamed_url}. "
-        "Rename the masks as you have renamed the videos."
+        f"{url}: would get the masks of the video that had this name, and {fate}. {remedy} the "
+        "masks as you have renamed the videos."
     )
 
 

@@ -10,9 +10,9 @@
 import glob
 import hashlib
 import os
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from functools import cached_property, partial
 from pathlib import Path
 
@@ -90,6 +90,10 @@ class Discovery:
     """Video files that are named but not there, such as dangling links."""
     may_be_part: bool = True
     """Whether the videos may be a subset of a collection, so nearby masks may be of others."""
+    old_paths: Mapping[str, Sequence[str]] = field(default_factory=dict)
+    """The URL of each moved or renamed video -> where earlier commands have found it."""
+    absent_paths: Sequence[str] = ()
+    """The paths of the videos that earlier commands have found, and that are gone."""
 
     @cached_property
     def videos(self) -> list[FoundVideo]:
@@ -98,11 +102,16 @@ class Discovery:
         They only have masks if a standard layout, such as VIDEO/GT, gives them; see `find_masks`.
         """
         videos = (*self.listed, *found.dataset_to_found_videos(self.dataset.videos), *self.missing)
-        return list({redact(video.url): video for video in videos}.values())
+        by_url = {redact(video.url): video for video in videos}
+        present = {os.path.realpath(v.path) for v in videos} if self.old_paths else set()
+        for url in self.old_paths.keys() & by_url.keys():
+            free_paths = (p for p in self.old_paths[url] if os.path.realpath(p) not in present)
+            by_url[url] = replace(by_url[url], old_paths=tuple(free_paths))
+        return list(by_url.values())
 
     @cached_property
     def _footage(self) -> Footage:
-        return Footage(self.videos)
+        return Footage(self.videos, absent_paths=self.absent_paths)
 
     def find_masks(self, request: MaskRequest) -> list[FoundVideo]:
         """Return the videos with their masks, and warn of names that can be read in two ways.

@@ -5,8 +5,6 @@ writes only the cells that have changed in their table. If that overwrites or re
 value, the file is set aside first.
 """
 
-import json
-import zlib
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import NamedTuple
@@ -15,17 +13,17 @@ from vsodpipe import record_files
 from vsodpipe.arrays import get_file_array
 from vsodpipe.datasets import catalogue
 from vsodpipe.datasets.attributes import dataset_file, kept_tables
-from vsodpipe.datasets.attributes.kept_tables import ReadTable, TableReader
-from vsodpipe.datasets.attributes.matching import VideoPlace
+from vsodpipe.datasets.attributes.kept_tables import KeptTable, ReadTable, TableReader
+from vsodpipe.datasets.attributes.matching import EMPTY_CELL, VideoList, hash_value
 from vsodpipe.datasets.importing import import_record, renaming
 from vsodpipe.datasets.importing.import_record import ImportedTable
-from vsodpipe.io.attribute_table import AttributeRows, AttributeTable, Value, format_value
+from vsodpipe.datasets.importing.import_types import ImportedDataset
+from vsodpipe.datasets.owners import VideoPlace
+from vsodpipe.io.attribute_table import AttributeRows, AttributeTable
 from vsodpipe.io.files import shorten_path
 from vsodpipe.io.set_aside import FileKeeper, Reason
 from vsodpipe.runtime.progress import Reporter
 
-_EMPTY = "-"
-"""The hash of an empty cell."""
 Cells = dict[str, dict[str, str]]
 """Attribute -> video -> hash."""
 
@@ -43,14 +41,15 @@ class _Update(NamedTuple):
 class AttributeImport:
     """The attributes of one command. Create it before the videos change; that raises DataError."""
 
-    def __init__(self, named: str | None, force: bool, reporter: Reporter) -> None:
+    def __init__(self, named: str | None, folder: Path, force: bool, reporter: Reporter) -> None:
         self._reader = TableReader(named, reporter)
         self._force = force
         self._reporter = reporter
+        self._earlier_places = renaming.locate_videos(folder) if self._is_needed(folder) else {}
 
-    def update_datasets(self, folders: Sequence[Path]) -> None:
+    def update_datasets(self, datasets: Sequence[ImportedDataset]) -> None:
         """Bring the attributes of the imported datasets up to date. Raises DataError."""
-        updates = [self._plan_update(folder) for folder in folders if self._is_needed(folder)]
+        updates = [self._plan_update(d) for d in datasets if self._is_needed(d.folder, d.replaced)]
         tables = [table for update in updates for table in update.tables]
         self._reader.check_named_table(tables, [v for update in updates for v in update.videos])
         kept_tables.warn_of_unmatched(
@@ -66,52 +65,68 @@ class AttributeImport:
             place = str(shorten_path(update.folder))
             kept_tables.report_changes(place, update.old, update.new, self._reporter)
 
-    def _is_needed(self, folder: Path) -> bool:
+    def _is_needed(self, folder: Path, replaced: Collection[str] = ()) -> bool:
         if self._reader.has_named_table or import_record.read_tables(folder):
             return True
         has_file = (folder / record_files.ATTRIBUTES).is_file()
-        return has_file and bool(import_record.read_removed_contents(folder))
+        return has_file and bool(replaced or import_record.read_removed_contents(folder))
 
-    def _plan_update(self, folder: Path) -> _Update:
+    def _plan_update(self, imported: ImportedDataset) -> _Update:
+        folder = imported.folder
         dataset = catalogue.find(folder.name, folder.parent)
         videos = [video.name for video in dataset.videos]
-        urls = renaming.locate_sources(folder)
-        places = [VideoPlace(name, urls.get(name, "")) for name in videos]
+        listed = self._list_videos(imported, videos)
         earlier = {table.file: table for table in import_record.read_tables(folder)}
-        kept = [] if self._force else list(earlier.values())
-        tables = self._reader.read_tables(str(shorten_path(folder)), kept, places)
+        given = {file: _read_cells(record) for file, record in earlier.items()}
 
+        def read_hash(table: KeptTable, attribute: str, video: str) -> str:
+            return given[table.file][attribute].get(video, EMPTY_CELL)
+
+        kept = [] if self._force else list(earlier.values())
+        tables = self._reader.read_tables(str(shorten_path(folder)), kept, listed, read_hash)
         old = dataset_file.read_folder(folder, videos)
-        removed = import_record.read_removed_contents(folder).keys() - set(videos)
         new = old.select_columns(None)
-        if removed:
-            new = old.select_videos({v for c in old.columns.values() for v in c} - removed)
+        new.erase(old.kinds, {place.name for place in listed.left_out}.difference(videos))
+        misled_videos = {video for table in tables for video in table.misled_videos}
+        for table in tables:
+            new.erase(table.earlier_columns, table.misled_videos)
         starts_anew = self._force or not (folder / record_files.ATTRIBUTES).is_file()
         records = []
         for table in tables:
-            record = earlier.get(table.record.file)
-            cells = _read_cells(record) if record else {}
+            cells = _drop_videos(given.get(table.record.file, {}), misled_videos)
             if table.rows is not None:
                 new.erase(set(table.earlier_columns) - {*table.record.columns}, table.rows.videos)
                 _write_changed_cells(new, table.rows, {} if starts_anew else cells)
                 cells = _hash_cells(table.rows, cells)
             rows = _join_cells(cells, table.record.columns, videos)
-            records.append(ImportedTable(**dict(table.record), rows=rows))
+            records.append(ImportedTable.model_validate({**dict(table.record), "rows": rows}))
         new = new.sort_columns(old.kinds)
         kinds = {kind for video in dataset.videos for f in video.frames[:1] for kind in f.maps}
         new.check_names(str(shorten_path(folder)), [get_file_array(kind).key for kind in kinds])
-        given = [_read_cells(record) for record in earlier.values()]
-        has_lost_edits = any(_list_lost_edits(old, new, given))
+        kept_tables.warn_of_kept_values(imported.replaced, old, new, self._reporter)
+        has_lost_edits = any(_list_lost_edits(old, new, list(given.values())))
         return _Update(folder, videos, tables, old, new, records, has_lost_edits)
 
+    def _list_videos(self, imported: ImportedDataset, videos: Sequence[str]) -> VideoList:
+        known = renaming.locate_videos(imported.folder)
+        places = {name: known.get(name) or VideoPlace(name) for name in videos}
+        removed = {
+            name: VideoPlace(name, contents=(content.source,) if content.source else ())
+            for name, content in import_record.read_removed_contents(imported.folder).items()
+        }
+        urls = {place.url for place in places.values()}
+        for name, place in self._earlier_places.items():
+            is_taken = place.url in urls
+            removed[name] = place._replace(is_gone=place.is_gone or is_taken)
+        left_out = [place for name, place in removed.items() if name not in places]
+        return VideoList(places, left_out=left_out, replaced=imported.replaced)
 
-def _hash_value(value: Value | None) -> str:
-    """Return a hash that stays the same if the column gets a wider type."""
-    if value is None:
-        return _EMPTY
-    is_whole = isinstance(value, float) and value.is_integer()
-    text = format_value(int(value) if is_whole else value)
-    return f"{zlib.crc32(json.dumps(text).encode()):x}"
+
+def _drop_videos(cells: Cells, videos: Collection[str]) -> Cells:
+    return {
+        name: {video: cell for video, cell in column.items() if video not in videos}
+        for name, column in cells.items()
+    }
 
 
 def _read_cells(record: ImportedTable) -> Cells:
@@ -125,14 +140,14 @@ def _read_cells(record: ImportedTable) -> Cells:
 def _hash_cells(rows: AttributeRows, earlier: Cells) -> Cells:
     """Return the hashes of `rows`, and the `earlier` ones of videos that have no row any longer."""
     return {
-        name: earlier.get(name, {}) | {v: _hash_value(column.get(v)) for v in rows.videos}
+        name: earlier.get(name, {}) | {v: hash_value(column.get(v)) for v in rows.videos}
         for name, column in rows.table.columns.items()
     }
 
 
 def _join_cells(cells: Cells, columns: Sequence[str], videos: Collection[str]) -> dict[str, str]:
     return {
-        video: " ".join(cells[name].get(video, _EMPTY) for name in columns)
+        video: " ".join(cells[name].get(video, EMPTY_CELL) for name in columns)
         for video in videos
         if any(video in column for column in cells.values())
     }
@@ -141,10 +156,10 @@ def _join_cells(cells: Cells, columns: Sequence[str], videos: Collection[str]) -
 def _write_changed_cells(target: AttributeTable, rows: AttributeRows, earlier: Cells) -> None:
     for name, column in rows.table.columns.items():
         hashes = earlier.get(name, {})
-        changed = {v for v in rows.videos if hashes.get(v) != _hash_value(column.get(v))}
+        changed = {v for v in rows.videos if hashes.get(v) != hash_value(column.get(v))}
         # Cells that nobody has edited are written too, so that the column can narrow its type.
         present = target.columns.get(name, {})
-        changed.update(v for v in rows.videos if hashes.get(v) == _hash_value(present.get(v)))
+        changed.update(v for v in rows.videos if hashes.get(v) == hash_value(present.get(v)))
         if changed:
             part = rows.table.select_columns([name]).select_videos(changed)
             AttributeRows(part, changed).write_into(target)
@@ -157,7 +172,7 @@ def _list_lost_edits(
     for name, column in old.columns.items():
         new_column = new.columns.get(name, {})
         for video, value in column.items():
-            if new_column.get(video) != value and (cell := _hash_value(value)):
-                is_same = cell == _hash_value(new_column.get(video))
+            if new_column.get(video) != value and (cell := hash_value(value)):
+                is_same = cell == hash_value(new_column.get(video))
                 if not is_same and all(cell != cells.get(name, {}).get(video) for cells in given):
                     yield video

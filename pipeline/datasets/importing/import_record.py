@@ -33,6 +33,7 @@ STILLS_READING = "mask_options"
 """The key of the user's options among the details of that record."""
 _REMOVED_KEY = "removed_contents"
 _TABLES_KEY = "attribute_tables"
+_FORMER_KEY = "former_paths"
 _FIXED_KEYS = (
     *("sources", "masks", "classes", "masks_as", "stride"),
     *("damaged", "maps", "videos", "removed", "unlabelled"),
@@ -224,6 +225,35 @@ def add_removed_contents(folder: Path, contents: Mapping[str, RemovedContent]) -
         _write_calls(folder, record, read_calls(folder))
 
 
+def read_former_paths(folder: Path) -> dict[str, tuple[str, ...]]:
+    """Return for each moved or renamed video where earlier imports have found it."""
+    with suppress(DataError, OSError, KeyError, TypeError, ValueError):
+        entries = read_json(folder / record_files.IMPORT, "")[_FORMER_KEY]
+        start = os.path.realpath(folder)
+        return {
+            video: tuple(os.path.normpath(os.path.join(start, path)) for path in paths)
+            for video, paths in TypeAdapter(dict[str, list[str]]).validate_python(entries).items()
+        }
+    return {}
+
+
+def replace_former_paths(folder: Path, paths: Mapping[str, Sequence[str]]) -> None:
+    if paths != read_former_paths(folder):
+        record = read_json(folder / record_files.IMPORT, "Import the dataset again.")
+        record.pop(_FORMER_KEY, None)
+        _write_calls(folder, record | _dump_former_paths(folder, paths), read_calls(folder))
+
+
+def _dump_former_paths(folder: Path, paths: Mapping[str, Sequence[str]]) -> dict[str, object]:
+    entries = {video: [_name_file(path, folder) for path in paths[video]] for video in paths}
+    return {_FORMER_KEY: entries} if entries else {}
+
+
+def _name_file(file: str, folder: Path) -> str:
+    parent, name = os.path.split(file)
+    return file if "://" in file else os.path.join(name_in_project(parent, folder), name)
+
+
 def read_tables(folder: Path) -> list[ImportedTable]:
     """Return the tables of attributes that a dataset remembers, with absolute paths."""
     tables = []
@@ -243,11 +273,7 @@ def replace_tables(folder: Path, tables: Sequence[ImportedTable]) -> None:
 
 
 def _dump_tables(folder: Path, tables: Sequence[ImportedTable]) -> dict[str, object]:
-    def name_file(file: str) -> str:
-        parent, name = os.path.split(file)
-        return file if "://" in file else os.path.join(name_in_project(parent, folder), name)
-
-    entries = [table.model_dump() | {"file": name_file(table.file)} for table in tables]
+    entries = [table.model_dump() | {"file": _name_file(table.file, folder)} for table in tables]
     return {_TABLES_KEY: entries} if entries else {}
 
 
@@ -307,6 +333,7 @@ def write_record(
     if still_removed := {name: asdict(contents[name]) for name in contents if name not in videos}:
         record[_REMOVED_KEY] = still_removed
     record |= _dump_tables(folder, read_tables(folder))
+    record |= _dump_former_paths(folder, read_former_paths(folder))
     _write_calls(folder, record, [*calls, replace(call, videos=videos or None)])
 
 
@@ -322,6 +349,7 @@ def copy_without_calls(folder: Path, copy: Path) -> None:
     if is_imported(folder):
         record = read_json(folder / record_files.IMPORT, "Delete it.")
         record.pop(_TABLES_KEY, None)
+        record.pop(_FORMER_KEY, None)
         _write_calls(copy, record, [])
 
 

@@ -83,6 +83,8 @@ class ImportedDataset:
     """The videos of this import."""
     added: tuple[str, ...] = field(default=(), compare=False)
     """The `written` videos that the dataset did not have before."""
+    replaced: tuple[str, ...] = field(default=(), compare=False)
+    """Those that it had with other frames."""
 
 
 DEFAULT_SETTINGS = ImportSettings()

@@ -13,16 +13,19 @@ from pathlib import Path
 from typing import NamedTuple
 
 from vsodpipe import record_files
+from vsodpipe.datasets import owners
 from vsodpipe.datasets.discovery import recognition
 from vsodpipe.datasets.discovery.found import FoundVideo
 from vsodpipe.datasets.discovery.recognition import Identity
+from vsodpipe.datasets.discovery.search import Discovery
 from vsodpipe.datasets.importing import import_record, source_record, update
 from vsodpipe.datasets.importing.video_content import list_source_files
 from vsodpipe.datasets.naming import folders
+from vsodpipe.datasets.owners import VideoPlace
 from vsodpipe.datasets.removal import Removal
 from vsodpipe.errors import DataError, counted
 from vsodpipe.io import derived
-from vsodpipe.io.files import write_bytes
+from vsodpipe.io.files import shorten_location, write_bytes
 from vsodpipe.io.fingerprints import compute_digests, compute_fingerprints
 from vsodpipe.io.text import make_name_key
 from vsodpipe.runtime.progress import Reporter
@@ -35,6 +38,15 @@ class Recognition(NamedTuple):
     """The URL of each video -> its name in the dataset."""
     old_paths: Mapping[str, str]
     """The name of each video whose source has moved -> where that source was."""
+    places: Mapping[str, VideoPlace]
+    """The videos that the dataset has, by name, each at its present path."""
+
+    def follow(self, discovery: Discovery) -> Discovery:
+        """Return a `discovery` that knows under which paths the dataset has had its videos."""
+        places = {url: self.places[name] for url, name in self.names.items() if name in self.places}
+        old_paths = {url: owners.list_free_paths(place) for url, place in places.items()}
+        absent_paths = [recognition.undo_vacating(p.url) for p in self.places.values() if p.is_gone]
+        return replace(discovery, old_paths=old_paths, absent_paths=absent_paths)
 
     def rename(self, videos: Sequence[FoundVideo]) -> list[FoundVideo]:
         return [replace(video, name=self.names[video.url]) for video in videos]
@@ -70,12 +82,32 @@ def recognise_videos(
         if video.name in path_by_name:
             names[video.url] = recognition.choose_name(video.name, str(video.path), used_names)
             used_names.add(names[video.url])
-    return Recognition(names, old_paths)
+    places = _describe_places(dataset, known)
+    new_paths = {name: path_by_name[name] for name in old_paths}
+    moved_to = set(new_paths.values())
+    for name, place in places.items():
+        if name not in path_by_name and place.url in moved_to:
+            new_paths[name] = recognition.vacate_path(place.url, name)
+    for name, path in new_paths.items():
+        places[name] = owners.move_place(places[name], path, is_gone=name not in old_paths)
+    for name, place in places.items():
+        former_urls = owners.give_up_paths(place.former_urls, video_by_path)
+        places[name] = place._replace(former_urls=former_urls)
+    return Recognition(names, old_paths, places)
 
 
-def locate_sources(dataset: Path) -> dict[str, str]:
+def locate_videos(dataset: Path) -> dict[str, VideoPlace]:
     """Return the file or folder that each video came from, unless it shares that with others."""
-    return {video.name: video.url for video in _identify_imported(dataset)}
+    return _describe_places(dataset, _identify_imported(dataset))
+
+
+def _describe_places(dataset: Path, videos: Sequence[Identity]) -> dict[str, VideoPlace]:
+    former_paths = import_record.read_former_paths(dataset)
+    return {
+        name: VideoPlace(name, url, former_paths.get(name, ()), not os.path.exists(url), (content,))
+        for name, url, content, _ in videos
+        if url
+    }
 
 
 def _index_by_path(videos: Sequence[FoundVideo]) -> dict[str, FoundVideo]:
@@ -174,27 +206,67 @@ def _has_frames_of(video_dir: Path, source: FoundVideo) -> bool:
 
 
 def follow_moves(
-    dataset: Path, videos: Sequence[FoundVideo], old_paths: Mapping[str, str], reporter: Reporter
+    dataset: Path, videos: Sequence[FoundVideo], recognised: Recognition, reporter: Reporter
 ) -> None:
     """Record the new paths of moved videos, and take labels from them that are another's now.
 
     Raises DataError if a video has taken the name of another one, whose masks were not renamed.
     """
+    old_paths, places = recognised.old_paths, recognised.places
     moved = [video for video in videos if video.name in old_paths]
     namesakes = _pair_namesakes(dataset, videos, old_paths)
     for video, namesake in namesakes:
         gt_dir = dataset / video.name / "GT"
         if _has_masks_of(gt_dir, namesake) and not _has_masks_of(gt_dir, video):
             raise recognition.refuse_masks_of_namesake(str(namesake.path), str(video.path))
+    displaced = [
+        place
+        for name, place in locate_videos(dataset).items()
+        if name in places and name not in old_paths and places[name].url != place.url
+    ]
+    for place in displaced:
+        heir = next(video for video in moved if places[video.name].url == place.url)
+        if _has_masks_of(dataset / place.name / "GT", heir):
+            raise recognition.refuse_masks_of_namesake(str(heir.path), None)
     for video, _ in namesakes:
-        _unlink_overwritten_labels(dataset / video.name, video, reporter)
+        count = _unlink_overwritten_labels(dataset / video.name)
+        if count and not (video.masks or video.has_masks):
+            reporter.warn(
+                f"{dataset / video.name}: loses {counted(count, 'mask')} or maps that it only "
+                f"linked to, as another video has taken their name. Give {video.path.name} its "
+                "own, and import again."
+            )
+    if import_record.is_imported(dataset):
+        former_paths = {name: p.former_urls for name, p in places.items() if p.former_urls}
+        import_record.replace_former_paths(dataset, former_paths)
     for video in moved:
-        file = dataset / video.name / "RGB" / record_files.DECODED_FRAMES
-        if record := derived.read_record(file):
-            inputs = {str(video.path): digest for digest in record.inputs.values()}
-            write_bytes(file, replace(record, inputs=inputs).dump())
+        _record_source(dataset / video.name, str(video.path))
+    for place in displaced:
+        _vacate_source(dataset, places[place.name], place.url, reporter)
     renamed = [v.name for v in moved if Path(old_paths[v.name]).name != v.path.name]
     recognition.note_moved_videos(renamed, reporter)
+
+
+def _record_source(video_dir: Path, path: str) -> bool:
+    """Give a decoded video the new `path` of its file. Return False if its frames are links."""
+    file = video_dir / "RGB" / record_files.DECODED_FRAMES
+    if record := derived.read_record(file):
+        digest = next(iter(record.inputs.values()))
+        write_bytes(file, replace(record, inputs={path: digest}).dump())
+    return record is not None
+
+
+def _vacate_source(dataset: Path, place: VideoPlace, path: str, reporter: Reporter) -> None:
+    """Detach a video from the `path` of its deleted source, which another video has now."""
+    if _record_source(dataset / place.name, place.url):
+        if count := _unlink_overwritten_labels(dataset / place.name):
+            reporter.say(f"{dataset / place.name}: loses {counted(count, 'link')} to deleted masks")
+        return
+    update.undo_videos(dataset, [place.name], reporter)
+    reporter.warn(
+        f"{dataset}: drops {place.name}, which only linked to the frames in "
+        f"{shorten_location(path)}. That folder has another video now."
+    )
 
 
 def _pair_namesakes(
@@ -235,8 +307,8 @@ def _has_masks_of(gt_dir: Path, video: FoundVideo) -> bool:
     return 2 * len(shared) > len(imported)
 
 
-def _unlink_overwritten_labels(video_dir: Path, video: FoundVideo, reporter: Reporter) -> None:
-    """Delete the links to masks and maps that were overwritten with those of another video."""
+def _unlink_overwritten_labels(video_dir: Path) -> int:
+    """Delete and count the links to masks and maps that are those of another video now."""
     links = []
     for record_file in video_dir.glob(f"*/{record_files.CONVERTED_MASKS}"):
         record = derived.read_record(record_file)
@@ -246,8 +318,4 @@ def _unlink_overwritten_labels(video_dir: Path, video: FoundVideo, reporter: Rep
                 links.append(file)
     for link in links:
         link.unlink()
-    if links and not (video.masks or video.has_masks):
-        reporter.warn(
-            f"{video_dir}: loses {counted(len(links), 'mask')} or maps that it only linked to, as "
-            f"another video has taken their name. Give {video.path.name} its own, and import again."
-        )
+    return len(links)

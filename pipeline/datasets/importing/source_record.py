@@ -13,6 +13,7 @@ import glob
 import hashlib
 import json
 import os
+import re
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from contextlib import suppress
 from pathlib import Path
@@ -32,6 +33,8 @@ _SUFFIXES = tuple(
 )
 _OUTPUT_FOLDERS = ("manifests", "runs")
 """Folders of the project that may lie below a source."""
+_FLOW_FOLDER = re.compile(r"(^|_)FLOW(_(BACKWARD|COLOUR|FLO|KITTI|OCCLUSION|RAW))*$")
+"""Matches the folders that `flow` writes, such as `FLOW_RAW` and `cat.mp4_FLOW`."""
 
 
 class _FolderState(BaseModel):
@@ -213,7 +216,7 @@ def forget_videos(
         subpaths = [path.relative_to(base) for base in active_paths if path.is_relative_to(base)]
         if not subpaths:
             return any(map(path.is_relative_to, dropped_paths))
-        return all({*subpath.parts, subpath.stem}.intersection(videos) for subpath in subpaths)
+        return all(any(name in videos for name in _list_video_names(p)) for p in subpaths)
 
     record = {}
     for name, entry in _read_record(dataset).items():
@@ -230,6 +233,12 @@ def forget_videos(
             stamps = {file: stamp for file, stamp in entry.stamps.items() if file in digests}
             record[name] = entry.model_copy(update={"digests": digests, "stamps": stamps})
     _write_record(dataset, record)
+
+
+def _list_video_names(path: Path) -> tuple[str, ...]:
+    """Return what may name a video in a path below a source. In `cat/001.png`, 001 is a frame."""
+    is_frame = len(path.parts) > 1 and path.suffix.lower() not in images.VIDEO_SUFFIXES
+    return path.parts if is_frame else (*path.parts, path.stem)
 
 
 def list_changed(dataset: Path, limit: TimeLimit = NO_LIMIT) -> list[Path]:
@@ -316,7 +325,8 @@ def _write_record(dataset: Path, record: dict[str, _FolderState]) -> None:
 
 def _is_hidden_or_output(folder: Path, outputs: set[str]) -> bool:
     """Return whether a folder is hidden, an unpacked archive, a store, flow, or in `outputs`."""
-    is_output = folder.name.endswith(("_FILES", ".zarr")) or "FLOW" in folder.name
+    is_flow = _FLOW_FOLDER.search(folder.name) is not None
+    is_output = is_flow or folder.name.endswith(("_FILES", ".zarr"))
     return folder.name.startswith(".") or is_output or os.path.realpath(folder) in outputs
 
 

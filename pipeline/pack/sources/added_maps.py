@@ -13,14 +13,20 @@ from pathlib import Path
 from typing import Any
 
 from vsodpipe.arrays import VECTOR_ARRAYS, Array, get_array
-from vsodpipe.datasets import array_files, given_flow, keeping, user_maps
-from vsodpipe.datasets.discovery import locations, matching, patterns
-from vsodpipe.datasets.discovery.found import FileSet, list_aliases
+from vsodpipe.datasets import array_files, given_flow, keeping, owners, user_maps
+from vsodpipe.datasets.discovery import locations, matching, patterns, recognition
+from vsodpipe.datasets.discovery.found import (
+    FileSet,
+    add_old_aliases,
+    derive_video_name,
+    list_aliases,
+)
 from vsodpipe.datasets.discovery.map_folders import MapFolder
 from vsodpipe.datasets.importing import source_record
 from vsodpipe.datasets.left_out import ArrayCount, report_losses
 from vsodpipe.datasets.masks.mask_decoding import WHITE_ON_BLACK
 from vsodpipe.datasets.naming import frame_names, frame_pairing
+from vsodpipe.datasets.owners import VideoPlace
 from vsodpipe.datasets.user_maps import MapName
 from vsodpipe.errors import DataError
 from vsodpipe.flows.foreign import sparse_flow
@@ -144,7 +150,7 @@ class MappedSource:
         listing = self._source.list_videos(inner_context)
         stored = {} if context.is_rebuilt else {video.name: video for video in context.stored}
         by_name = {_name_owner(video): video for video in listing.videos}
-        aliases = {_name_owner(video): _list_aliases(video) for video in listing.videos}
+        aliases = _list_aliases(by_name)
         given_paths = set(map(str, self._given_maps.values()))
 
         maps_by_video: dict[str, dict[str, VideoMap]] = {v.name: {} for v in listing.videos}
@@ -178,7 +184,7 @@ class MappedSource:
                 folders=paths,
                 videos=hashes,
                 files=self._fingerprint_map(array, paths, folders),
-                aliases={video: aliases[video] for video in owners if len(aliases[video]) > 1},
+                aliases={video: aliases[video] for video in owners if aliases[video] != [video]},
             )
             self._new_record |= dict.fromkeys(names, entry)
         keys = {name.key for name in self._paths_by_map}
@@ -430,12 +436,20 @@ def _name_owner(video: PackVideo) -> str:
     )
 
 
-def _list_aliases(video: PackVideo) -> list[str]:
-    """Return the names by which map files may refer to a video, its stored name first."""
-    if not isinstance(video, ScannedVideo):
-        return [video.name]
-    path = Path(locations.to_path(video.url))
-    return list_aliases(_name_owner(video), path, is_file=not video.frames.files)
+def _list_aliases(videos: Mapping[str, PackVideo]) -> dict[str, list[str]]:
+    """Return the names by which map files may refer to each of the `videos`, by its own name."""
+    aliases = {name: [name] for name in videos}
+    old_paths = {}
+    for name, video in videos.items():
+        if isinstance(video, ScannedVideo):
+            old_paths[name] = owners.list_free_paths(VideoPlace(name, video.url, video.former_urls))
+            is_renamed = video.former_urls and owners.is_renamed(name, video.url)
+            own_name = derive_video_name(video.url) if is_renamed else name
+            path = Path(locations.to_path(video.url))
+            aliases[name] = list_aliases(own_name, path, is_file=not video.frames.files)
+            if recognition.undo_vacating(video.url) != video.url:
+                aliases[name] = [path.parent.name]  # which no map has
+    return add_old_aliases(aliases, old_paths)
 
 
 def _has_gaps(names: Sequence[str]) -> bool:

@@ -1,9 +1,9 @@
 """The attributes that a store takes over from the dataset or store that it is packed from."""
 
 from collections.abc import Callable, Sequence
+from dataclasses import replace
 
 from vsodpipe.datasets.attributes import kept_tables
-from vsodpipe.datasets.attributes.matching import VideoPlace
 from vsodpipe.errors import DataError
 from vsodpipe.io.attribute_table import AttributeRows, AttributeTable
 from vsodpipe.pack.source import SourceAttributes
@@ -11,13 +11,13 @@ from vsodpipe.runtime.progress import Reporter
 
 
 def inherit_attributes(
-    places: Sequence[VideoPlace],
+    given: SourceAttributes,
     videos: Sequence[str],
     files: Sequence[str],
     read: Callable[[], AttributeTable],
     reporter: Reporter,
 ) -> SourceAttributes:
-    """Return what `read` gives for the `videos` of a source. A dataset has it in `files`.
+    """Add to `given` what `read` returns for the `videos` of a source. A dataset has it in `files`.
 
     A source without attributes deletes none. Nor does a file that is no table of attributes stop
     the command, since the folder may have had a file of this name for another purpose.
@@ -28,7 +28,7 @@ def inherit_attributes(
         if not files:
             raise
         reporter.warn(f"{error} Until then, the store gets no attributes from that file.")
-        return SourceAttributes(places)
+        return given
     inherited = [AttributeRows(table, videos)] if table else []
     records = [kept_tables.record_table(file, table.kinds) for file in files]
-    return SourceAttributes(places, inherited, files=records)
+    return replace(given, inherited=inherited, files=records)

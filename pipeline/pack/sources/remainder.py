@@ -7,10 +7,9 @@ store itself, and the original files are not needed.
 from collections.abc import Collection, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
-from pathlib import Path
+from functools import partial
 
 from vsodpipe.datasets import catalogue
-from vsodpipe.datasets.attributes.matching import VideoPlace
 from vsodpipe.errors import DataError, UsageError
 from vsodpipe.manifest import inheritance
 from vsodpipe.pack.source import (
@@ -25,6 +24,7 @@ from vsodpipe.pack.source import (
 from vsodpipe.pack.sources.dataset import file_source
 from vsodpipe.pack.sources.dataset.file_source import FileVideo
 from vsodpipe.pack.writer.rows import ReadContext, RowReader
+from vsodpipe.provenance import video_places
 from vsodpipe.provenance.origin_changes import locate_origin
 from vsodpipe.provenance.records.removed_videos import RemovedVideo
 from vsodpipe.runtime.progress import Reporter
@@ -68,16 +68,11 @@ class RemainderSource:
         """Return `names` without those that their dataset has lost, and may so get anew."""
         if not names or locate_origin(self.store) is not None:
             return names
-        for root in self._list_data_roots():
+        for root in video_places.list_data_roots(self.store):
             with suppress(DataError, UsageError):  # the dataset is not there
                 present = {video.name for video in catalogue.find(self.dataset, root).videos}
                 return [name for name in names if name in present]
         return names
-
-    def _list_data_roots(self) -> list[Path]:
-        """Return the folders that may have the dataset of the store."""
-        roots = [] if "://" in self.store.url else [Path(self.store.url).parent]
-        return [*roots, catalogue.data_root(None)]
 
     def list_whole_video(self, video: FileVideo) -> Sequence[str] | None:
         """Return the names of all frames of the original video; None if only a part is known."""
@@ -121,9 +116,10 @@ class RemainderSource:
     ) -> SourceAttributes:
         """Return only the names of the videos, whose attributes stay as they are."""
         recordings = inheritance.read_part(self.store.metadata, self.store.url).recordings
-        places = [VideoPlace(v.name, "", recordings.get(v.name, "")) for v in videos]
-        folders = [root / self.dataset for root in self._list_data_roots()]
-        return SourceAttributes(places, dataset_folders=folders)
+        return SourceAttributes(
+            {video.name: recordings.get(video.name, "") for video in videos},
+            partial(video_places.trace_store, self.store),
+        )
 
     def report_videos(self, videos: Sequence[FileVideo], reporter: Reporter) -> None:
         """Report nothing, since a removal reads no source files."""

@@ -5,26 +5,30 @@ store or arrays that the videos come from, the tables of `--attributes`, tables 
 those rows of `--attributes` that name a segment.
 """
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping, Sequence, Set
 from dataclasses import dataclass
 from typing import Any
 
 from vsodpipe.arrays import get_array
 from vsodpipe.datasets.attributes import kept_tables
-from vsodpipe.datasets.attributes.kept_tables import ReadTable, TableReader
-from vsodpipe.datasets.attributes.matching import VideoPlace
-from vsodpipe.datasets.importing import renaming
-from vsodpipe.datasets.importing.import_record import is_imported
+from vsodpipe.datasets.attributes.kept_tables import KeptTable, ReadTable, TableReader
+from vsodpipe.datasets.attributes.matching import VideoList, hash_value
+from vsodpipe.datasets.discovery.found import derive_video_name
+from vsodpipe.datasets.owners import VideoPlace
 from vsodpipe.errors import DataError
 from vsodpipe.io.attribute_table import AttributeTable
-from vsodpipe.pack.source import SourceAttributes
+from vsodpipe.pack.source import Listing, PackVideo, SourceAttributes
+from vsodpipe.pack.sources.mapped_video import MappedVideo
 from vsodpipe.pack.writer.request import PackRequest
 from vsodpipe.provenance.records import attribute_sources
 from vsodpipe.provenance.records.attribute_sources import AttributeSources
+from vsodpipe.provenance.records.scanned import ScannedVideo
+from vsodpipe.redaction import redact
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.runtime.python_call import spell_options
 from vsodpipe.store import video_attributes
 from vsodpipe.store.reader import Store
+from vsodpipe.store.settings import PackSettings
 
 
 @dataclass(frozen=True)
@@ -43,10 +47,54 @@ class AttributeUpdate:
         return video_attributes.describe_arrays(self.new, arrays) | self.sources.dump(), arrays
 
 
+@dataclass(frozen=True)
+class Turnover:
+    """The videos of a store before and after an update."""
+
+    stored: Sequence[PackVideo]
+    listing: Listing[Any]
+
+    def list_replaced(self, settings: PackSettings) -> set[str]:
+        """Return the videos that get the frames of what may be another recording."""
+
+        def list_contents(video: PackVideo) -> set[str]:
+            if isinstance(scanned := _unwrap_video(video), ScannedVideo):
+                return set(scanned.place.contents)
+            return {video.hash_arrays(settings)["img"]}
+
+        old_by_name = {video.name: video for video in self.stored}
+        return {
+            video.name
+            for video in self.listing.videos
+            if (old := old_by_name.get(video.name)) is not None
+            and old is not video
+            and old.hash_arrays(settings)["img"] != video.hash_arrays(settings)["img"]
+            and list_contents(old).isdisjoint(list_contents(video))
+        }
+
+    def list_left_out(self, used_urls: Set[str]) -> list[VideoPlace]:
+        """Return the removed and skipped videos, except those whose paths other videos have."""
+        names = {video.name for video in self.listing.videos}
+        leaving = (_unwrap_video(video) for video in self.stored if video.name not in names)
+        places = [video.place for video in leaving if isinstance(video, ScannedVideo)]
+        places += (
+            VideoPlace(video.name, video.url, contents=tuple(filter(None, [video.content])))
+            for video in sorted(self.listing.removed)
+        )
+        places += (VideoPlace(derive_video_name(bad.url), bad.url) for bad in self.listing.skipped)
+        by_path = {redact(place.url) or place.name: place for place in reversed(places)}
+        return [place for path, place in by_path.items() if path not in used_urls]
+
+
+def _unwrap_video(video: PackVideo) -> PackVideo:
+    return video.video if isinstance(video, MappedVideo) else video
+
+
 def plan_attributes(
     request: PackRequest[Any],
     root: Mapping[str, Any],
     given: SourceAttributes,
+    turnover: Turnover,
     arrays: Sequence[str],
     reporter: Reporter,
 ) -> AttributeUpdate:
@@ -55,14 +103,27 @@ def plan_attributes(
     Raises DataError for a table that cannot be read, or does not fit the videos.
     """
     url = request.url.rstrip("/")
-    videos = [place.name for place in given.places]
+    videos = list(given.recordings)
     stored = _read_stored(url, root, request.force, reporter)
     earlier = attribute_sources.read_sources(url, root)
     reader = request.tables or TableReader(None, reporter)
-    places = _locate_videos(given) if earlier.tables or reader.has_named_table else given.places
-    tables = reader.read_tables(url, earlier.tables, places)
+    replaced = turnover.list_replaced(request.source.context.settings) if stored else set()
+
+    def read_hash(_: KeptTable, attribute: str, video: str) -> str:
+        return hash_value(stored.columns.get(attribute, {}).get(video))
+
+    tables = []
+    if earlier.tables or reader.has_named_table:
+        listed = _list_videos(given, turnover, replaced)
+        tables = reader.read_tables(url, earlier.tables, listed, read_hash)
     reader.check_named_table(tables, videos)
-    new = _merge_sources(stored.select_videos(videos), earlier, given, tables)
+    kept = stored.select_videos(videos)
+    kept.erase(earlier.inherited, replaced)
+    for table in tables:
+        kept.erase(table.earlier_columns, table.misled_videos)
+    new = _merge_sources(kept, earlier, given, tables)
+    own_columns = {*earlier.of_segments, *(name for t in earlier.tables for name in t.columns)}
+    kept_tables.warn_of_kept_values(replaced, stored.select_columns(own_columns), new, reporter)
     new.check_names(url, [get_array(name).key for name in arrays])
     kept_tables.warn_of_unmatched([(tables, videos, new)], reporter)
 
@@ -79,11 +140,17 @@ def plan_attributes(
     return AttributeUpdate(stored, new, sources, (stored, earlier) == (new, sources))
 
 
-def _locate_videos(given: SourceAttributes) -> Sequence[VideoPlace]:
-    """Return the videos with the paths from which their dataset has imported them."""
-    folder = next(filter(is_imported, given.dataset_folders), None)
-    urls = renaming.locate_sources(folder) if folder else {}
-    return [place._replace(url=urls.get(place.name, place.url)) for place in given.places]
+def _list_videos(given: SourceAttributes, turnover: Turnover, replaced: Set[str]) -> VideoList:
+    known = given.locate_videos()
+    places = {
+        video: known.get(video) or VideoPlace(recording or video)
+        for video, recording in given.recordings.items()
+    }
+    stored_places = set(places.values())
+    urls = {redact(place.url) for place in stored_places if place.url}
+    left_out = [place for place in dict.fromkeys(known.values()) if place not in stored_places]
+    left_out += turnover.list_left_out(urls.union(redact(place.url) for place in left_out))
+    return VideoList(places, given.list_segments(), left_out, replaced)
 
 
 def _read_stored(
@@ -113,7 +180,7 @@ def _merge_sources(
     unread_columns = [name for t in tables if t.rows is None for name in t.record.columns]
     of_unread_tables = stored.select_columns(unread_columns)
     read_segments = {video for rows in given.segments for video in rows.videos}
-    unread_segments = {place.name for place in given.places if place.recording} - read_segments
+    unread_segments = given.list_segments() - read_segments
     of_unread_segments = stored.select_columns(earlier.of_segments).select_videos(unread_segments)
 
     table = stored.select_columns(None)

@@ -32,7 +32,7 @@ from vsodpipe.pack.transaction import journal as journal_files
 from vsodpipe.pack.transaction.destination import Destination
 from vsodpipe.pack.transaction.journal import PackJournal
 from vsodpipe.pack.writer import copy_notice, review
-from vsodpipe.pack.writer.attribute_update import AttributeUpdate, plan_attributes
+from vsodpipe.pack.writer.attribute_update import AttributeUpdate, Turnover, plan_attributes
 from vsodpipe.pack.writer.layout import ShardChange, ShardLayout, StoredState, describe_stored
 from vsodpipe.pack.writer.outgoing import copy_aside, list_outgoing, release_edited_files
 from vsodpipe.pack.writer.outgoing_labels import list_dropped_labels, release_labels, report_labels
@@ -133,7 +133,8 @@ def _update_store(
         review.check_lost_arrays(request, metadata, stored_videos, layout, outgoing, reporter)
 
     given = update.source.collect_attributes(listing.videos, reporter)
-    table = plan_attributes(request, metadata, given, layout.arrays, reporter)
+    turnover = Turnover(stored_videos, listing)
+    table = plan_attributes(request, metadata, given, turnover, layout.arrays, reporter)
 
     # At a URL, listing all shards takes many requests; so do it only if no video has changed.
     stored = update.find_damage(stored, compare_sizes=listing.is_stored or target.output.is_local)

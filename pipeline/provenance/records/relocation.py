@@ -100,7 +100,8 @@ class Relocator:
         if labels.pattern:
             labels = replace(labels, pattern=self.locate_argument(labels.pattern))
         pattern = self.locate_argument(video.pattern) if video.pattern else ""
-        return replace(video, url=url, frames=frames, labels=labels, pattern=pattern)
+        video = replace(video, url=url, frames=frames, labels=labels, pattern=pattern)
+        return replace(video, former_urls=tuple(map(self.locate, video.former_urls)))
 
     def _infer_old_prefix(self, path: Path, relative_store: Path) -> str | None:
         """Return the ancestor of `path` that was the project folder, with a final slash, or None.

@@ -10,6 +10,7 @@ unchanged, the file is not read again. A *content* hash covers the bytes themsel
 
 import base64
 import json
+import os
 import zlib
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
@@ -21,6 +22,7 @@ from pydantic import TypeAdapter
 from vsodpipe.arrays import get_array
 from vsodpipe.datasets.masks.class_values import recall_reading
 from vsodpipe.datasets.masks.mask_options import MaskReading
+from vsodpipe.datasets.owners import VideoPlace
 from vsodpipe.datasets.segments import Segment
 from vsodpipe.io.video.video_index import SeekPoint
 from vsodpipe.manifest.extent import Extent, measure_span
@@ -83,7 +85,7 @@ class Frames:
     dropped: int = 0
     """The number of frames that a constant frame rate would add to a video file."""
     first_image: str = ""
-    """For a segment of a folder: a hash of that folder's first image, which outlasts its growth."""
+    """For a folder: a hash of its first image, which outlasts its growth. It may be empty."""
     has_nearest_bounds: bool = False
     """For a segment with times: False if version 0.5 has located it, without their tolerance."""
     distortion: str = ""
@@ -104,13 +106,17 @@ class Frames:
 
     @property
     def recording_hash(self) -> str:
-        """For a segment: a hash that all segments of its recording share. It may be empty."""
+        """A hash that all segments of its recording share. It may be empty."""
         return self.first_image if self.files else self.content
 
     @property
     def inherited(self) -> FolderRecord:
         """What `unpack` or `export` has recorded in the folder of the frames."""
         return FolderRecord.model_validate_json(self.record or "{}")
+
+    def selects_like(self, other: "Frames") -> bool:
+        """Return whether two scans store the frames of the same positions and names."""
+        return self.numbers == other.numbers and self.list_names() == other.list_names()
 
     def list_numbers(self) -> list[int]:
         """Return the number of each stored frame in its video."""
@@ -216,6 +222,8 @@ class ScannedVideo:
     """The local pattern that has named the video, if any."""
     segment: Segment | None = None
     """The row of `--segments`, if the video is only a part of the recording at `url`."""
+    former_urls: tuple[str, ...] = ()
+    """Where earlier commands have found it, without passwords."""
 
     @property
     def size(self) -> Size:
@@ -231,6 +239,18 @@ class ScannedVideo:
     def cuts(self) -> tuple[int, ...]:
         """The stored frames that begin a new shot."""
         return self.frames.cuts
+
+    @property
+    def place(self) -> VideoPlace:
+        """The video or its recording, as a table may name it."""
+        is_gone = "://" not in self.url and not os.path.exists(self.url)
+        name = self.segment.recording if self.segment else self.name
+        contents = [self.frames.recording_hash]
+        if self.frames.files:  # the stamp of a folder is a hash of all its images
+            contents.append(self.stamp)
+        if not self.segment:
+            contents.insert(0, self.frames.content)
+        return VideoPlace(name, self.url, self.former_urls, is_gone, tuple(filter(None, contents)))
 
     @property
     def facts(self) -> FrameFacts:

@@ -31,12 +31,13 @@ _ENTRY_START = re.compile(
 """Matches the start of a video's entry. Group 1 is its URL, and group 2 its stamp."""
 _NONEMPTY_FILES = re.compile(rb'"files": "[^"]')
 """Matches a field `files` whose text is not empty."""
+_FORMER_URLS = re.compile(rb'"former_urls": ')
 _FILE_END = b"]}}"
 """What follows the last entry in the output of `encode_videos`."""
 _RARE_KEYS = {
     *("pattern", "object_ids", "is_filled", "has_overlap", "doubt", "odd_file", "shares"),
     *("options", "void_frames", "filling_values", "segment", "span", "dropped", "first_image"),
-    *("has_nearest_bounds", "distortion", "times"),
+    *("has_nearest_bounds", "distortion", "times", "former_urls"),
 }
 """Fields that are written only if they are set, since every check reads the whole list."""
 
@@ -90,7 +91,14 @@ class SourceList:
 
     def list_with_files(self) -> list[int]:
         """Return the numbers of the videos that have image files: frames, masks or maps."""
-        match_offsets = [match.start() for match in _NONEMPTY_FILES.finditer(self._data)]
+        return self._find_entries(_NONEMPTY_FILES)
+
+    def list_moved(self) -> list[int]:
+        """Return the numbers of the videos that have former paths."""
+        return self._find_entries(_FORMER_URLS)
+
+    def _find_entries(self, field: re.Pattern[bytes]) -> list[int]:
+        match_offsets = [match.start() for match in field.finditer(self._data)]
         # A match belongs to the last entry that starts before it.
         numbers = np.searchsorted(self._entry_offsets, match_offsets) - 1
         return list(dict.fromkeys(numbers.tolist()))

@@ -10,16 +10,14 @@ import json
 import math
 from collections import Counter
 from collections.abc import Callable, Collection, Mapping, Sequence
-from dataclasses import dataclass, field, replace
-from functools import cached_property
-from pathlib import Path
+from dataclasses import dataclass, field
+from functools import cached_property, partial
 from typing import Any
 
 import numpy as np
 
 from vsodpipe.arrays import SOFT_MASKS, VECTOR_ARRAYS, Array, get_array, get_file_array, sort_names
 from vsodpipe.datasets import array_files, given_flow
-from vsodpipe.datasets.attributes.matching import VideoPlace
 from vsodpipe.datasets.masks.mask_options import MaskReading
 from vsodpipe.errors import DataError
 from vsodpipe.flows.records.record import FlowAtCuts
@@ -42,7 +40,7 @@ from vsodpipe.pack.sources.dataset.file_rows import plan_file_rows
 from vsodpipe.pack.sources.inherited_attributes import inherit_attributes
 from vsodpipe.pack.sources.kept_out import keep_out
 from vsodpipe.pack.writer.rows import ReadContext, RowReader
-from vsodpipe.provenance import flow_at_cuts, flow_status
+from vsodpipe.provenance import flow_at_cuts, flow_status, video_places
 from vsodpipe.provenance.records.removed_videos import RemovedVideo
 from vsodpipe.provenance.records.store_record import ORIGIN
 from vsodpipe.provenance.source_checksums import FrameFile
@@ -424,15 +422,13 @@ class FileSource:
     ) -> SourceAttributes:
         """Return the attributes that the dataset or store has."""
         recordings = {video.name: video.recording or "" for video in self.listed.videos}
-        places = [VideoPlace(v.name, "", recordings.get(v.name, "")) for v in videos]
+        given = SourceAttributes(
+            {video.name: recordings.get(video.name, "") for video in videos},
+            partial(video_places.trace_dataset, self.listed),
+        )
         listed_names = [video.name for video in videos if video.name in recordings]
         files = [] if self.listed.is_stored else self.listed.attribute_files
-        read = self.listed.read_attributes
-        given = inherit_attributes(places, listed_names, files, read, reporter)
-        if not self.listed.has_local_files:
-            return given
-        folder = Path(self.listed.root, self.listed.split.original_name)
-        return replace(given, dataset_folders=[folder])
+        return inherit_attributes(given, listed_names, files, self.listed.read_attributes, reporter)
 
     def report_videos(self, videos: Sequence[FileVideo], reporter: Reporter) -> None:
         """Report nothing: `manifest` or the planner has said how the masks are read."""

@@ -91,15 +91,14 @@ def check_moved_masks(
 ) -> None:
     """Raise DataError if a video has both moved and got new masks, and would lose stored masks.
 
-    The scan adds new masks to the stored masks of the same URL, so it misses those of a moved
-    video.
+    The scan adds new masks to the stored ones, but recognises only local videos that have moved.
     """
     stored_by_name = {video.name: video for video in stored_videos if "gt" in video.labels.arrays}
     for video in videos:
         old = stored_by_name.get(video.name)
         if old is None or old.url == video.url or "gt" not in video.labels.arrays:
             continue
-        if old.frames.numbers != video.frames.numbers:
+        if "://" not in video.url or old.frames.numbers != video.frames.numbers:
             continue
         pairs = zip(old.labels.list_files()["gt"], video.labels.list_files()["gt"], strict=True)
         if lost := sum(bool(earlier) and not later for earlier, later in pairs):

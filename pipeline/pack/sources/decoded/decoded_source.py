@@ -12,13 +12,12 @@ from collections import defaultdict
 from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import closing, suppress
 from dataclasses import dataclass, field, replace
-from functools import cached_property, lru_cache
+from functools import cached_property, lru_cache, partial
 from typing import NamedTuple
 
 from vsodpipe import record_files
 from vsodpipe.arrays import get_array
 from vsodpipe.datasets.attributes import matching, table_file
-from vsodpipe.datasets.attributes.matching import VideoPlace
 from vsodpipe.datasets.discovery import locations
 from vsodpipe.datasets.discovery.found import FoundVideo, warn_of_conversion
 from vsodpipe.datasets.left_out import report_losses
@@ -61,9 +60,11 @@ from vsodpipe.pack.sources.decoded.recordings import (
     has_other_content,
     locate_recordings,
 )
+from vsodpipe.pack.sources.decoded.taken_masks import settle_taken_masks
 from vsodpipe.pack.sources.inherited_attributes import inherit_attributes
 from vsodpipe.pack.sources.kept_out import keep_out
 from vsodpipe.pack.writer.rows import ReadContext, RowReader
+from vsodpipe.provenance import video_places
 from vsodpipe.provenance.records import source_list
 from vsodpipe.provenance.records.removed_videos import RemovedVideo
 from vsodpipe.provenance.records.scanned import Labels, ScannedVideo, compress
@@ -153,7 +154,7 @@ class DecodedSource:
         ]
         videos = cut_rule.apply_cut_rule(videos, self.settings, self._by_url, context.reporter)
         videos = blank_videos.adopt_store_encodings(videos, context.stored, context.reporter)
-        videos = label_arrays.complete_arrays(videos)
+        videos = naming.give_up_paths(label_arrays.complete_arrays(videos))
 
         if not self.videos and not self.unreadable:  # `pack STORE --remove` keeps the old list
             skipped = [
@@ -170,6 +171,8 @@ class DecodedSource:
 
         report_losses(checks.count_arrays(videos, self._by_url), context.reporter)
         if videos and not is_stored:
+            store_url = context.journal.output.url
+            videos = settle_taken_masks(videos, context.stored, self._by_url, store_url)
             checks.check_masks(videos, context.stored, context.is_forced)
             checks.check_moved_masks(videos, context.stored)
             checks.check_reused_names(videos, context.stored, context.reporter)
@@ -206,6 +209,8 @@ class DecodedSource:
 
     def _collect_videos(self, context: ListContext[ScannedVideo]) -> CollectedVideos:
         """Scan the videos of the command, and merge them with those of the store."""
+        if self.keep_unlisted:
+            context = replace(context, stored=locate_recordings(context.stored, self.videos))
         removed = self._list_removed(context)
         removed_urls = {video.url for video in removed}
         named_videos = [video for video in self.videos if redact(video.url) not in removed_urls]
@@ -226,15 +231,18 @@ class DecodedSource:
     def _list_removed(self, context: ListContext[ScannedVideo]) -> set[RemovedVideo]:
         """Return the videos that this command removes from the store, and those that stay out."""
         stored = map(describe_removed, context.stored)
-        removed = {v for v in (*stored, *context.removed_earlier) if context.is_removed(v.name)}
+        # A stored video may have moved to the path of a removed one.
+        kept_urls = {redact(v.url) for v in context.stored if not context.is_removed(v.name)}
+        earlier = {video for video in context.removed_earlier if video.url not in kept_urls}
+        removed = {v for v in (*stored, *earlier) if context.is_removed(v.name)}
         named_urls = {redact(video.url) for video in self.videos}
-        named = {video for video in context.removed_earlier if video.url in named_urls} - removed
+        named = {video for video in earlier if video.url in named_urls} - removed
         is_alone = named_urls <= {video.url for video in named}
         remedy = "pack that video alone into the store, or add --force"
         staying_out = keep_out(
             named, context, remedy, is_alone=is_alone, has_changed=self._has_changed
         )
-        return removed | staying_out | (set(context.removed_earlier) - named)
+        return removed | staying_out | (earlier - named)
 
     def _has_changed(self, removed: RemovedVideo) -> bool:
         source = self._by_url.get(self._credentials.restore_url(removed.url))
@@ -348,7 +356,10 @@ class DecodedSource:
             if id(video) not in stored_ids:
                 remaining_videos.append(video)
             elif video.url in scan_by_url:
-                remaining_videos.append(replace(scan_by_url[video.url], name=video.name))
+                scanned = scan_by_url[video.url]
+                remaining_videos.append(
+                    replace(scanned, name=video.name, former_urls=video.former_urls)
+                )
         return remaining_videos
 
     @cached_property
@@ -416,17 +427,17 @@ class DecodedSource:
         self, videos: Sequence[ScannedVideo], reporter: Reporter
     ) -> SourceAttributes:
         """Return where the videos came from, and the attributes of their dataset."""
-        places = [
-            VideoPlace(v.name, v.url, v.segment.recording if v.segment else "") for v in videos
-        ]
+        recordings = {v.name: v.segment.recording if v.segment else "" for v in videos}
+        given = SourceAttributes(recordings, partial(video_places.describe_places, videos))
         if not (file := self.attribute_file):
-            return SourceAttributes(places)
+            return given
 
         def read() -> AttributeTable:
-            return matching.match_table(table_file.read_table(file), places).rows.table
+            listed = matching.VideoList(given.locate_videos(), given.list_segments())
+            return matching.match_table(table_file.read_table(file), listed).rows.table
 
         names = [video.name for video in videos if video.url in self._by_url]
-        return inherit_attributes(places, names, [file], read, reporter)
+        return inherit_attributes(given, names, [file], read, reporter)
 
     def report_videos(self, videos: Sequence[ScannedVideo], reporter: Reporter) -> None:
         """Tell the user how the masks were read, and how they were paired with the frames."""

@@ -15,12 +15,13 @@ The result is a `Labels` record, which `label_arrays` turns into the arrays of t
 import os
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, replace
+from functools import cache
 from itertools import pairwise
 from typing import Any
 
 from vsodpipe.arrays import sort_names
 from vsodpipe.datasets.discovery import locations, patterns
-from vsodpipe.datasets.discovery.found import FileSet, FoundVideo
+from vsodpipe.datasets.discovery.found import FileSet, FoundVideo, derive_video_name
 from vsodpipe.datasets.discovery.locations import get_folder
 from vsodpipe.datasets.discovery.matching import FrameMatch, Matcher
 from vsodpipe.datasets.frame_selection import ANY_FRAME_FLAG
@@ -36,6 +37,7 @@ from vsodpipe.pack.sources.decoded.label_reading import (
     add_mask_details,
     hash_json,
     read_labels,
+    select_files,
 )
 from vsodpipe.provenance.records.converted_labels import find_converted
 from vsodpipe.provenance.records.scanned import Frames, Labels, ScannedVideo
@@ -71,6 +73,8 @@ def scan_labels(
     # 1. Choose among layout masks, new masks and earlier masks.
     files = _index_layout_files(source)
     earlier_masks = _index_earlier_masks(stored_video)
+    if stored_video and stored_video.former_urls and source.masks is not None:
+        earlier_masks = _drop_moved_masks(source, source.masks, earlier_masks)
     new_masks = _choose_new_masks(source, stored_labels, earlier_masks)
     new_stamps = new_masks.read_stamps()
     if new_stamps:  # new masks replace layout masks
@@ -82,7 +86,7 @@ def scan_labels(
     if not layout_stamps and not new_stamps:  # this command brings no files
         if not earlier_masks:
             return Labels()
-        has_same_frames = stored_video is not None and stored_video.frames.numbers == frames.numbers
+        has_same_frames = stored_video is not None and stored_video.frames.selects_like(frames)
         is_read_alike = stored_labels.is_filled == is_filled and (
             options.reads_like(stored_labels.chosen_reading)
         )
@@ -107,18 +111,21 @@ def scan_labels(
         layout_stamps, mask_stamps, frames, pattern, is_filled, offset, object_names
     )
     is_unchanged, settings = _compare_with_stored(inputs, stored_labels, settings)
+    stamp = inputs.compute_stamp(settings)
+    reusable = [cached_labels] if cached_labels.stamp == stamp else []
     if is_unchanged:
         is_recorded = options.reads_like(stored_labels.chosen_reading)
-        return stored_labels if is_recorded else replace(stored_labels, options=options)
-    stamp = inputs.compute_stamp(settings)
-    if cached_labels.stamp == stamp:
-        return cached_labels
+        reusable = [stored_labels if is_recorded else replace(stored_labels, options=options)]
+    if reusable and not frames.files:  # the frames of a video file are named by their positions
+        return reusable[0]
 
     # 3. Match the masks to the frames, and decode them to check them.
     if not new_masks.placed:  # a plain folder: pass its files, so that it is not listed again
         new_masks = replace(new_masks, folder=None, files=tuple(new_stamps))
     match = _merge_new_and_earlier_masks(source, frames, new_masks, earlier_masks, earlier_listings)
     files["gt"] |= {name: list(urls) for name, urls in match.files.items()}
+    if reusable and _has_files(reusable[0], files, frames):
+        return reusable[0]
     video = ScannedVideo(source.url, source.name, source.stamp or "", frames)
     labels = read_labels(files, video, settings, has_layout_masks=not mask_stamps)
     if "gt" in labels.arrays:
@@ -201,7 +208,7 @@ class RecordingLabels:
             ]
         )
         labels = stored
-        if stamp != stored.stamp:
+        if stamp != stored.stamp or not _has_files(stored, files, frames):
             video = ScannedVideo(source.url, source.name, source.stamp or "", frames)
             labels = read_labels(files, video, settings, has_layout_masks=not self._stamps)
             if "gt" in labels.arrays:
@@ -221,6 +228,11 @@ class RecordingLabels:
             left_out=len(self._files["gt"]) - len(own_masks),
             left_out_files=len(self._stamps) - sum(map(len, own_masks)) if self._stamps else None,
         )
+
+
+def _has_files(labels: Labels, files: Mapping[str, Mapping[str, Any]], frames: Frames) -> bool:
+    """Return whether `labels` give each frame its `files`, as no stamp has the names of frames."""
+    return hash_json(labels.list_files()) == hash_json(select_files(files, frames))
 
 
 def _choose_reading(
@@ -361,7 +373,7 @@ def _make_loss_error(video: str, mask: str) -> DataError:
 def _restore_pattern_masks(stored: ScannedVideo, frames: Frames) -> FileSet:
     """Return the masks that a pattern gave a `stored` video. Raises DataError if some are gone."""
     labels = stored.labels
-    if labels.left_out and stored.frames.numbers != frames.numbers:
+    if labels.left_out and not stored.frames.selects_like(frames):
         raise DataError(
             f"{stored.url}: other frames are stored now. Name the video with "
             f"{shell('--masks', labels.pattern)} again."
@@ -381,6 +393,24 @@ def _index_earlier_masks(video: ScannedVideo | None) -> dict[str, list[str]]:
         return {}
     pairs = zip(video.list_names(), video.labels.list_files()["gt"], strict=True)
     return {name: to_file_list(file) for name, file in pairs if file}
+
+
+def _drop_moved_masks(
+    source: FoundVideo, masks: FileSet, earlier_masks: Mapping[str, list[str]]
+) -> dict[str, list[str]]:
+    """Return the earlier masks of a renamed video, except those that were renamed with it.
+
+    Their old folder is gone, or has the masks of another video now.
+    """
+    names = set(map(derive_video_name, (source.url, *source.old_paths)))
+
+    @cache
+    def is_kept(folder: str) -> bool:
+        is_replaced = not masks.is_named or folder.startswith(os.path.join(masks.source, ""))
+        has_own_name = not names.isdisjoint(locations.to_path(folder).parts[-2:])
+        return not is_replaced and has_own_name and ("://" in folder or os.path.isdir(folder))
+
+    return {name: urls for name, urls in earlier_masks.items() if is_kept(get_folder(urls[0]))}
 
 
 def _choose_new_masks(

@@ -4,13 +4,29 @@
 is unique in the store.
 """
 
+import os
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 
+from vsodpipe.datasets import owners
 from vsodpipe.datasets.discovery.found import FoundVideo
-from vsodpipe.datasets.discovery.recognition import Identity, choose_name, clean_name, match_videos
+from vsodpipe.datasets.discovery.recognition import (
+    Identity,
+    choose_name,
+    clean_name,
+    match_videos,
+    undo_vacating,
+)
+from vsodpipe.datasets.discovery.search import Discovery
 from vsodpipe.datasets.naming import folders
+from vsodpipe.errors import DataError
+from vsodpipe.manifest import inheritance
+from vsodpipe.pack.sources.decoded import listing, recordings
+from vsodpipe.provenance.records.relocation import Relocator
 from vsodpipe.provenance.records.scanned import ScannedVideo
+from vsodpipe.provenance.records.source_list import SourceList
+from vsodpipe.redaction import redact
+from vsodpipe.store.reader import Store
 
 
 def merge_videos(
@@ -33,17 +49,58 @@ def merge_videos(
                 videos.append(stored)
         elif keep_unlisted:
             # A video that has moved away from its masks keeps the stored masks.
-            has_moved = match.url != stored.url and match.frames.numbers == stored.frames.numbers
+            has_moved = match.url != stored.url and match.frames.selects_like(stored.frames)
             labels = stored.labels if has_moved and not match.labels.arrays else match.labels
-            videos.append(replace(match, name=stored.name, labels=labels))
+            former_urls = stored.former_urls
+            if match.url != stored.url:
+                former_urls = owners.move_place(stored.place, match.url).former_urls
+            videos.append(replace(match, name=stored.name, labels=labels, former_urls=former_urls))
         else:
-            videos.append(replace(match, name=clean_name(match.name)))
+            videos.append(replace(match, name=clean_name(match.name), former_urls=()))
     used_names = {video.name for video in videos}
     for video in by_url.values():
         name = choose_name(video.name, video.url, used_names)
         videos.append(replace(video, name=name))
         used_names.add(name)
     return videos
+
+
+def give_up_paths(videos: Sequence[ScannedVideo]) -> list[ScannedVideo]:
+    """Return `videos` without their claim to the masks at paths that other videos have now."""
+    urls = {redact(video.url) for video in videos}
+    return [
+        replace(v, former_urls=owners.give_up_paths(v.former_urls, urls)) if v.former_urls else v
+        for v in videos
+    ]
+
+
+def follow_store(discovery: Discovery, url: str) -> Discovery:
+    """Return a `discovery` that knows under which paths the store at `url` has had its videos."""
+    try:
+        store = Store(url, allow_damage=True)
+        entries = SourceList(store)
+    except DataError:  # a new store has no videos, and packing reports a damaged one
+        return discovery
+    listed = listing.add_stamps(discovery.videos)
+    stamps = {video.url: video.stamp for video in listed}
+    recording_names = inheritance.read_part(store.metadata, url).recordings
+    numbers = set(entries.list_moved())
+    for number, (name, path) in enumerate(zip(store.videos, entries.urls, strict=True)):
+        is_local = "://" not in path
+        is_elsewhere = stamps.get(path) != entries.stamps[number] and is_local
+        if is_elsewhere and (path in stamps or not os.path.exists(path)):
+            numbers.add(number)
+        elif path in stamps and owners.is_renamed(recording_names.get(name, name), path):
+            numbers.add(number)
+    if not numbers:
+        return discovery
+    in_place = {entries.urls[n] for n in range(len(entries.urls)) if n not in numbers}
+    stored = Relocator(url).locate_videos(list(map(entries.load_video, sorted(numbers))))
+    located = recordings.locate_recordings(stored, [v for v in listed if v.url not in in_place])
+    places = [video.place for video in located]
+    old_paths = {place.url: owners.list_free_paths(place) for place in places}
+    absent_paths = [undo_vacating(place.url) for place in places if place.is_gone]
+    return replace(discovery, old_paths=old_paths, absent_paths=absent_paths)
 
 
 def _identify_videos(videos: Sequence[ScannedVideo]) -> list[Identity]:

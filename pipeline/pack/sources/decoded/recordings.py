@@ -4,20 +4,24 @@ A *recording* is a video file or a folder of frames. `locate_recordings` follows
 moved, and `has_unchanged_source` tells whether stored frames could be decoded again.
 """
 
-from collections import defaultdict
-from collections.abc import Sequence
+from collections import Counter, defaultdict
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
-from functools import cache
 
+from vsodpipe.datasets import owners
 from vsodpipe.datasets.discovery import locations
 from vsodpipe.datasets.discovery.found import FoundVideo
+from vsodpipe.datasets.discovery.recognition import vacate_path
 from vsodpipe.errors import DataError, RefusedError
 from vsodpipe.io.fingerprints import compute_fingerprints
 from vsodpipe.provenance.records.removed_videos import RemovedVideo
 from vsodpipe.provenance.records.scanned import ScannedVideo, compress, decompress
 from vsodpipe.provenance.source_checksums import hash_file
 from vsodpipe.redaction import redact
+
+Key = tuple[str, str]
+"""The URL and the name of a stored recording."""
 
 
 def has_unchanged_source(video: ScannedVideo) -> bool:
@@ -63,42 +67,72 @@ def locate_recordings(
 ) -> list[ScannedVideo]:
     """Return the `stored` videos, with new paths if their recordings are `listed` elsewhere.
 
-    Only files of the same size, and folders with the same first image, are compared.
+    Only files of the same size, and folders with the same first image, are compared. Whole videos
+    at URLs are left to `naming.merge_videos`, since that would download them once more.
     """
-    sample_by_url = {video.url: video for video in stored}
-    in_place = {
-        video.url
-        for video in listed
-        if (old := sample_by_url.get(video.url))
-        and (old.stamp == video.stamp or has_unchanged_source(old))
-    }
-    displaced = [video for url, video in sample_by_url.items() if url not in in_place]
-    candidates = defaultdict(list)
-    for video in (video for video in listed if displaced and video.url not in in_place):
+    samples = {_identify_recording(v): v for v in stored if v.segment or "://" not in v.url}
+    listed_by_url = {video.url: video for video in listed}
+    url_counts = Counter(url for url, _ in samples)
+    displaced = {}
+    taken_urls = set()
+    for key, old in samples.items():
+        source = listed_by_url.get(old.url)
+        may_be_there = source is not None or url_counts[old.url] > 1
+        if may_be_there and ((source and source.stamp == old.stamp) or has_unchanged_source(old)):
+            taken_urls.add(old.url)
+        else:
+            displaced[key] = old
+    has_segments = any(video.segment for video in displaced.values())
+    others = [v for v in listed if v.url not in taken_urls and (has_segments or "://" not in v.url)]
+    sources = _find_sources(displaced, others) if displaced else {}
+    taken_urls.update(source.url for source in sources.values())
+
+    def locate_video(video: ScannedVideo) -> ScannedVideo:
+        key = _identify_recording(video)
+        if key in sources:
+            return _move_video(video, sources[key])
+        return _vacate_path(video) if key in displaced and video.url in taken_urls else video
+
+    return list(map(locate_video, stored))
+
+
+def _identify_recording(video: ScannedVideo) -> Key:
+    return video.url, video.segment.recording if video.segment else video.name
+
+
+def _find_sources(
+    displaced: Mapping[Key, ScannedVideo], listed: Sequence[FoundVideo]
+) -> dict[Key, FoundVideo]:
+    """Return the `listed` video that has the content of each of the `displaced` recordings."""
+    by_search_key = defaultdict(list)
+    for video in listed:
         with suppress(DataError):  # the scan reports it
             source = replace(video, stamp=video.stamp or locations.read_stamp(video.url))
-            candidates[read_search_key(source)].append(source)
-    hash_video = cache(_hash_video)
+            by_search_key[read_search_key(source)].append(source)
+    by_content = defaultdict(list)
+    sought_keys = {get_search_key(old) for old in displaced.values() if not old.frames.files}
+    for search_key, candidates in by_search_key.items():
+        for source in candidates:
+            if source.frames:  # the stamp of a folder is a hash of all its images
+                by_content[source.stamp].append(source)
+            elif search_key in sought_keys:
+                with suppress(DataError):
+                    by_content[_hash_video(source.url, str(source.stamp))].append(source)
 
-    def has_content(source: FoundVideo, video: ScannedVideo) -> bool:
-        if source.frames:
-            return has_unchanged_source(_move_video(video, source))
-        with suppress(DataError):
-            return hash_video(source.url, str(source.stamp)) == video.frames.content
-        return False
-
-    source_by_old_url = {}
-    for old in displaced:
-        sources = candidates[get_search_key(old)]
-        if match := next((source for source in sources if has_content(source, old)), None):
-            source_by_old_url[old.url] = match
-            sources.remove(match)
-    return [
-        _move_video(video, source_by_old_url[video.url])
-        if video.url in source_by_old_url
-        else video
-        for video in stored
-    ]
+    sources = {}
+    used_urls = set()
+    for key, old in displaced.items():
+        candidates = by_content[old.stamp if old.frames.files else old.frames.content]
+        if old.frames.files:
+            grown = by_search_key[old.frames.first_image]
+            if old.segment or (len(grown) == 1 and not has_unchanged_source(old)):
+                candidates = [*candidates, *grown]
+            candidates = [c for c in candidates if has_unchanged_source(_move_video(old, c))]
+        if unused := [source for source in candidates if source.url not in used_urls]:
+            old_stem = owners.get_stem(old.url)
+            sources[key] = min(unused, key=lambda source: owners.get_stem(source.url) != old_stem)
+            used_urls.add(sources[key].url)
+    return sources
 
 
 def get_search_key(video: ScannedVideo) -> str:
@@ -119,8 +153,21 @@ def list_moves(stored: Sequence[ScannedVideo], located: Sequence[ScannedVideo]) 
     return {redact(old.url): redact(new.url) for old, new in pairs if old.url != new.url}
 
 
+def _vacate_path(video: ScannedVideo) -> ScannedVideo:
+    """Return a stored video whose file is gone, once another video has its path."""
+    _, name = _identify_recording(video)
+    url = vacate_path(video.url, name)
+    former_urls = owners.move_place(video.place, url).former_urls
+    frames = video.frames
+    if frames.files:
+        files = [(frame, vacate_path(file, name)) for frame, file in decompress(frames.files)]
+        frames = replace(frames, files=compress(files))
+    return replace(video, url=url, frames=frames, former_urls=former_urls)
+
+
 def _move_video(video: ScannedVideo, source: FoundVideo) -> ScannedVideo:
-    moved = replace(video, url=source.url, pattern=source.pattern)
+    former_urls = owners.move_place(video.place, source.url).former_urls
+    moved = replace(video, url=source.url, pattern=source.pattern, former_urls=former_urls)
     if not source.frames:
         return replace(moved, stamp=str(source.stamp))
     file_by_name = {frame.name: str(frame.img) for frame in source.frames}

@@ -4,16 +4,18 @@ What the store has comes first: a stored recording keeps its name and its rows, 
 keeps its name. A newcomer gets the longer name.
 """
 
+import re
 from collections import Counter, defaultdict
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import cached_property
 from typing import NamedTuple
 
+from vsodpipe.datasets import owners
 from vsodpipe.datasets.discovery import locations
 from vsodpipe.datasets.discovery.found import FoundVideo
 from vsodpipe.datasets.discovery.recognition import clean_name
-from vsodpipe.datasets.segment_recordings import Match, RecordingFinder
+from vsodpipe.datasets.owners import Owner, VideoPlace
 from vsodpipe.datasets.segments import Segment, SegmentRow, is_for_one_recording
 from vsodpipe.errors import DataError, counted, few, shell, similar
 from vsodpipe.io.files import shorten_location
@@ -23,6 +25,9 @@ from vsodpipe.provenance.records.removed_videos import RemovedVideo
 from vsodpipe.provenance.records.scanned import ScannedVideo
 from vsodpipe.provenance.records.segment_tables import SegmentTable
 from vsodpipe.redaction import redact
+
+_COUNTER = re.compile(r"|0|[1-9][0-9]{0,3}")
+"""An empty cell, or a number such as that of a scene, which only by chance names a recording."""
 
 
 class OpenTable(NamedTuple):
@@ -100,12 +105,21 @@ class RowAssigner:
         return name_recordings(list(self.videos.values()), kept)
 
     @cached_property
+    def _places(self) -> dict[str, VideoPlace]:
+        """The same recordings. Those that the command has not found count as gone."""
+        former_urls = {video.url: video.former_urls for video in self.stored if video.segment}
+        return {
+            url: VideoPlace(name, url, former_urls.get(url, ()), is_gone=url not in self.videos)
+            for url, name in self._names.items()
+        }
+
+    @cached_property
     def _stored_segments(self) -> dict[str, set[Segment]]:
         segments = defaultdict(set)
         for video in self.stored:
             if video.segment:
                 segments[video.url].add(replace(video.segment, recording=""))
-        return dict(segments)
+        return segments
 
     def _lengthen_shared_names(self, entries: Sequence[AssignedRow]) -> Iterator[AssignedRow]:
         """Put the name of its recording before a label that another recording has taken."""
@@ -128,8 +142,7 @@ class RowAssigner:
 
     def _find_recordings(self, table: OpenTable) -> Iterator[tuple[str, SegmentRow]]:
         """Yield each row of a table with the URL of its recording."""
-        index = RecordingFinder(self._names)
-        title = index.find_video_column(cell for row in table.rows for cell in row.cells)
+        title = self._find_video_column(table)
         if title is not None:
             raise DataError(
                 f"{table.file}: has no column video, but {title!r} seems to name several videos. "
@@ -138,22 +151,24 @@ class RowAssigner:
         row_counts = Counter(row.segment.recording for row in table.rows)
         own_urls = {u for u in self._names if self.table_by_url.get(redact(u)) == table.record.file}
         if is_for_one_recording(table.rows):
-            matches = {"": Match([self._choose_only_recording(table, own_urls)], is_assumed=True)}
+            url = self._choose_only_recording(table, own_urls)
+            found = {"": Owner([self._places[url]], is_assumed=True)}
         else:
-            matches = index.match_cells(table.file, row_counts)
-            matches |= self._settle_open_cells(table, matches, own_urls)
-        if assumed := [(cell, m.urls[0]) for cell, m in matches.items() if m.is_assumed and m.urls]:
-            pairs = [
-                f"{redact(shorten_location(url))} for {cell or 'all rows'}" for cell, url in assumed
-            ]
+            found = self._find_owners(table, own_urls)
+        if pairs := [
+            f"{redact(shorten_location(owner.videos[0].url))} for {cell or 'all rows'}"
+            for cell, owner in found.items()
+            if owner.videos and (owner.is_assumed or owner.rivals or _is_moved(owner))
+        ]:
             self.notes.append(f"{table.file}: taking {few(pairs, 2)}")
         for row in table.rows:
             cell = row.segment.recording
-            urls = matches[cell].urls
-            if len(urls) == 1:
-                yield urls[0], row
-            elif urls:
-                raise DataError(f"{row.place}: {cell} may be {few(urls)}. Write its folder too.")
+            recordings = found[cell].videos
+            if len(recordings) == 1:
+                yield recordings[0].url, row
+            elif recordings:
+                choices = owners.describe_choices(table.file, recordings)
+                raise DataError(f"{row.place}: {cell or 'an empty cell'} {choices}")
             elif not self.skip_bad:
                 names = sorted(self._names.values())
                 hint = similar(locations.to_path(cell).stem, names) or f"There are {few(names)}."
@@ -182,39 +197,34 @@ class RowAssigner:
             f"Name only its recording{option}, or add that column."
         )
 
-    def _settle_open_cells(
-        self, table: OpenTable, matches: Mapping[str, Match], own_urls: set[str]
-    ) -> dict[str, Match]:
-        """Match cells that fit several recordings or none, as one has moved or got a namesake."""
+    def _find_video_column(self, table: OpenTable) -> str | None:
+        """Return the title of a column that names a recording in some rows, but not in all."""
+        texts_by_title = defaultdict(set)
+        for title, text in (cell for row in table.rows for cell in row.cells):
+            if not _COUNTER.fullmatch(text):
+                texts_by_title[title].add(text)
+        for title, texts in texts_by_title.items():
+            found = owners.find_owners(table.file, sorted(texts), [*self._places.values()])
+            if len(texts) > 1 and any(owner.videos for owner in found.values()):
+                return title
+        return None
+
+    def _find_owners(self, table: OpenTable, own_urls: set[str]) -> dict[str, Owner]:
         segments_by_cell = defaultdict(set)
         for row in table.rows:
             segments_by_cell[row.segment.recording].add(replace(row.segment, recording=""))
-        taken_urls = {match.urls[0] for match in matches.values() if len(match.urls) == 1}
-        free_urls = own_urls - taken_urls
-        urls_by_stem = defaultdict(list)
-        for url in free_urls:
-            # A long name begins with folders, and may end with the suffix.
-            words = self._names[url].removesuffix(locations.to_path(url).suffix).split("-")
-            for start in range(len(words)):
-                urls_by_stem["-".join(words[start:])].append(url)
 
-        settled = {}
-        for cell, match in matches.items():
-            if len(match.urls) == 1:
-                continue
-            stem = clean_name(locations.to_path(cell.replace("\\", "/")).stem)
-            earlier = [
-                url
-                for url in match.urls or urls_by_stem[stem]
-                if url in free_urls
-                and segments_by_cell[cell] & self._stored_segments.get(url, set())
-            ]
-            listed = [url for url in match.urls if url in self.videos]
-            named = [url for url in listed if url in self.named_urls and url not in taken_urls]
+        def is_written_for(cell: str, recording: VideoPlace) -> bool:
             # A command that names only a namesake does not speak of the earlier recording.
-            if len(earlier) == 1 and (not named or earlier[0] in named):
-                settled[cell] = Match(earlier, is_assumed=True)
-                free_urls -= set(earlier)
-            elif len(listed) == 1:  # its namesakes are only in the store
-                settled[cell] = Match(listed)
-        return settled
+            is_passed_over = self.is_table_named and recording.url not in self.named_urls
+            if recording.url not in own_urls or (is_passed_over and table.is_edited):
+                return False
+            return not segments_by_cell[cell].isdisjoint(self._stored_segments[recording.url])
+
+        places = list(self._places.values())
+        found = owners.find_owners(table.file, segments_by_cell, places, is_written_for)
+        return found | ({"": Owner(places)} if "" in segments_by_cell else {})
+
+
+def _is_moved(owner: Owner) -> bool:
+    return owner.is_former and not owner.videos[0].is_gone

@@ -109,8 +109,6 @@ class Scanner:
         if stored and stored.stamp != stamp and stored.frames.content != frames.content:
             stored = None  # the path holds another video now, which must not inherit masks
         cached = last_scan.labels if last_scan else Labels()
-        if last_scan and _is_renamed(last_scan.frames, frames):
-            cached = Labels()
         if stored and _is_renamed(stored.frames, frames):
             # Masks are matched again, and the stored ones belong to their images, not to the names.
             stored = replace(stored, frames=frames, labels=replace(stored.labels, stamp=""))
@@ -210,7 +208,9 @@ def index_frame_folder(source: FoundVideo, settings: DecodeSettings) -> Frames:
     extent = record.find_extent([frame.img.stem for frame in source.frames])
     kept = inheritance.FolderRecord(selections=record.selections, ends=record.ends, extent=extent)
     scanned = describe_frames(content, index, numbers, gaps)
-    return add_recorded_times(replace(scanned, files=compress(files), record=kept.dump()))
+    first_image = hash_file(str(source.frames[0].img))
+    scanned = replace(scanned, files=compress(files), record=kept.dump(), first_image=first_image)
+    return add_recorded_times(scanned)
 
 
 def describe_frames(

@@ -115,9 +115,8 @@ class RecordingScanner:
             if old and old.frames.recording_hash not in ("", frames.recording_hash):
                 old = None  # the path holds another recording now, which must not inherit masks
             found = labels.scan_segment(frames, old, self.is_rebuilt)
-            videos.append(
-                ScannedVideo(source.url, name, stamp, frames, found, source.pattern, segment)
-            )
+            video = ScannedVideo(source.url, name, stamp, frames, found, source.pattern, segment)
+            videos.append(replace(video, former_urls=stored[0].former_urls if stored else ()))
             if stored_frames.get(segment, frames).span != frames.span:
                 moved.append(f"{name} ({frames.candidates[0]} to {frames.candidates[-1]})")
         for _ in rows:

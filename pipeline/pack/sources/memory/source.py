@@ -15,7 +15,6 @@ import numpy as np
 
 from vsodpipe.arrays import get_array, sort_names
 from vsodpipe.datasets import given_flow
-from vsodpipe.datasets.attributes.matching import VideoPlace
 from vsodpipe.datasets.discovery.recognition import clean_name
 from vsodpipe.datasets.left_out import report_losses
 from vsodpipe.datasets.uneven_steps import note_uneven_steps
@@ -240,8 +239,8 @@ class MemorySource:
     ) -> SourceAttributes:
         """Return the dicts under the key `attributes`. Raises DataError for mixed types."""
         given = {video.name: video.attributes for video in videos if video.attributes is not None}
-        places = [VideoPlace(video.name) for video in videos]
-        return SourceAttributes(places, [join_dicts(given)] if given else [])
+        recordings = {video.name: "" for video in videos}
+        return SourceAttributes(recordings, inherited=[join_dicts(given)] if given else [])
 
     def report_videos(self, videos: Sequence[MemoryVideo], reporter: Reporter) -> None:
         """Tell of uneven steps, labels that a stride skips, lost contrast and a possible void."""

@@ -1,0 +1,83 @@
+"""Masks that a renamed or deleted video was packed with, and that another video reads now.
+
+If the files are still the old video's, the other video must not get them. If the user has replaced
+them, the old video keeps its stored masks, and forgets the files.
+"""
+
+import os
+from collections.abc import Mapping, Sequence
+from dataclasses import replace
+from typing import Any
+
+from vsodpipe.datasets.discovery import locations, recognition
+from vsodpipe.datasets.discovery.found import FoundVideo, derive_video_name
+from vsodpipe.pack.sources.decoded.label_arrays import to_file_list
+from vsodpipe.provenance.records.scanned import ScannedVideo, compress
+from vsodpipe.provenance.source_checksums import VectorFiles, compute_source_crc
+from vsodpipe.store.reader import Store
+
+
+def settle_taken_masks(
+    videos: Sequence[ScannedVideo],
+    stored_videos: Sequence[ScannedVideo],
+    discovered_by_url: Mapping[str, FoundVideo],
+    store_url: str,
+) -> list[ScannedVideo]:
+    """Return `videos` without the paths of masks that are another's now. Raises DataError."""
+    stored_labels = {video.name: video.labels for video in stored_videos}
+    changed = [v for v in videos if v.labels.files and v.labels != stored_labels.get(v.name)]
+
+    def keeps_only_stored_masks(video: ScannedVideo) -> bool:
+        if not video.labels.files or video.labels != stored_labels.get(video.name):
+            return False
+        if source := discovered_by_url.get(video.url):
+            return bool(video.former_urls) and not (source.masks or source.has_masks)
+        return "://" not in video.url and not os.path.exists(video.url)
+
+    keepers = list(filter(keeps_only_stored_masks, videos)) if changed else []
+    readers = {path: video for video in changed for path in _list_paths(video)} if keepers else {}
+    released = set()
+    for keeper in keepers:
+        reader = next(filter(None, map(readers.get, sorted(_list_paths(keeper)))), None)
+        if reader is None or reader.frames.content == keeper.frames.content:
+            continue
+        if _has_masks_of(reader, keeper.name, Store(store_url, allow_damage=True)):
+            renamed_url = keeper.url if keeper.url in discovered_by_url else None
+            raise recognition.refuse_masks_of_namesake(reader.url, renamed_url)
+        released.add(keeper.name)
+    return [_forget_files(video) if video.name in released else video for video in videos]
+
+
+def _list_paths(video: ScannedVideo) -> set[str]:
+    """Return the masks and maps of a video, and those of their folders that have its name."""
+    entries = (entry for files in video.labels.list_files().values() for entry in files if entry)
+    files = {file for entry in entries for file in to_file_list(entry)}
+    urls = map(recognition.undo_vacating, (video.url, *video.former_urls))
+    names = {video.name, *map(derive_video_name, urls)}
+    folders = set(map(locations.get_folder, files))
+    return files | {f for f in folders if names.intersection(locations.to_path(f).parts[-2:])}
+
+
+def _has_masks_of(video: ScannedVideo, name: str, store: Store) -> bool:
+    """Return whether `video` has most of the masks that the `store` has of the video `name`.
+
+    The user may have corrected the others.
+    """
+    if "gt" not in store.arrays:
+        return False
+    number = store.video_numbers[name]
+    rows = slice(store.offsets[number], store.offsets[number + 1])
+    stored = set(store.source_crc32c[rows, store.arrays.index("gt")].tolist()) - {0}
+    masks = filter(None, video.labels.list_files().get("gt", ()))
+    shared = stored.intersection(compute_source_crc("gt", m, "", VectorFiles(())) for m in masks)
+    return 2 * len(shared) > len(stored)
+
+
+def _forget_files(video: ScannedVideo) -> ScannedVideo:
+    def vacate_files(files: Any) -> Any:
+        if isinstance(files, list):
+            return list(map(vacate_files, files))
+        return files and recognition.vacate_path(files, video.name)
+
+    files = {kind: vacate_files(files) for kind, files in video.labels.list_files().items()}
+    return replace(video, labels=replace(video.labels, files=compress(files)))

@@ -1,0 +1,89 @@
+"""Where the videos of a store came from, so that a table can name them by their paths."""
+
+from collections.abc import Iterable, Sequence
+from contextlib import suppress
+from pathlib import Path
+
+from vsodpipe.datasets import catalogue
+from vsodpipe.datasets.discovery.recognition import vacate_path
+from vsodpipe.datasets.importing import renaming
+from vsodpipe.datasets.importing.import_record import is_imported
+from vsodpipe.datasets.owners import VideoPlace
+from vsodpipe.errors import DataError, UsageError
+from vsodpipe.provenance.origin_changes import locate_origin
+from vsodpipe.provenance.records import source_list
+from vsodpipe.provenance.records.relocation import Relocator
+from vsodpipe.provenance.records.scanned import ScannedVideo
+from vsodpipe.resolve import names
+from vsodpipe.resolve.dataset import Dataset
+from vsodpipe.resolve.store_inputs import hash_stored_frames
+from vsodpipe.store import view
+from vsodpipe.store.reader import Store
+
+MAX_COPIES = 8
+"""The longest chain of copies that is followed. Stores may be copies of each other."""
+
+
+def describe_places(videos: Iterable[ScannedVideo]) -> dict[str, VideoPlace]:
+    """Return the place of each decoded video. All videos of one recording share it."""
+    by_recording: dict[tuple[str, str], VideoPlace] = {}
+    places = {}
+    for video in videos:
+        key = video.url, video.frames.recording_hash or video.frames.content
+        if key not in by_recording:
+            by_recording[key] = video.place
+        places[video.name] = by_recording[key]
+    return places
+
+
+def trace_dataset(dataset: Dataset, depth: int = 0) -> dict[str, VideoPlace]:
+    """Return the places of all videos of a dataset's store or import, as far as they are known."""
+    if dataset.is_stored:
+        return trace_store(dataset.store, depth)
+    if not dataset.has_local_files:
+        return {}
+    return _trace_import([Path(dataset.root, dataset.split.original_name)])
+
+
+def trace_store(store: Store, depth: int = 0) -> dict[str, VideoPlace]:
+    """Do the same for a store. The result has the further videos of the store's origin too."""
+    with suppress(DataError, UsageError):  # sources may be deleted once they are packed
+        if source_list.is_from_videos(store):
+            videos = source_list.load_videos(store.url)
+            return describe_places(Relocator(store.url).locate_videos(videos))
+        if (origin := locate_origin(store)) is None:
+            return _trace_import([root / store.dataset for root in list_data_roots(store)])
+        if depth < MAX_COPIES:
+            dataset = Dataset.from_name(names.open_source(origin), store.metadata["dataset"])
+            places = trace_dataset(dataset, depth + 1)
+            if dataset.is_stored:
+                return _vacate_replaced(places, store, dataset.store)
+            return places
+    return {}
+
+
+def list_data_roots(store: Store) -> list[Path]:
+    """Return the folders that may have the dataset of a store."""
+    roots = [] if "://" in store.url else [Path(store.url).parent]
+    return [*roots, catalogue.data_root(None)]
+
+
+def _trace_import(folders: Sequence[Path]) -> dict[str, VideoPlace]:
+    folder = next(filter(is_imported, folders), None)
+    return renaming.locate_videos(folder) if folder else {}
+
+
+def _vacate_replaced(
+    places: dict[str, VideoPlace], copy: Store, origin: Store
+) -> dict[str, VideoPlace]:
+    """Take the paths from those videos of a `copy` whose names mean other frames in its origin."""
+    for name in places.keys() & set(copy.videos):
+        copied_hash = None
+        with suppress(DataError, UsageError):
+            rows = origin.rows(*view.locate_names(origin, name, copy.frames(name)))
+            copied_hash = hash_stored_frames(origin, "img", rows)
+        if copied_hash != copy.record.inputs.get(f"{name}/img"):
+            place = places[name]
+            places[f"{name}/origin"] = place
+            places[name] = VideoPlace(name, vacate_path(place.url, name), (place.url,), True)
+    return places

@@ -1,0 +1,282 @@
+"""No row, mask or map reaches another video after files are renamed, deleted or skipped.
+
+The number of a recording shows in its frames, its label and its masks.
+"""
+
+import json
+import shutil
+from pathlib import Path
+
+import cv2
+import numpy as np
+import pytest
+
+import vsodpipe as vp
+from helpers.videos import write_file
+from sequences.shell import refuse, succeed
+
+PACK = "pack clips --masks masks --size native --out lab.zarr"
+IMPORT = "import --own lab clips --masks masks"
+ROADS = pytest.mark.parametrize("command", [PACK, IMPORT], ids=["pack", "import"])
+
+
+def record(place, number, is_folder=False, length=3):
+    frames = [np.full((32, 48, 3), 20 * number, np.uint8) for _ in range(length)]
+    for position, frame in enumerate(frames):
+        frame[:8, : position + 1] = 255
+        paint(place, position, 2 * number)
+        if is_folder:
+            save(f"clips/{place}/{position:05d}.png", frame)
+    if not is_folder:
+        write_file(f"clips/{place}.mp4", frames)
+
+
+def save(file, image):
+    Path(file).parent.mkdir(parents=True, exist_ok=True)
+    cv2.imwrite(str(file), image)
+
+
+def paint(place, frame, width, folder="masks", level=255):
+    mask = np.zeros((32, 48), np.uint8)
+    mask[4 : 5 + frame, :width] = level
+    save(f"{folder}/{place}/{frame:05d}.png", mask)
+
+
+def move(old, new, *folders):
+    for folder in folders or ("clips", "masks"):
+        for suffix in ("", ".mp4"):
+            if Path(folder, old + suffix).exists():
+                Path(folder, new).parent.mkdir(exist_ok=True)
+                Path(folder, old + suffix).rename(Path(folder, new + suffix))
+
+
+def delete(place):
+    Path(f"clips/{place}.mp4").unlink()
+    shutil.rmtree(f"masks/{place}")
+
+
+def write_table(*rows, file="t.csv", header="video,label"):
+    Path(file).write_text("\n".join([header, *rows]) + "\n")
+
+
+def read_clips(command, key):
+    dataset = vp.VideoDataset(
+        "lab" if command == IMPORT else command.split()[-1], keys=("img", key)
+    )
+    clips = map(dataset.read, dataset.videos)
+    return {round(float(clip["img"][0, 0, -1, -1]) * 255 / 20): clip for clip in clips}
+
+
+def read_labels(command=PACK):
+    """Return the number of each recording -> its label."""
+    clips = read_clips(command, "label")
+    return {n: int(clip["label"]) if clip["has_label"] else None for n, clip in clips.items()}
+
+
+def read_widths(command=PACK):
+    """Return the number of each recording -> the width of each of its masks, or 0."""
+    return {n: c["gt"][:, 0, 4].sum(1).tolist() for n, c in read_clips(command, "gt").items()}
+
+
+def start(command, **options):
+    record("a", 1, **options), record("b", 2, **options)
+    suffix = "" if options.get("is_folder") else ".mp4"
+    write_table(f"a{suffix},1", f"b{suffix},2")
+    succeed(f"{command} --attributes t.csv")
+
+
+@ROADS
+@pytest.mark.parametrize("is_folder", [False, True])
+def test_a_renamed_video_gets_the_corrections_under_its_old_name(command, is_folder):
+    start(command, is_folder=is_folder)
+    move("a", "second")
+    Path("masks/second/00001.png").unlink()
+    succeed(command)
+    move("second", "third", "clips")
+    paint("second", 0, 9)
+    Path("t.csv").write_text(Path("t.csv").read_text().replace(",1", ",7"))
+    assert "without" not in succeed(command).text
+    assert read_widths(command) == {1: [9, 0, 2], 2: [4, 4, 4]}
+    assert read_labels(command) == {1: 7, 2: 2}
+
+
+@ROADS
+def test_a_new_video_gets_no_row_of_the_video_that_had_its_name(command):
+    start(command)
+    move("a", "first"), record("a", 3)
+    assert "write its cell as ./a.mp4" in succeed(command).text
+    write_table("a.mp4,1,x", "b.mp4,5,y", header="video,label,more")
+    succeed(command)
+    assert read_labels(command) == {1: 1, 2: 5, 3: None}
+    write_table("./a.mp4,1,x", "b.mp4,5,y", header="video,label,more")
+    succeed(command)
+    assert read_labels(command) == {1: 1, 2: 5, 3: 1}
+
+
+@ROADS
+def test_a_row_that_was_rewritten_stays_with_the_new_video(command):
+    start(command)
+    move("a", "first"), record("a", 3)
+    for label in (3, 1, 4):  # the second one is that of the renamed video
+        write_table(f"a.mp4,{label}", "b.mp4,2")
+        succeed(command)
+        assert read_labels(command) == {1: 1, 2: 2, 3: label}
+
+
+@ROADS
+@pytest.mark.parametrize("rows", [["a.mp4,2"], ["a.mp4,1", "b.mp4,2"]], ids=["edited", "kept"])
+def test_renumbered_files_exchange_no_row(command, rows):
+    start(command)
+    delete("a"), move("b", "a")
+    write_table(*rows)
+    for _ in range(2):
+        succeed(command)
+        assert read_labels(command) == {1: 1, 2: 2}
+        assert read_widths(command) == {1: [2 * (command == PACK)] * 3, 2: [4] * 3}
+    assert succeed("trace").value["fits"]
+
+
+@ROADS
+@pytest.mark.parametrize("is_removed", [False, True])
+def test_a_new_file_at_the_path_of_a_deleted_one_gets_no_row(command, is_removed):
+    start(command)
+    Path("clips/a.mp4").unlink()
+    succeed(command + " --remove a" * is_removed)
+    succeed(command)
+    record("a", 3)
+    succeed(command)
+    assert read_labels(command) == {2: 2, 3: None}
+
+
+@ROADS
+def test_an_overwritten_video_keeps_its_row_with_a_warning_but_no_value_without_a_row(command):
+    start(command)
+    record("a", 3)
+    assert "frames of a have changed, but not the attributes" in succeed(command).text
+    record("a", 4), write_table("b.mp4,2")
+    succeed(command)
+    assert read_labels(command) == {2: 2, 4: None}
+
+
+@ROADS
+def test_masks_of_a_deleted_video_go_to_no_other(command):
+    start(command)
+    Path("clips/a.mp4").unlink(), move("b", "a", "clips")
+    paint("a", 2, 9)
+    assert "would get the masks of the video that had this name" in refuse(command).error
+
+
+@pytest.mark.parametrize("way", ["--remove day1-a.mp4", "--skip-bad"])
+def test_the_row_of_a_removed_or_skipped_video_goes_to_no_namesake(way):
+    record("day1/a", 1), record("day1/b", 2), record("day2/a", 3)
+    write_table("day1/a,1", "b,2")
+    if way == "--skip-bad":
+        Path("clips/day1/a.mp4").write_bytes(b"broken")
+        write_table("a,1", "b,2")
+        assert "a may be 2 videos" in refuse(f"{PACK} --attributes t.csv {way}").error
+        write_table("a.mp4,1", "b.mp4,2", file="clips/day1/t.csv")
+    succeed(f"{PACK} --attributes {'clips/day1/' * (way == '--skip-bad')}t.csv {way}")
+    assert read_labels() == {2: 2, 3: None}
+
+
+def test_a_copy_of_a_store_knows_the_paths_of_its_videos():
+    record("train/1", 1), record("train/2", 2), record("test/1", 3)
+    write_table("1.mp4,3", "2.mp4,4", file="clips/test/metadata.csv")
+    succeed(PACK)
+    succeed("pack lab.zarr --out copy.zarr")
+    succeed("pack copy.zarr --attributes clips/test/metadata.csv --out second.zarr")
+    succeed("pack copy.zarr --attributes clips/test/metadata.csv")
+    assert read_labels("copy.zarr") == read_labels("second.zarr") == {1: None, 2: None, 3: 3}
+
+
+def test_a_copy_gets_no_row_of_a_video_that_has_replaced_its_own():
+    record("a", 1), record("b", 2)
+    succeed(PACK), succeed("pack lab.zarr --out copy.zarr")
+    record("a", 3), succeed(PACK)
+    write_table("a.mp4,3", "b.mp4,2")
+    succeed("pack copy.zarr --attributes t.csv")
+    assert read_labels("copy.zarr") == {1: None, 2: 2}
+
+
+def test_segments_stay_with_their_renamed_recording():
+    record("a", 1)
+    write_table("a.mp4,0,2,1", header="video,start_frame,end_frame,label")
+    command = PACK.replace("--out", "--segments t.csv --out")
+    succeed(command)
+    move("a", "first"), record("a", 2)
+    succeed(command)
+    assert (read_labels(), read_widths()) == ({1: 1}, {1: [2, 2]})
+
+
+def test_maps_follow_renumbered_files():
+    for name, number in (("a", 1), ("b", 2)):
+        record(name, number)
+    shutil.copytree("masks", "edges")
+    succeed(f"{PACK} --map edge=edges")
+    for old, new in (("b", "c"), ("a", "b")):
+        move(old, new, "clips", "masks", "edges")
+    succeed(PACK)
+    move("c", "d", "clips")
+    succeed(PACK)
+    edges = {n: float(clip["edge"][0, 0, 4].sum()) for n, clip in read_clips(PACK, "edge").items()}
+    assert edges == {1: 2, 2: 4}
+
+
+@ROADS
+def test_the_label_that_an_earlier_release_gave_a_namesake_is_taken_back(command):
+    start(command)
+    move("a", "first"), record("a", 3)
+    write_table("a.mp4,1", "first.mp4,1", "b.mp4,2")
+    succeed(command)
+    write_table("a.mp4,1", "b.mp4,2")
+    for file in (*Path().rglob("zarr.json"), *Path().rglob("import.json")):
+        content = json.loads(file.read_text())
+        sources = content.get("attributes", {}).get("attribute_sources", {})
+        for table in (*sources.get("tables", ()), *content.get("attribute_tables", ())):
+            del table["held"]
+            file.write_text(json.dumps(content))
+    succeed(command)
+    assert read_labels(command) == {1: 1, 2: 2, 3: None}
+
+
+@pytest.mark.parametrize("options", ["", "--segments t.csv"])
+def test_masks_stay_on_their_frames_when_a_frame_is_deleted(options):
+    record("a", 1, is_folder=True, length=6)
+    Path("clips/a/00005.png").rename("last.png")
+    for frame in (1, 5):
+        Path(f"masks/a/{frame:05d}.png").unlink()
+    write_table("a,0,9", header="video,start_frame,end_frame")
+    command = f"pack clips/a --masks masks {options} --size native --out lab.zarr"
+    succeed(command)
+    Path("clips/a/00001.png").unlink(), Path("last.png").rename("clips/a/00005.png")
+    succeed(command)
+    assert read_clips(PACK, "gt")[1]["gt"][:, 0, :, 0].sum(1).tolist() == [1, 3, 4, 5, 0]
+
+
+@pytest.mark.parametrize("name", ["FLOWERS", "OVERFLOW", "00001"])
+def test_a_corrected_mask_is_noticed_whatever_the_videos_are_called(name):
+    for place, number in ((name, 1), ("b", 2)):
+        record(place, number)
+        for frame in range(3):
+            paint(place, frame, 5, level=1)
+    succeed(IMPORT)
+    if name == "00001":  # which is also the name of a mask of b
+        succeed("import --own lab --remove 00001")
+        name = "b"
+    assert succeed("trace").value["fits"]
+    paint(name, 1, 9, level=1)
+    assert not succeed("trace").value["fits"]
+
+
+def test_a_title_that_names_the_video_wins_over_a_column_of_file_names():
+    record("a", 1), record("b", 2)
+    write_table("b.mp4,a,1", "a.mp4,b,2", header="compared_with,video_id,label")
+    succeed(f"{PACK} --attributes t.csv")
+    assert read_labels() == {1: 1, 2: 2}
+
+
+def test_write_store_gives_a_new_episode_no_attributes_of_the_old_one():
+    frames = np.zeros((2, 16, 16, 3), np.uint8)
+    vp.write_store("s.zarr", {n: {"img": frames, "attributes": {"x": 1}} for n in "ab"}, quiet=True)
+    vp.write_store("s.zarr", {"a": {"img": frames + 9}, "b": {"img": frames}}, quiet=True)
+    assert vp.Store("s.zarr").read_attributes()["x"] == [None, 1]
