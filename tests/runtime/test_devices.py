@@ -127,7 +127,7 @@ def test_convolutions_still_follow_the_general_switch_of_a_new_process():
         pytest.skip("torch before 2.9")
     program = """
 import torch
-from vsodpipe.runtime.devices import convolution_precision
+from vsodpipe.runtime.torch_precision import convolution_precision
 
 for tf32 in (None, False, True):
     with convolution_precision("cuda", tf32):
