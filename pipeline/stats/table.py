@@ -201,7 +201,8 @@ def format_ranges(video: Video, frames: NDArray[Any], most: int = 3) -> str:
     names = [(video.frames[first].name, video.frames[last].name) for first, last in runs[:most]]
     text = ", ".join(first if first == last else f"{first} to {last}" for first, last in names)
     rest = sum(last - first + 1 for first, last in runs[most:])
-    return f"frame{'s' * (len(frames) > 1)} {text}{f' and {rest} more' if rest else ''}"
+    noun = "frames" if len(frames) > 1 else "frame"
+    return f"{noun} {text}{f' and {rest} more' if rest else ''}"
 
 
 def _split_runs(frames: NDArray[Any]) -> Iterator[tuple[int, int]]:
