@@ -428,7 +428,7 @@ if not TYPE_CHECKING:
             "resolve_root",
             "valid",
         ):
-            return getattr(import_module(f"{__package__}.source"), name)
+            return getattr(import_module("..source", __name__), name)
         raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
 
 

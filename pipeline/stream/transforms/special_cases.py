@@ -5,7 +5,7 @@ own types instead, or look for the labels by identity. No one set of types suits
 sample asks which transform is flattening it, with `find_calling_transform`.
 """
 
-import traceback
+import inspect
 from collections.abc import Sequence
 from typing import Any
 
@@ -41,9 +41,11 @@ def find_calling_transform() -> object:
 
     torch passes nothing but the container to the function that flattens it.
     """
-    for frame, _ in traceback.walk_stack(None):
-        if frame.f_globals.get("__package__") == v2.__name__:
+    frame = inspect.currentframe()
+    while frame is not None:
+        if str(frame.f_globals.get("__name__")).startswith(v2.__name__):
             return frame.f_locals.get("self")
+        frame = frame.f_back
     return None
 
 
