@@ -116,7 +116,8 @@ import numpy as np
 from pathlib import Path
 from vsodpipe.io.files import write_bytes
 from vsodpipe.io.images import encode_png
-from vsodpipe.manifest.schema import Frame, Manifest, Source, Split, Video
+from vsodpipe.manifest.schema import Frame, Manifest, Split, Video
+from vsodpipe.manifest.source import Source
 from vsodpipe.resolve.dataset import Dataset
 from vsodpipe.score import frames
 

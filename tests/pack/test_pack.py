@@ -111,7 +111,7 @@ def test_a_killed_pack_continues(source: Source, tmp_path: Path, forks: Zygote) 
         "import os, signal, sys\n"
         "from pathlib import Path\n"
         "from helpers.stores import *\n"
-        "from vsodpipe.manifest.schema import read_manifest\n"
+        "from vsodpipe.manifest.source import read_manifest\n"
         "from vsodpipe.pack.writer.shard_writer import ShardWriter\n"
         "store_schema.SHARD_BYTES = 4 * 3 * SIZE[0] * SIZE[1]\n"
         "real = ShardWriter.write_files\n"

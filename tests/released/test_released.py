@@ -36,6 +36,7 @@ DOCUMENTED = {
     "manifest.build": "build_manifests write_manifest group_in relative_root split_of",
     "stream.loader": "StreamState Clips fed needs_flow loader",
     "store.reader": "Store",
+    "runtime.devices": "convolution_precision",
     "datasets.catalogue": (
         "FrameFiles VideoFiles Dataset VideoLayout data_root cards_root present find is_bare "
         "layout_of video_names is_of_pictures pictures_of read_video"
