@@ -1,12 +1,13 @@
 """`vsodpipe pseudo-labels` (`run`): save the predictions of an a2s network as a labelled dataset.
 
 OUT/labels/DUTS_train/      the labels, as from `vsodpipe test --crf`
-OUT/DUTS_pseudo/            a dataset: links to the images, with the labels as masks
+OUT/DUTS_pseudo/            a dataset: links to the images, and to the labels as masks
 OUT/pseudo.json             its manifest
 OUT/provenance.json         their origin: checkpoint, CRF and source data
 """
 
 import hashlib
+import os
 from collections.abc import Sequence
 from dataclasses import asdict, dataclass
 from functools import partial
@@ -16,7 +17,7 @@ from vsodpipe import __version__, record_files
 from vsodpipe.arrays import FILE_KINDS, USUAL_MAPS
 from vsodpipe.datasets.lookup_errors import make_store_error
 from vsodpipe.datasets.masks.mask_decoding import WHITE_ON_BLACK
-from vsodpipe.errors import UsageError, shell
+from vsodpipe.errors import UsageError, few, shell
 from vsodpipe.io import derived
 from vsodpipe.io.derived import Record
 from vsodpipe.io.files import link_or_copy, read_bytes, replace_atomically
@@ -85,6 +86,7 @@ def run(options: LabelOptions, reporter: Reporter) -> Outcome:
     ) as draft:
         if draft is None:
             reporter.say(f"{options.out} is finished.")
+            _warn_of_unused_corrections(options.out, names, reporter)
         else:
             _write_labels(options, teacher, source, names, draft, reporter)
     frame_counts = {
@@ -177,7 +179,7 @@ def _hash_inputs(source: Source, datasets: list[str]) -> dict[str, str]:
 
 
 def _write_dataset(dataset: Dataset, names: list[str], draft: Path) -> Split:
-    """Write a labelled copy of one of the datasets `names`: links to images, copies of labels."""
+    """Write a labelled copy of one of the datasets `names`: links to images and labels."""
     labels = draft / LABELS / dataset.name
     target = draft / a2s_tasks.name_pseudo_dataset(dataset.name, names)
     with replace_atomically(target) as temporary_dir:
@@ -192,16 +194,15 @@ def _write_dataset(dataset: Dataset, names: list[str], draft: Path) -> Split:
 def _write_video(
     original: Dataset, video: Video, label_dir: Path, dataset_dir: Path, dataset_name: str
 ) -> Video:
-    """Copy the labels of a video into `dataset_dir`, and link its input files there.
+    """Link the labels and the input files of a video into `dataset_dir`.
 
     Returns the video's entry for the new manifest, whose paths start with `dataset_name`.
     """
     frames = []
     for frame in video.frames:
         paths = {"gt": f"{video.name}/GT/{frame.name}.png"}
-        _create_parent(dataset_dir / paths["gt"]).write_bytes(
-            read_bytes(label_dir / video.name / f"{frame.name}.png")
-        )
+        label = label_dir / video.name / f"{frame.name}.png"
+        _link_label(label, _create_parent(dataset_dir / paths["gt"]))
         for kind, subfolder in FOLDERS.items():
             if (relative := frame.get_file(kind)) is not None:
                 file = Path(original.locate_file(relative)).resolve()
@@ -211,6 +212,28 @@ def _write_video(
             Frame.from_files(frame.name, {k: f"{dataset_name}/{v}" for k, v in paths.items()})
         )
     return video.model_copy(update={"frames": tuple(frames), "contents": None})
+
+
+def _link_label(label: Path, link: Path) -> None:
+    """Make a relative link, which stays valid when the draft gets its final name."""
+    try:
+        link.symlink_to(os.path.relpath(label, link.parent))
+    except OSError:  # the file system has no links
+        link.write_bytes(read_bytes(label))
+
+
+def _warn_of_unused_corrections(out: Path, names: list[str], reporter: Reporter) -> None:
+    """Warn of labels that are newer than a copy in their dataset, as earlier releases made them."""
+    unused = []
+    for name in names:
+        dataset = out / a2s_tasks.name_pseudo_dataset(name, names)
+        for label in sorted((out / LABELS / name).glob("*/*.png")):
+            mask = dataset / label.parent.name / "GT" / label.name
+            is_newer = mask.exists() and label.stat().st_mtime_ns > mask.stat().st_mtime_ns
+            if is_newer and read_bytes(label) != read_bytes(mask):
+                unused.append(f"{label} to {mask}")
+    if unused:
+        reporter.warn(f"the training reads no corrections in {out / LABELS}. Copy {few(unused, 3)}")
 
 
 def _create_parent(file: Path) -> Path:

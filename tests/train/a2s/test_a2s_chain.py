@@ -2,6 +2,7 @@
 
 import filecmp
 import json
+import os
 import shlex
 from collections.abc import Callable
 from dataclasses import replace
@@ -509,8 +510,12 @@ def test_pseudo_labels_pair_each_image_with_its_prediction(
         expected["gt"] = f"labels/labels/VT5000_train/{video.name}/{frame.name}.png"
         for kind, file in expected.items():
             assert filecmp.cmp(file, pseudo.path(video.frames[0].get_file(kind)), shallow=False)
+        assert Path(pseudo.path(video.frames[0].gt)).samefile(expected["gt"])  # for corrections
     again = ("pseudo-labels", *files, "--dataset", "VT5000_train")
     assert vsodpipe(*again)[0] == 0 and predict.call_count == 1
+    copy = Path(pseudo.path(video.frames[0].gt))  # as 0.9.0 wrote it, before a correction
+    copy.unlink(), copy.write_bytes(b"uncorrected"), os.utime(copy, (0, 0))
+    assert f"Copy {expected['gt']} to" in vsodpipe(*again)[2]
     checkpoint.save(Path("a2s.pt"), "a2s", stage, models.create("a2s"), {}, {})
     assert vsodpipe(*again)[0] == 2
     assert vsodpipe(*again, "--force")[0] == 0 and predict.call_count == 2
