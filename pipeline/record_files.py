@@ -74,8 +74,16 @@ Reader: every command, through the links of datasets; updates of stores.
 If deleted: **data is lost**, since datasets link to these files, and uploads have no other copy.
 """
 
+MANIFEST_MARKS = ".written"
+"""In a folder of manifests: a short hash of each manifest and txt list, as it was written.
+
+Writer: every command that writes a manifest, through `manifest.versions`.
+Reader: the same commands.
+If deleted: the next update sets the old manifests aside, as if they had been edited.
+"""
+
 SET_ASIDE = ".set-aside"
-"""Beside a result: its previous masks or manifests, and whatever may exist nowhere else.
+"""Beside a result: its previous masks, edited manifests, and whatever may exist nowhere else.
 
 Writer: every update, through `datasets.keeping`, `io.set_aside`, `manifest.versions` and
     `pack.writer.outgoing_labels`.

@@ -234,7 +234,8 @@ def open_raw_flow(folder: Path) -> tuple[list[str], zarr.Array[Any]]:
     if is_too_large or not shard_frames:
         raise _corruption_error(folder, f"unexpected shape {array.shape}")
     expected = -(-array.shape[0] // shard_frames)  # rounded up
-    shards_present = sum(file.is_file() for file in (folder / STORE / "flow" / "c").rglob("*"))
+    files = (folder / STORE / "flow" / "c").rglob("*")
+    shards_present = sum(file.name.isdecimal() and file.is_file() for file in files)
     if shards_present != expected:
         raise _corruption_error(folder, f"only {shards_present} of {expected} flow shards exist")
     try:

@@ -10,6 +10,7 @@ The frames that a server has received pass the same gate, since `io.links` first
 dataset that links to them.
 """
 
+import glob
 import hashlib
 from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
@@ -20,7 +21,7 @@ from rich import filesize
 
 from vsodpipe import record_files
 from vsodpipe.errors import DataError, VsodpipeError, counted, few, shell, unwritable
-from vsodpipe.io import derived
+from vsodpipe.io import derived, set_aside
 from vsodpipe.io.files import shorten_location
 from vsodpipe.io.fingerprints import combine_digests
 from vsodpipe.io.inventory import KEY, FileInventory, digest_files
@@ -28,8 +29,7 @@ from vsodpipe.io.replacement import Files, OldResult
 from vsodpipe.runtime.option_fields import format_flags
 from vsodpipe.runtime.progress import Reporter
 
-ANY_CONTENT = "?" * 8
-"""In place of a hash, this makes `name_aside` a glob for all that a result has set aside."""
+_HASH_CHARACTERS = 8
 
 
 class OutgoingVideo(NamedTuple):
@@ -58,12 +58,12 @@ class SetAside(NamedTuple):
 def release_videos(
     result: str,
     videos: Iterable[OutgoingVideo],
-    set_aside: Callable[[Sequence[str]], SetAside],
+    copy_aside: Callable[[Sequence[str]], SetAside],
     reporter: Reporter,
 ) -> None:
     """Make it safe to drop `videos` from a store or dataset.
 
-    If `set_aside` fails, this raises VsodpipeError, and the caller must leave `result` as it is.
+    If `copy_aside` fails, this raises VsodpipeError, and the caller must leave `result` as it is.
     """
     recoverable: list[str] = []
     endangered: list[str] = []
@@ -78,7 +78,7 @@ def release_videos(
     if endangered:
         subject = f"the old frames of {counted(len(endangered), 'video')} ({few(endangered)})"
         try:
-            aside = set_aside(endangered)
+            aside = copy_aside(endangered)
         except (VsodpipeError, OSError) as error:
             cause = error
             if not isinstance(cause, VsodpipeError):
@@ -139,14 +139,25 @@ def warn_of_old_maps(key: str, videos: Sequence[str], reporter: Reporter) -> Non
         )
 
 
-def hash_content(fingerprints: object) -> str:
-    """Return the hash for `name_aside`. A repeated update thus finds its earlier copy."""
-    return hashlib.sha256(ascii(fingerprints).encode()).hexdigest()[: len(ANY_CONTENT)]
+def name_aside(result_name: str, fingerprints: object, kind: str = "old") -> str:
+    """Return where videos or labels are set aside, relative to the folder of their result.
 
-
-def name_aside(result_name: str, content_hash: str, age: str = "old") -> str:
-    """Return where videos are set aside, relative to the folder in which their result lies.
-
-    The name ends like that of the result, which says its split, as in `cars_val.zarr`.
+    The name has a hash of their `fingerprints`, so that a repeated update finds its earlier copy.
     """
-    return f"{record_files.SET_ASIDE}/{age}-{content_hash}_{result_name}"
+    content_hash = hashlib.sha256(ascii(fingerprints).encode()).hexdigest()[:_HASH_CHARACTERS]
+    return set_aside.name_aside(result_name, kind, content_hash)
+
+
+def match_old_videos(result_name: str) -> str:
+    """Return a glob for all videos that a result has set aside, with or without a date."""
+    any_hash = "[0-9a-f]" * _HASH_CHARACTERS
+    return f"{record_files.SET_ASIDE}/old-*{any_hash}_{glob.escape(result_name)}"
+
+
+def prepare_aside_root(folder: str) -> None:
+    """Do `set_aside.prepare_aside_root`, unless the `folder` is a URL. Raises VsodpipeError."""
+    if "://" not in folder:
+        try:
+            set_aside.prepare_aside_root(Path(folder))
+        except OSError as error:
+            raise unwritable(Path(folder, record_files.SET_ASIDE), error) from error

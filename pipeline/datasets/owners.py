@@ -67,6 +67,8 @@ class _Claim(NamedTuple):
     """If the cell is a path that the video does not have: the length of their common end."""
     is_preferred: bool = False
     """Whether the table's folder speaks for this video."""
+    is_given_up: bool = False
+    """Whether another video has had the path since."""
 
 
 def list_free_paths(video: VideoPlace) -> list[str]:
@@ -110,6 +112,7 @@ def find_owners(
     cells: Iterable[str],
     videos: Sequence[VideoPlace],
     is_written_for: Callable[[str, VideoPlace], bool] = lambda cell, video: False,
+    settled: Iterable[VideoPlace] = (),
 ) -> dict[str, Owner]:
     """Return the video of each of the `cells` of a table.
 
@@ -123,9 +126,10 @@ def find_owners(
         videos: All videos that the table may speak of, the oldest first.
         is_written_for: Whether an earlier command has given the row of a cell, as it is now, to a
             video.
+        settled: The videos that have a row under their present path in another table.
     """
     claims_by_cell = _Table(table, cells, videos).list_claims()
-    cell_by_video: dict[VideoPlace, str] = {}
+    cell_by_video = dict.fromkeys(settled, "")
     """The videos that have a row under their present path."""
     owners = {}
     open_cells: dict[VideoPlace, list[str]] = defaultdict(list)
@@ -167,7 +171,8 @@ def _choose_claims(
     if earlier := [claim for claim in claims if is_written_for(cell, claim.video)]:
         return [min(earlier, key=lambda c: (c.video.is_gone, not c.is_preferred, c.is_current))]
     preferred = [claim for claim in claims if claim.is_preferred] or claims
-    return [claim for claim in preferred if claim.is_current] or preferred
+    current = [claim for claim in preferred if claim.is_current]
+    return current or [claim for claim in preferred if not claim.is_given_up] or preferred
 
 
 def describe_choices(table: str, videos: Sequence[VideoPlace]) -> str:
@@ -197,9 +202,11 @@ class _Table:
         self._paths: list[tuple[Parts, _Claim]] = []
         for video in videos:
             self._by_name[_strip_suffix(clean_name(video.name))].append(video)
-            for url in filter(None, (video.url, *map(undo_vacating, _list_former_paths(video)))):
-                is_current = url == video.url and not video.is_gone
-                self._paths.append((_split_path(url), _Claim(video, url, is_current)))
+            for path in filter(None, (video.url, *reversed(_list_former_paths(video)))):
+                url = undo_vacating(path)
+                is_current = path == video.url and not video.is_gone
+                claim = _Claim(video, url, is_current, is_given_up=url != path)
+                self._paths.append((_split_path(url), claim))
         self._by_path: dict[Parts, list[_Claim]] = defaultdict(list)
         for _, claim in self._paths:
             self._by_path[self._resolve(claim.url)].append(claim)
@@ -412,13 +419,13 @@ def _merge_claims(claims: Iterable[_Claim]) -> list[_Claim]:
 
 def _drop_shorter_ends(claims_by_cell: Mapping[str, list[_Claim]]) -> dict[str, list[_Claim]]:
     """Of `day1/a.mp4` and `day2/a.mp4`, at most one is the only `a.mp4` of this machine."""
-    lengths: dict[VideoPlace, Counter[int]] = defaultdict(Counter)
+    lengths: dict[tuple[VideoPlace, str], Counter[int]] = defaultdict(Counter)
     for claims in claims_by_cell.values():
         for claim in claims:
-            lengths[claim.video][claim.shared_parts] += 1
+            lengths[claim.video, claim.url][claim.shared_parts] += 1
 
     def is_longest(claim: _Claim) -> bool:
-        counts = lengths[claim.video]
+        counts = lengths[claim.video, claim.url]
         return claim.shared_parts == max(counts) and counts[claim.shared_parts] == 1
 
     return {

@@ -24,6 +24,7 @@ from vsodpipe.runtime.progress import Reporter
 MAX_BYTES = 2**39
 """Unpacked size limit, 512 GiB: more than any dataset in this field."""
 MAX_FILES = 5_000_000
+UNPACKED_SUFFIX = "_FILES"
 """Limit of entries in an archive."""
 MAX_RATIO = 100
 """Limit of unpacked to packed size; images and videos hardly compress."""
@@ -66,6 +67,17 @@ def is_archive(path: Path) -> bool:
         return path.is_file() and (zipfile.is_zipfile(path) or _is_tar(path))
     except OSError as error:
         raise make_read_error(path, error) from error
+
+
+def locate_unpacked(file: Path) -> Path:
+    """Return the folder beside an archive into which commands without a data root unpack it."""
+    return file.with_name(file.name + UNPACKED_SUFFIX)
+
+
+def find_packed(folder: str) -> str | None:
+    """Return the archive of a folder from `locate_unpacked`, which may be newer than the folder."""
+    file = folder.removesuffix(UNPACKED_SUFFIX)
+    return file if file != folder and is_archive(Path(file)) else None
 
 
 def _is_tar(path: Path) -> bool:

@@ -13,8 +13,8 @@ from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 from typing import Any
 
-from vsodpipe import record_files
-from vsodpipe.errors import DataError, is_in_use, unwritable, use_slashes
+from vsodpipe import environment, record_files
+from vsodpipe.errors import DataError, is_in_use, shell, unwritable, use_slashes
 from vsodpipe.io import remote, sync
 from vsodpipe.runtime import locks
 
@@ -321,10 +321,8 @@ def read_link(link: str | Path) -> str:
 def make_read_error(path: str | Path, error: Exception) -> DataError:
     """Return the error for a `path` that could not be read because of `error`."""
     if isinstance(error, FileNotFoundError) and os.path.islink(path):  # the user sees a file there
-        target = read_link(path)
-        return DataError(
-            f"{path}: links to {target}, which is gone. Import the data again.", path=path
-        )
+        remedy = _propose_for_broken_link(Path(path))
+        return DataError(f"{path}: links to {read_link(path)}, which is gone. {remedy}", path=path)
     reason = summarise_error(error)
     remedy = "Change its permissions" if isinstance(error, PermissionError) else "Check the path"
     return DataError(f"{path}: cannot be read: {reason}. {remedy}.", path=path)
@@ -334,3 +332,24 @@ def summarise_error(error: Exception) -> str:
     """Return the message of `error` on one line; for an OSError, without errno and file name."""
     reason = str(getattr(error, "strerror", None) or error)
     return " ".join(reason.split()).rstrip(".") or type(error).__name__
+
+
+def _propose_for_broken_link(link: Path) -> str:
+    """Return what ends the error. Videos that have lost all frames have to leave their dataset."""
+    dataset = link.parent.parent.parent
+    record_file = dataset / record_files.IMPORT
+    if not record_file.is_file():
+        return "Restore that file, or delete the link."
+    frame_dirs = sorted(dataset.glob("*/RGB"))
+    lost = [d.parent.name for d in frame_dirs if not any(map(Path.exists, d.glob("[!.]*")))]
+    is_own = False
+    with suppress(DataError, AttributeError):
+        is_own = read_json(record_file).get("card") is None
+    if not is_own or link.parts[-3] not in lost or len(lost) == len(frame_dirs):
+        return "Restore it, or import the data again."
+    words = [word for video in lost for word in ("--remove", video)]
+    default_root = Path(environment.DATA.read() or "datasets").expanduser()
+    if dataset.parent.resolve() != default_root.resolve():
+        words += ["--data", str(shorten_path(dataset.parent))]
+    command = shell("vsodpipe", "import", "--own", dataset.name, *words)
+    return f"If you have moved the frames, import them again. If they are deleted, run: {command}"

@@ -3,15 +3,16 @@
     with FileKeeper(folder, reporter) as keeper:
         keeper.set_aside([folder / "00001.png"], Reason.EDITED)
 
-The files keep their paths in `.set-aside/files-N_NAME` beside the result. `io.replacement` decides
-which files these are. Each warning ends with the command that restores its files.
+The files keep their paths in `.set-aside/files-DATE_NAME` beside the result. `io.replacement`
+decides which files these are. Only the warning for masks has a command that restores them.
 """
 
-import glob
 import os
 import shutil
+import sys
 import threading
-from collections.abc import Iterable, Sequence
+from collections.abc import Sequence
+from datetime import date
 from enum import Enum
 from functools import cached_property
 from itertools import count
@@ -40,14 +41,6 @@ class Reason(Enum):
     FLOW = "of flow that was computed for another selection of frames"
 
 
-_RESTORING = {
-    Reason.WITHOUT_FRAME: "Once the dataset has their frames, this restores them",
-    Reason.FLOW: "Once the dataset has their frames, this restores them",
-    Reason.OLD_FRAME: "Only if the new frames show the same, this restores them",
-}
-"""The words before the restoring command, where that command has a condition."""
-
-
 class FileKeeper:
     """Sets files of one result aside. At the end of its `with` block, it tells the user.
 
@@ -61,9 +54,9 @@ class FileKeeper:
         self._folders: dict[Reason, Path] = {}
         self._names: dict[Reason, list[str]] = {}
         self._staying_files: list[Path] = []
-        self._mask_condition = Reason.PREVIOUS
         self._replaced_videos: set[str] = set()
-        self._surplus_frames: list[tuple[Path, str]] = []
+        self._can_copy_masks_back = True
+        self._restoring_command: str | None = None
         self._lock = threading.Lock()
 
     @cached_property
@@ -97,16 +90,17 @@ class FileKeeper:
     def keep_masks(self, files: Sequence[Path], reason: Reason) -> None:
         """Set masks aside, in one folder whatever the `reason`. Raises VsodpipeError."""
         self.set_aside(files, Reason.PREVIOUS)
-        if files and reason in _RESTORING and self._mask_condition is not Reason.OLD_FRAME:
-            self._mask_condition = reason
+        if files and reason in (Reason.WITHOUT_FRAME, Reason.OLD_FRAME):
+            self._can_copy_masks_back = False
 
     def note_other_frames(self, video_dir: Path) -> None:
         """Remember a video whose earlier masks may not fit the frames that it has now."""
         self._replaced_videos.add(video_dir.name)
 
-    def note_surplus_frames(self, video_dir: Path, stems: Iterable[str]) -> None:
-        """Remember frames that the restored, renumbered frames of a video would repeat."""
-        self._surplus_frames += ((video_dir, stem) for stem in stems)
+    def note_other_setting(self, command: str | None = None) -> None:
+        """Remember that a setting changes the masks. `command` returns to the earlier one."""
+        self._can_copy_masks_back = False
+        self._restoring_command = command or self._restoring_command
 
     def note_staying(self, files: Sequence[Path]) -> None:
         """Remember files of the user that stay in the result, in order to name them."""
@@ -134,45 +128,34 @@ class FileKeeper:
 
     def _report(self) -> None:
         result = shorten_path(self._result)
-        is_file = self._result.is_file()
         for reason, names in self._names.items():
             folder = shorten_path(self._folders[reason])
-            replaces = reason not in (Reason.ONLY_COPY, Reason.FLOW)
-            command = format_restoring_copy(
-                folder, result.parent if is_file else result, replaces=replaces
-            )
             if reason is Reason.PREVIOUS:
                 event = f"{self._describe_masks(names)}. The previous versions are in {folder}."
-                reason = self._find_mask_condition(names)
+                if command := self._propose_restoring(folder, names):
+                    event += f" To restore them: {command}"
             else:
-                if reason is Reason.EDITED and (surplus := self._list_surplus_files()):
-                    command += f" && {shell('del' if errors.IS_WINDOWS else 'rm', *surplus)}"
                 event = (
                     f"sets aside {counted(len(names), 'file')} {reason.value} ({few(names, 3)}) "
                     f"in {folder}. Delete that if you do not need them."
                 )
-            purpose = _RESTORING.get(reason, "To restore them")
-            self.reporter.warn(f"{result}: {event} {purpose}: {command}")
+            self.reporter.warn(f"{result}: {event}")
         if staying := [self._name_file(file) for file in self._staying_files if file.exists()]:
             self.reporter.say(
                 f"note: {result} keeps {counted(len(staying), 'file')} that you have edited or "
                 f"added: {few(staying, 3)}"
             )
 
-    def _list_surplus_files(self) -> list[Path]:
-        patterns = ((folder, f"*/{glob.escape(stem)}.*") for folder, stem in self._surplus_frames)
-        return sorted(shorten_path(f) for folder, pattern in patterns for f in folder.glob(pattern))
-
-    def _find_mask_condition(self, names: Sequence[str]) -> Reason:
-        """Return what has to hold before masks such as `cat/GT/00001.png` are restored."""
+    def _propose_restoring(self, folder: Path, names: Sequence[str]) -> str | None:
+        """Return the command that brings back masks such as `cat/GT/00001.png`, if there is one."""
         frames = {(path.parts[0], path.stem) for path in map(Path, names) if len(path.parts) == 3}
-        if any(video in self._replaced_videos for video, _ in frames):
-            return Reason.OLD_FRAME
-        folders = (self._result / video / "RGB" for video in {video for video, _ in frames})
-        stems = {f.parent.name: {file.stem for file in f.iterdir()} for f in folders if f.is_dir()}
-        lacks_frame = any(stem not in stems.get(video, (stem,)) for video, stem in frames)
-        is_unconditional = self._mask_condition is Reason.PREVIOUS
-        return Reason.WITHOUT_FRAME if lacks_frame and is_unconditional else self._mask_condition
+        videos = {video for video, _ in frames}
+        stems = {v: {file.stem for file in (self._result / v / "RGB").glob("*")} for v in videos}
+        if videos & self._replaced_videos or any(stem not in stems[v] for v, stem in frames):
+            return None
+        if self._can_copy_masks_back:
+            return format_restoring_copy(folder, shorten_path(self._result))
+        return self._restoring_command
 
     def _describe_masks(self, names: Sequence[str]) -> str:
         """Return `changes 2 masks (...) and drops 1 mask (...)`; object IDs count as their mask."""
@@ -208,11 +191,19 @@ def _find_dataset(folder: Path) -> Path:
     return folder
 
 
+def prepare_aside_root(folder: Path) -> None:
+    """Create `.set-aside` in a folder, and let git ignore it. Raises OSError."""
+    sync.make_folders(folder / record_files.SET_ASIDE)
+    ignore_file = folder / record_files.SET_ASIDE / ".gitignore"
+    if not ignore_file.exists():
+        ignore_file.write_text("*\n")
+
+
 def create_aside_folder(result: Path) -> Path:
     """Create a new folder for files of `result`, beside it. Raises OSError."""
-    sync.make_folders(result.parent / record_files.SET_ASIDE)
+    prepare_aside_root(result.parent)
     for number in count(1):
-        folder = result.parent / name_aside_folder(result.name, number)
+        folder = result.parent / name_aside(result.name, "files", str(number))
         try:
             folder.mkdir()
         except FileExistsError:
@@ -222,17 +213,19 @@ def create_aside_folder(result: Path) -> Path:
     raise AssertionError("the numbers have no end")
 
 
-def name_aside_folder(result_name: str, number: int) -> str:
-    """Return a folder for files of a result, relative to the folder in which that result lies."""
-    return f"{record_files.SET_ASIDE}/files-{number}_{result_name}"
+def name_aside(result_name: str, kind: str, mark: str) -> str:
+    """Return what is set aside today, relative to the folder in which its result lies.
 
-
-def format_restoring_copy(aside: Path, folder: Path, *, replaces: bool = False) -> str:
-    """Return the shell command that gives `folder` the files below `aside` that it lacks.
-
-    If it `replaces` the others too, it renames them first, and so writes through no link.
+    The name ends like that of the result, which says its split, as in `cars_val.zarr`.
     """
-    if errors.IS_WINDOWS:
-        return shell("robocopy", aside, folder, "/E", "/XC", "/XN", "/XO")
-    options = ("-R", "--backup=numbered") if replaces else ("-Rn",)
-    return shell("cp", *options, f"{aside}/.", folder)
+    return f"{record_files.SET_ASIDE}/{kind}-{date.today()}-{mark}_{result_name}"
+
+
+def format_restoring_copy(aside: Path, folder: Path) -> str | None:
+    """Return the shell command that copies the files below `aside` into `folder`.
+
+    It deletes a file before it replaces it, and so writes through no link. Only GNU's `cp` can.
+    """
+    if sys.platform != "linux" or errors.IS_WINDOWS:
+        return None
+    return shell("cp", "-R", "--remove-destination", f"{aside}/.", folder)

@@ -82,7 +82,7 @@ def write_into_locked_folder(
 
 
 def replace_version(file: Path, parts: Iterable[bytes], keeper: ManifestKeeper) -> None:
-    """Write a manifest or a txt list atomically, and keep its previous version if that differs."""
+    """Write a manifest or a txt list atomically, and keep an edited previous version."""
     with replace_atomically(file) as draft:
         with open(draft, "wb") as opened:
             opened.writelines(parts)

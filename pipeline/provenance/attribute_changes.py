@@ -9,9 +9,11 @@ from pathlib import Path
 
 from vsodpipe.datasets.attributes.kept_tables import KeptTable
 from vsodpipe.datasets.importing import import_record
-from vsodpipe.errors import few
+from vsodpipe.errors import few, shell
 from vsodpipe.io.attribute_table import AttributeTable
-from vsodpipe.io.files import shorten_location
+from vsodpipe.io.files import shorten_location, shorten_path
+from vsodpipe.provenance import dataset_changes, origin_changes
+from vsodpipe.provenance.finding import Change
 from vsodpipe.provenance.records import attribute_sources
 from vsodpipe.resolve.dataset import Dataset
 from vsodpipe.store.reader import Store
@@ -45,8 +47,31 @@ def describe_edited_tables(store: Store, names: Collection[str] | None = None) -
         )
 
 
+def find_outdated_attributes(store: Store) -> Change | None:
+    """Return how a local store differs from its tables, or from the store that it is a copy of."""
+    sources = attribute_sources.read_sources(store.url, store.metadata)
+    location = shorten_location(store.url)
+    commands = []
+    edited = [t.file for t in (*sources.tables, *sources.dataset_files) if t.is_edited()]
+    if any(table.file in edited for table in sources.dataset_files):
+        root = Path(sources.dataset_files[0].file).parent.parent
+        commands = dataset_changes.propose_update(store, (), shorten_path(root))
+    elif edited:
+        table = shorten_location(edited[0])  # the update reads the other tables too
+        commands = [shell("vsodpipe", "pack", location, "--attributes", table)]
+    elif sources.inherited and (origin := origin_changes.compare_with_origin(store)):
+        dataset = Dataset.from_name(origin.source, store.metadata["dataset"])
+        columns = set(sources.inherited).difference(*(table.columns for table in sources.tables))
+        original = dataset.read_attributes(columns).select_videos(store.videos)
+        if original.columns != store.read_attribute_table(original.kinds).columns:
+            edited = [dataset.location]
+            commands = origin.update_commands
+    reason = f"its attributes are older than those of {few(list(map(shorten_location, edited)))}"
+    return Change(location, reason, commands) if edited else None
+
+
 def _describe_edited_imports(files: Iterable[str], names: Collection[str] | None) -> Iterator[str]:
-    """Do the same for the datasets whose `attributes.csv` are these `files`."""
+    """Yield such sentences for the datasets whose `attributes.csv` are these `files`."""
     for folder in (Path(file).parent for file in files if "://" not in file):
         yield from _describe_edits(str(folder), import_record.read_tables(folder), names, "import")
 

@@ -9,10 +9,13 @@ from pathlib import Path
 
 from vsodpipe.datasets.hints.pack_commands import format_pack_command
 from vsodpipe.datasets.importing import source_record
+from vsodpipe.io import archive
 from vsodpipe.io.files import shorten_location
 from vsodpipe.provenance import dataset_changes, video_search
 from vsodpipe.provenance.records import mask_choices, source_arguments
 from vsodpipe.provenance.records.mask_choices import contains
+from vsodpipe.provenance.records.removed_videos import read_removed
+from vsodpipe.provenance.records.source_list import SourceList
 from vsodpipe.provenance.video_changes import VideoComparison
 from vsodpipe.store.reader import Store
 
@@ -24,7 +27,7 @@ def propose_dataset_commands(store: Store, videos: VideoComparison, data_root: P
     """Return the commands that pack a store's dataset again, once for each changed `--masks`."""
     commands = []
     for mask_source in dict.fromkeys(video.masks for video in videos.changed if video.masks):
-        masks = shorten_location(mask_source)
+        masks = shorten_location(archive.find_packed(mask_source) or mask_source)
         commands += dataset_changes.propose_update(store, (), data_root, masks=masks)
     return commands or dataset_changes.propose_update(store, (), data_root)
 
@@ -40,12 +43,34 @@ def propose_pack_commands(store: Store, videos: VideoComparison) -> list[str]:
         # A new video gets the first known mask folder with a subfolder of its name, if any.
         roots = (root for root in videos.mask_roots if Path(root, Path(file).stem).is_dir())
         arguments_by_masks.setdefault(next(roots, None), []).append(file)
+    arguments_by_masks = _widen_mask_roots(store, videos, arguments_by_masks)
     commands = []
     for masks, urls in _widen_to_earlier_arguments(store, arguments_by_masks).items():
         if len(urls) > MAX_NAMED_VIDEOS and len(videos.mask_roots) <= 1:
             urls = source_arguments.replace_with_folders(store.url, store.metadata, urls)
         commands.append(_format_pack_command(store, urls, masks))
     return commands
+
+
+def _widen_mask_roots(
+    store: Store, videos: VideoComparison, arguments_by_masks: Mapping[str | None, list[str]]
+) -> dict[str | None, list[str]]:
+    """Replace `masks/day1` by `masks` if the videos lie in such folders, as `clips/day1`.
+
+    The subfolder alone would give its masks to the namesakes in `clips/day2`.
+    """
+    urls = (*SourceList(store).urls, *videos.added) if videos.mask_roots else ()
+    video_folders = {Path(url).parent for url in urls}
+    widened: dict[str | None, list[str]] = {}
+    for masks, arguments in arguments_by_masks.items():
+        if masks in videos.mask_roots:
+            root = Path(str(masks))
+            folders = video_folders - {root}
+            while folders := {f.parent for f in folders if f.name == root.name} - {root.parent}:
+                root = root.parent
+            masks = str(root)
+        widened.setdefault(masks, []).extend(arguments)
+    return widened
 
 
 def _widen_to_earlier_arguments(
@@ -84,9 +109,10 @@ def _format_pack_command(store: Store, arguments: Sequence[str], masks: str | No
     The command repeats `--remove` and `--skip-bad`, so that videos that were left out stay out.
     """
     left_out_by_argument = source_arguments.read_arguments(store.url, store.metadata)
+    recorded_urls = {video.url for video in read_removed(store.metadata)}  # they stay out anyway
     left_out_videos = []
     for argument in arguments:
-        left_out_urls = set(left_out_by_argument.get(argument, ()))
+        left_out_urls = set(left_out_by_argument.get(argument, ())) - recorded_urls
         if not left_out_urls:
             continue
         for video in video_search.rediscover(argument):
@@ -96,7 +122,7 @@ def _format_pack_command(store: Store, arguments: Sequence[str], masks: str | No
     return format_pack_command(
         *map(shorten_location, arguments),
         out=shorten_location(store.url),
-        masks=shorten_location(masks) if masks else masks,
+        masks=masks and shorten_location(archive.find_packed(masks) or masks),
         remove=[video.name for video in left_out_videos if video.url not in bad_urls],
         skip_bad=any(video.url in bad_urls for video in left_out_videos),
     )

@@ -27,7 +27,13 @@ from vsodpipe.io.files import shorten_path
 from vsodpipe.manifest import freshness, schema
 from vsodpipe.manifest.source import read_outline
 from vsodpipe.pack.maintenance import ledger
-from vsodpipe.provenance import changes, dataset_changes, origin_changes, stale_flow
+from vsodpipe.provenance import (
+    attribute_changes,
+    changes,
+    dataset_changes,
+    origin_changes,
+    stale_flow,
+)
 from vsodpipe.report.runs import read_run_record
 from vsodpipe.report.trace import Step
 from vsodpipe.report.training_data import inspect_run_data
@@ -259,7 +265,8 @@ def _add_store(status: Status, path: Path) -> None:
     summary = f"{store.dataset}, {counted(len(store.videos), 'video')}"
     fault = None
     commands: list[str] = []
-    if change := changes.find_store_change(store):
+    change = changes.find_store_change(store) or attribute_changes.find_outdated_attributes(store)
+    if change is not None:
         fault, commands = change.reason, change.commands
     # A store that matches its dataset or manifest now is still outdated if that is about to change.
     if status.outdated and (folder_comparison := dataset_changes.compare_with_folder(store)):

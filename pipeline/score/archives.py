@@ -13,8 +13,6 @@ from vsodpipe.io import archive
 from vsodpipe.io.fingerprints import compute_digests
 from vsodpipe.runtime.progress import Reporter
 
-SUFFIX = "_FILES"
-"""Added to the name of an archive for the folder that it is unpacked to."""
 OTHER_FORMATS = (".rar", ".7z")
 """Archives that are recognised, but not read."""
 
@@ -30,7 +28,7 @@ def unpack(file: Path, reporter: Reporter) -> Path:
             f"{file}: expected a folder of maps, or a zip or tar archive of one. If it is a "
             "download, it may be incomplete."
         )
-    folder = file.with_name(file.name + SUFFIX)
+    folder = archive.locate_unpacked(file)
     if not os.access(folder if folder.exists() else file.parent, os.W_OK):
         folder = Path(
             tempfile.gettempdir(), f"vsodpipe-{compute_digests([file])[0][-16:]}", folder.name
@@ -46,8 +44,8 @@ def unpack(file: Path, reporter: Reporter) -> Path:
 def find_origin(path: Path) -> Path | None:
     """Return the archive, without its suffix, that `path` was unpacked from; None if it was not."""
     for folder in (path, *path.parents):
-        if folder.name.endswith(SUFFIX):
-            name = archive.strip_suffixes(Path(folder.name.removesuffix(SUFFIX)))
+        if folder.name.endswith(archive.UNPACKED_SUFFIX):
+            name = archive.strip_suffixes(Path(folder.name.removesuffix(archive.UNPACKED_SUFFIX)))
             if (folder / name / record_files.UNPACKED_ARCHIVE).is_file():
                 return folder.with_name(name)
     return None

@@ -76,8 +76,8 @@ def run_with_inputs(
     videos = _choose_local(arguments, _VIDEO_OPTIONS[kind], folder, kind != "import")
     labels = _choose_local(arguments, _LABEL_OPTIONS, folder, False)
     results = _list_paths(arguments, _RESULT_OPTIONS) if kind == "flow" else []
-    if kind == "pack":
-        arguments, videos = _expand_lists(arguments, videos, reporter)
+    if kind != "import":
+        arguments, videos = _expand_lists(kind, arguments, videos, reporter)
 
     def locate_copies(arguments: dict[str, Any]) -> dict[str, Any]:
         arguments = _replace_paths(arguments, _VIDEO_OPTIONS[kind], videos, folder.locate)
@@ -440,7 +440,7 @@ def _choose_local(
 
 
 def _expand_lists(
-    arguments: dict[str, Any], local: Sequence[str], reporter: Reporter
+    kind: str, arguments: dict[str, Any], local: Sequence[str], reporter: Reporter
 ) -> tuple[dict[str, Any], list[str]]:
     """Replace local lists with their videos, as a server reads no list. Also return `local` so."""
     has_segments = "segments" in arguments
@@ -457,10 +457,13 @@ def _expand_lists(
     def expand(names: Sequence[str]) -> list[str]:
         return [video for name in names for video in lists.get(name, [name])]
 
-    first, *more = expand(_list_paths(arguments, _VIDEO_OPTIONS["pack"]))
-    suffix = "h5" if arguments.get("format") == "hdf5" else "zarr"
-    store = {"out": f"{_name_dataset('pack', arguments)}.{suffix}"}
-    expanded = store | arguments | {"name": first} | ({"more": more} if more else {})
+    first, *more = expand(_list_paths(arguments, _VIDEO_OPTIONS[kind]))
+    if kind == "flow":
+        expanded = arguments | {"names": [first, *more]}
+    else:
+        suffix = "h5" if arguments.get("format") == "hdf5" else "zarr"
+        store = {"out": f"{_name_dataset('pack', arguments)}.{suffix}"}
+        expanded = store | arguments | {"name": first} | ({"more": more} if more else {})
     return expanded, [name for name in expand(local) if "://" not in name]
 
 

@@ -71,12 +71,12 @@ def read_aside():
 
 
 def restore(text):
-    for advice in re.findall("restores? them: (.*)", text):
-        for command in advice.split(" && "):
-            if command.startswith("vsodpipe "):
-                succeed(command.removeprefix("vsodpipe "))
-            else:
-                subprocess.run(command, shell=True, check=True)
+    (advice,) = re.findall("To restore them: (.*)", text)
+    for command in advice.split(" && "):
+        if command.startswith("vsodpipe "):
+            succeed(command.removeprefix("vsodpipe "))
+        else:
+            subprocess.run(command, shell=True, check=True)
 
 
 def forget_inventories():
@@ -194,8 +194,7 @@ def test_painted_masks_do_not_label_another_video(as_images):
     record("a", 1, as_images=as_images)
     text = succeed(f"{IMPORT} --force").text
     assert not (GT / "00002.png").exists() and read_aside() == {"a/GT/00002.png": painted}
-    restore(text)
-    assert (GT / "00002.png").read_bytes() == painted
+    assert ".set-aside/files-" in text and "restore" not in text
 
 
 def test_a_converted_mask_without_a_source_is_set_aside_and_restored():
@@ -239,10 +238,7 @@ def test_a_stride_sets_flow_and_painted_masks_aside():
     painted = save(GT / "00001.png", draw(7))
     text = succeed(f"{IMPORT} --stride 2").text
     assert len(read_aside()) == 6 and not Path("datasets/lab/a/FLOW").exists()
-    succeed(f"{IMPORT} --stride 1")
-    restore(text)
-    assert "already done" in succeed(FLOW).text
-    assert (GT / "00001.png").read_bytes() == painted != Path("masks/a/00001.png").read_bytes()
+    assert read_aside()["a/GT/00001.png"] == painted and "restore" not in text
 
 
 def test_remove_takes_only_what_vsodpipe_wrote():
@@ -290,26 +286,48 @@ def test_a_store_sets_aside_masks_whose_folder_was_cleared(pack):
     succeed(IMPORT)
     text = succeed(pack).text
     assert {*read_aside()} == {f"a/GT/0000{n}.png" for n in (0, 1, 3)}
-    (aside,) = Path(".set-aside").iterdir()
+    (aside,) = Path(".set-aside").glob("[!.]*")
     assert "3 of 4 frames" in succeed(f"import --own other clips/a.mp4 --masks {aside}").text
     restore(text)
     assert read_store(url)["a"] == first
 
 
-@pytest.mark.parametrize(
-    ("option", "deleted"), [("--masks drawn", "a/00001.png"), ("--map edge:mask=drawn", "a")]
-)
-def test_a_store_of_videos_sets_aside_a_deleted_label(option, deleted):
+def test_a_store_of_videos_sets_aside_a_deleted_mask():
     record("a", 0), record("b", 1)
-    Path("masks").rename("drawn")
-    pack = f"pack clips --size 16 --out lab.zarr {option}"
+    pack = "pack clips --size 16 --out lab.zarr --masks masks"
     succeed(pack)
     first = read_store("lab.zarr")
-    remove(Path("drawn", deleted))
+    Path("masks/a/00001.png").unlink()
     text = succeed(pack).text
-    assert read_store("lab.zarr") != first and "sets aside" in text
-    restore(text)
+    assert read_store("lab.zarr") != first
+    restore(text), succeed(pack)
     assert read_store("lab.zarr") == first
+
+
+def test_a_store_of_videos_sets_aside_deleted_maps():
+    record("a", 0), record("b", 1)
+    Path("masks").rename("drawn")
+    pack = "pack clips --size 16 --out lab.zarr --map edge:mask=drawn"
+    succeed(pack)
+    remove(Path("drawn/a"))
+    text = succeed(pack).text
+    assert len(read_aside()) == 3 and "sets aside 3 edge maps" in text and "restore" not in text
+
+
+def test_a_mask_is_not_restored_onto_the_video_that_has_taken_its_name():
+    def import_card():
+        shutil.make_archive("card", "zip", "clips")
+        succeed("import --own lab card.zip --masks masks")
+        return succeed(PACK).text
+
+    record("a", 0, as_images=True), record("b", 1, as_images=True)
+    import_card()
+    save(GT / "00002.png", draw(7))
+    succeed(PACK)
+    for folder in ("clips", "masks"):
+        for old, new in ("ax", "ba", "xb"):
+            Path(folder, old).rename(Path(folder, new))
+    assert "restore" not in import_card()
 
 
 def test_object_ids_that_are_set_aside_from_a_resized_store_are_not_interpolated():
@@ -345,7 +363,11 @@ def test_restoring_keeps_corrections_and_the_reading(options):
     url = "lab.zarr"
     pack_masks(1, 2, 3, 4)
     Path("drawn/b/00001.png").unlink()
-    restore(pack_masks(5))
+    text = pack_masks(5)
+    if options:  # a further folder of masks cannot say how it is read, or of which segment it is
+        assert "sets aside 1 mask" in text and "restore" not in text
+        return
+    restore(text)
     for name, video in read_store("expected.zarr").items():
         restored = read_store(url)[name]
         assert [restored.get(key) for key in ("gt", "gt.soft")] == [

@@ -56,7 +56,7 @@ def read_folder(folder):
 
 
 def restore(text):
-    (command,) = re.findall("restores? them: (.*)", text)
+    (command,) = re.findall("To restore them: (.*)", text)
     subprocess.run(command, shell=True, check=True)
 
 
@@ -70,7 +70,9 @@ def test_one_folder_and_one_line_hold_the_masks_of_an_update():
     Path("masks/b/00003.png").unlink()
     text = succeed(IMPORT).text
     assert "changes 2 masks (a/GT/00001.png, b/GT/00002.png) and drops 1 mask (b/GT/00003" in text
-    (aside,) = Path("datasets/.set-aside").iterdir()
+    (aside,) = Path("datasets/.set-aside").glob("[!.]*")
+    assert re.fullmatch(r"files-20\d\d-\d\d-\d\d-1_lab_train", aside.name)
+    assert aside.with_name(".gitignore").read_text() == "*\n"
     kept = read_folder(aside)
     assert len(kept) == 6 and kept.items() <= before.items()
     assert re.search(r"set-aside: 1 earlier version, [0-9.]+ (bytes|kB)", _trace())
@@ -79,7 +81,7 @@ def test_one_folder_and_one_line_hold_the_masks_of_an_update():
     succeed(IMPORT), succeed(f"{IMPORT} --force")
     record("c", 2, value=1)
     succeed(IMPORT), succeed("import --own lab_train --remove c")
-    assert [*Path("datasets/.set-aside").iterdir()] == [aside]
+    assert [*Path("datasets/.set-aside").glob("[!.]*")] == [aside]
 
 
 def _trace():
@@ -128,18 +130,27 @@ def test_an_edited_path_in_a_list_is_reported():
     assert "differs from" in succeed("stats manifests/lab.json").text
 
 
-def test_the_manifest_of_a_store_and_a_dropped_list_are_kept():
+@pytest.mark.parametrize("is_known", [True, False])
+def test_only_manifests_of_unknown_origin_are_kept_without_an_edit(is_known):
+    def update(line):
+        if not is_known:
+            Path("manifests/.written").unlink()
+        return succeed(line).text
+
     record("a", 0), record("b", 1, 5)
     succeed("pack clips --size 16 --out lab.zarr")
     first = Path("manifests/lab.json").read_bytes()
-    assert "5 frames removed (b)" in succeed("pack lab.zarr --remove b").text
-    assert read_folder("manifests/.set-aside") == {"files-1_manifests/lab.json": first}
+    said = update("pack lab.zarr --remove b")
     succeed(IMPORT), succeed("import --own other_train clips")
     succeed("manifest lab_train other_train --video a --name some")
-    assert (
-        "some.other_train.txt: deleted" in succeed("manifest lab_train --video a --name some").text
-    )
-    assert Path("manifests/.set-aside/files-2_manifests/some.other_train.txt").is_file()
+    said += update("manifest lab_train --video a --name some")
+    kept = {file.name: file.read_bytes() for file in Path("manifests").glob(".set-aside/*/*")}
+    assert "restore" not in said  # neither would fit its data
+    if is_known:
+        assert not kept and "previous" not in said and "frames removed" not in said
+    else:
+        assert kept["lab.json"] == first and "5 frames removed (b)" in said
+        assert "some.other_train.txt" in kept and "some.other_train.txt: deleted" in said
 
 
 @pytest.mark.parametrize("as_images", [False, True])
@@ -172,15 +183,6 @@ def test_flow_names_what_it_brings_back_and_manifest_sees_a_deleted_frame():
     assert "were deleted after its flow was computed" in succeed("manifest").text
 
 
-def test_an_edited_flow_image_has_a_restoring_command():
-    record("a", 0)
-    succeed(IMPORT), succeed(FLOW)
-    save(image := DATASET / "a/FLOW/00001.jpg", draw(3))
-    edited = image.read_bytes()
-    restore(succeed(f"{FLOW} --colour video --force").text)
-    assert image.read_bytes() == edited
-
-
 @pytest.mark.parametrize("is_old", [False, True])
 def test_times_and_masks_follow_renumbered_frames(is_old):
     record("a", 0, 7, value=1)
@@ -197,12 +199,9 @@ def test_times_and_masks_follow_renumbered_frames(is_old):
     succeed("pack lab_train --size 16 --out lab.zarr")
     times = Store("lab.zarr").get_table("time", 0)
     assert times is None if is_old else times.tolist() == pytest.approx([0, 0.1, 0.4, 0.5, 0.6])
-    renumbered = read_folder(DATASET)
     text = succeed(IMPORT).text
     assert read_folder(DATASET) == before and "that it lacked: a/00002, a/00003." in text
-    for command in re.findall("restores? them: (.*)", text):
-        subprocess.run(command, shell=True, check=True)
-    assert read_folder(DATASET) == renumbered
+    assert ".set-aside/files-" in text and "restore" not in text
 
 
 def test_equal_frames_keep_their_own_times():
@@ -217,12 +216,26 @@ def test_equal_frames_keep_their_own_times():
     assert frame_times.identify_frames(files, times, digests) == ["0", "2", "3"]
 
 
-def test_masks_of_other_frames_are_restored_only_under_a_condition():
+def test_masks_of_other_frames_get_no_restoring_command():
     record("a", 0, value=1)
     succeed(IMPORT)
-    assert "Once the dataset has their frames" in succeed(f"{IMPORT} --force --stride 2").text
-    record("a", 1, value=1)
-    assert "Only if the new frames show the same" in succeed(f"{IMPORT} --force --stride 2").text
+    for seed in (0, 1):
+        record("a", seed, value=1)
+        text = succeed(f"{IMPORT} --force --stride 2").text
+        assert "The previous versions are in" in text and "restore" not in text
+
+
+def test_the_way_back_from_a_wrong_class_is_the_earlier_one():
+    record("a", 0)
+    for number in range(4):
+        save(f"masks/a/{number:05d}.png", draw(number, 1) + np.roll(draw(1, 2), 30, 1))
+    succeed(f"{IMPORT} --class 1")
+    before = read_folder(DATASET / "a")
+    text = succeed(f"{IMPORT} --class 2").text
+    assert read_folder(DATASET / "a") != before
+    (command,) = re.findall("To restore them: vsodpipe (.*--class 1.*)", text)
+    succeed(command)
+    assert "you have edited" not in succeed(IMPORT).text and read_folder(DATASET / "a") == before
 
 
 def test_previous_void_pixels_are_kept():

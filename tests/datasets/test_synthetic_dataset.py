@@ -125,6 +125,6 @@ def test_force_sets_aside_only_a_painted_mask(tmp_path: Path) -> None:
     (tmp_path / NAME / "000000/GT/00000.png").write_bytes(b"painted")
     (tmp_path / NAME / "notes.txt").write_bytes(b"mine")
     assert render(tmp_path, 1, force=True).videos == 1
-    aside = content(tmp_path / record_files.SET_ASIDE)
-    assert aside == {f"files-1_{NAME}/000000/GT/00000.png": b"painted"}
+    (aside,) = (tmp_path / record_files.SET_ASIDE).glob(f"files-*_{NAME}")
+    assert content(aside) == {"000000/GT/00000.png": b"painted"}
     assert (tmp_path / NAME / "notes.txt").exists()

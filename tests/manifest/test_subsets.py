@@ -197,7 +197,7 @@ def refused(result: tuple[int, str, str], *words: str) -> None:
 def test_the_command(vsodpipe: Run, source: Source, tmp_path: Path) -> None:
     write_video(tmp_path / "far/data/OTHER_train/x", 4, 2)
     assert vsodpipe("manifest", "--data", "far/data", "--out", "far/m", "-q")[0] == 0
-    before = {f.name: f.read_bytes() for f in (tmp_path / "manifests").iterdir()}
+    before = {f.name: f.read_bytes() for f in (tmp_path / "manifests").glob("[!.]*")}
     both = ("manifests/tiny.json", "far/m/other.json")
     code, out, err = vsodpipe("manifest", *both, "--name", "mix", "--weight", "OTHER_train=3")
     assert code == 0 and out == "" and "OTHER_train: 1 video, 2 frames, no flow, weight 3" in err
@@ -216,7 +216,7 @@ def test_the_command(vsodpipe: Run, source: Source, tmp_path: Path) -> None:
     assert code == 0 and list(json.loads(out)) == ["part"]
     (split,) = read_manifest(tmp_path / "manifests/part.json").manifest.datasets
     assert split.dataset == "TINY_train" and len(split.videos) == 1 and split.flow is not None
-    after = {f.name: f.read_bytes() for f in (tmp_path / "manifests").iterdir()}
+    after = {f.name: f.read_bytes() for f in (tmp_path / "manifests").glob("[!.]*")}
     assert {name: after[name] for name in before} == before, "existing manifests have changed"
     assert set(after) - set(before) == {
         *("mix.json", "mix.tiny_train.txt", "mix.tiny_test.txt", "mix.other_train.txt"),

@@ -280,3 +280,16 @@ def test_write_store_gives_a_new_episode_no_attributes_of_the_old_one():
     vp.write_store("s.zarr", {n: {"img": frames, "attributes": {"x": 1}} for n in "ab"}, quiet=True)
     vp.write_store("s.zarr", {"a": {"img": frames + 9}, "b": {"img": frames}}, quiet=True)
     assert vp.Store("s.zarr").read_attributes()["x"] == [None, 1]
+
+
+def test_a_moved_video_with_a_row_in_another_table_takes_none_under_its_former_path():
+    record("day1/a", 1), record("day1/b", 2), record("day2/c", 3)
+    write_table("a.mp4,1", "b.mp4,2", file="clips/day1/t.csv")
+    write_table("c.mp4,3", file="clips/day2/t.csv")
+    succeed(f"{PACK} --attributes clips/day1/t.csv")
+    succeed("pack lab.zarr --attributes clips/day2/t.csv")
+    move("day1/a", "day2/a")
+    write_table("a.mp4,9", "b.mp4,2", file="clips/day1/t.csv")  # for a video that is yet to come
+    write_table("a.mp4,1", "c.mp4,3", file="clips/day2/t.csv")
+    succeed(PACK)
+    assert read_labels() == {1: 1, 2: 2, 3: 3}

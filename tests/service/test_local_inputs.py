@@ -81,6 +81,9 @@ def test_flow_comes_back_as_a_local_run_writes_it(remotely, vsodpipe):
         assert vsodpipe("flow", "here/a #1.mp4", "--engine", "dis", *options)[0] == 0
         assert read_files("there") == read_files("here")
     assert "--force" in remotely("flow", "there/a #1.mp4", "--preset", "fast", code=2)
+    Path("videos.txt").write_text("there/a #1.mp4\n")
+    remotely("flow", "videos.txt", "--engine", "dis", "--format", "flo", "--out", "listed")
+    assert list(Path("listed").rglob("*.flo"))
     write_video(Path("TINY_test/other"), 1, 2)
     said = remotely("flow", "TINY_test", "--engine", "dis", "--out", "a/b", "--preview", "p.jpg")
     assert "warning: using TINY_test of the server" in said and "write ./TINY_test" in said
@@ -195,4 +198,5 @@ def test_flow_that_is_computed_anew_comes_back_and_an_edit_is_set_aside(tmp_path
     folder = local_inputs._InputFolder(server, "mine", Reporter(quiet=True))
     folder.fetch_results(describe_files("flow"), ["here/RGB", "flow"], True, ["flow"])
     assert read_files("flow") == read_files("on_server")
-    assert read_files(".set-aside") == {Path("files-1_flow/00001.jpg"): b"edited"}
+    (aside,) = Path(".set-aside").glob("files-*_flow")
+    assert read_files(aside) == {Path("00001.jpg"): b"edited"}

@@ -8,13 +8,14 @@ replaces the remembered ones with which it shares a cell.
 import hashlib
 import os
 from collections.abc import Callable, Iterable, Mapping, Sequence
+from dataclasses import replace
 from functools import partial
 from typing import NamedTuple
 
 from pydantic import BaseModel
 
 from vsodpipe.datasets.attributes import matching, table_file
-from vsodpipe.datasets.attributes.matching import EarlierRows, HeldRows, VideoList
+from vsodpipe.datasets.attributes.matching import EarlierRows, HeldRows, TableMatch, VideoList
 from vsodpipe.datasets.attributes.table_file import TableFile
 from vsodpipe.errors import counted, few
 from vsodpipe.io.attribute_table import AttributeRows, AttributeTable
@@ -100,12 +101,25 @@ class TableReader:
         self, place: str, kept: Sequence[KeptTable], videos: VideoList, read_hash: ReadHash
     ) -> list[ReadTable]:
         """Return the tables that the store or dataset `place` is to remember, with their rows."""
-        others = [table for table in kept if table.file != self._named]
-        tables = [self._read_kept(place, table, videos, read_hash) for table in others]
+        records: dict[str, KeptTable | None] = {t.file: t for t in kept if t.file != self._named}
+        unread = {t.file: t for t in kept if t.file in records and not self._can_read(place, t)}
+        if self._named:
+            records[self._named] = next((t for t in kept if t.file == self._named), None)
+        earlier = {
+            file: EarlierRows(t.columns, t.held, partial(read_hash, t)) if t else EarlierRows()
+            for file, t in records.items()
+            if file not in unread
+        }
+        matches = self._match_files(earlier, videos)
+        tables = [
+            ReadTable(unread[file], None)
+            if file in unread
+            else self._describe_match(file, matches[file], earlier[file])
+            for file in records
+        ]
         if not self._named:
             return tables
-        earlier = next((table for table in kept if table.file == self._named), None)
-        named = self._match_file(self._named, earlier, videos, read_hash)
+        named = tables.pop()
         staying = []
         for table in tables:
             if not _is_replaced(table, named):
@@ -117,27 +131,36 @@ class TableReader:
             )
         return [*staying, named]
 
-    def _read_kept(
-        self, place: str, table: KeptTable, videos: VideoList, read_hash: ReadHash
-    ) -> ReadTable:
+    def _can_read(self, place: str, table: KeptTable) -> bool:
+        """Return whether a remembered table is read again, and say so."""
         file = shorten_location(table.file)
         # A URL may need a signature, and one in a foreign store may lead anywhere.
         if "://" in file or not os.path.isfile(file):
             reason = "is only read when it is named" if "://" in file else "is gone"
             self._reporter.say(f"note: {file} {reason}, so its attributes stay as they are")
-            return ReadTable(table, None)
+            return False
         self._reporter.say(f"note: {place} keeps --attributes {file}")
-        return self._match_file(table.file, table, videos, read_hash)
+        return True
 
-    def _match_file(
-        self, file: str, kept: KeptTable | None, videos: VideoList, read_hash: ReadHash
-    ) -> ReadTable:
+    def _match_files(
+        self, earlier: Mapping[str, EarlierRows], videos: VideoList
+    ) -> dict[str, TableMatch]:
+        """Match some tables. A video that has moved with its row takes none at its former path."""
+        tables = {file: self._read_file(file)[0] for file in earlier}
+        matches = {
+            file: matching.match_table(tables[file], videos, earlier[file]) for file in tables
+        }
+        for file, table in tables.items():
+            moved = [video for video, is_former in matches[file].is_former.items() if is_former]
+            rivals = [matches[f] for f in tables if tables[f].columns.keys() & table.columns.keys()]
+            if settled := [v for v in moved if any(m.is_former.get(v) is False for m in rivals)]:
+                with_settled = replace(videos, settled=settled)
+                matches[file] = matching.match_table(table, with_settled, earlier[file])
+        return matches
+
+    def _describe_match(self, file: str, match: TableMatch, earlier: EarlierRows) -> ReadTable:
         table, content = self._read_file(file)
-        earlier = EarlierRows()
-        if kept is not None:
-            earlier = EarlierRows(kept.columns, kept.held, partial(read_hash, kept))
-        match = matching.match_table(table, videos, earlier)
-        if match.doubtful_cells and kept is None:
+        if match.doubtful_cells and not earlier.columns:
             self._reporter.warn(
                 f"{table.file}: the folders of the videos are unknown, so only the file names of "
                 f"{few(match.doubtful_cells, 3)} count. Check that these rows mean these videos."

@@ -8,7 +8,7 @@ import json
 import zlib
 from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass
-from functools import cached_property
+from functools import cached_property, partial
 from typing import NamedTuple
 
 from vsodpipe.datasets import owners
@@ -35,6 +35,8 @@ class VideoList:
     """Removed and skipped videos, whose rows no other video may get."""
     replaced: Collection[str] = ()
     """The videos that have other frames than before the update."""
+    settled: Collection[VideoPlace] = ()
+    """Those that have a row under their present path in another table."""
 
     @cached_property
     def names_by_place(self) -> dict[VideoPlace, list[str]]:
@@ -67,6 +69,8 @@ class TableMatch(NamedTuple):
     """Held rows whose path has another video now, which has no row."""
     misled_videos: set[str]
     """The videos without a row whose stored values are those of another video."""
+    is_former: dict[VideoPlace, bool]
+    """For each video or recording with a row: whether the row has one of its former paths."""
 
 
 def match_table(
@@ -113,6 +117,7 @@ def match_table(
         held=held,
         withheld_cells=withheld_cells,
         misled_videos=history.list_misled(lone_places) - position_by_video.keys(),
+        is_former={video: owner.is_former for owner in found.values() for video in owner.videos},
     )
 
 
@@ -150,16 +155,21 @@ class _History:
 
     def find_owners(self, cells: Sequence[str]) -> dict[str, Owner]:
         """Do `owners.find_owners`, but leave a held row without a video if its own is absent."""
-        places = [*self._videos.names_by_place, *self._videos.left_out]
-        found = owners.find_owners(self._table.file, cells, places, self._is_written_for)
+        find = partial(
+            owners.find_owners,
+            self._table.file,
+            videos=[*self._videos.names_by_place, *self._videos.left_out],
+            is_written_for=self._is_written_for,
+            settled=self._videos.settled,
+        )
+        found = find(cells)
         orphans = {}
         for cell in self._holders.keys() & found.keys():
             candidates = [*found[cell].videos, *found[cell].rivals]
             if not any(self._is_written_for(cell, video) for video in candidates):
                 orphans[cell] = Owner([], is_former=True, rivals=candidates)
         if orphans:
-            others = [cell for cell in cells if cell not in orphans]
-            found |= owners.find_owners(self._table.file, others, places, self._is_written_for)
+            found |= find([cell for cell in cells if cell not in orphans])
         return found | orphans
 
     def hold_rows(self, found: Mapping[str, Owner]) -> HeldRows:

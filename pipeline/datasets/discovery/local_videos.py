@@ -12,7 +12,7 @@ from dataclasses import replace
 from pathlib import Path
 
 from vsodpipe.datasets import catalogue, lookup_errors, scanning
-from vsodpipe.datasets.discovery import patterns, video_patterns
+from vsodpipe.datasets.discovery import patterns, video_lists, video_patterns
 from vsodpipe.datasets.discovery.folder_videos import (
     find_in_folder,
     find_or_advise,
@@ -24,10 +24,11 @@ from vsodpipe.datasets.discovery.folder_videos import (
 from vsodpipe.datasets.file_model import DatasetFolder, VideoFiles
 from vsodpipe.datasets.lists import videos as list_videos
 from vsodpipe.datasets.naming import folders, frame_names
-from vsodpipe.errors import DataError, UsageError, few, unknown
+from vsodpipe.errors import DataError, UsageError, few, shell, unknown
 from vsodpipe.io import archive, images
 from vsodpipe.io.files import shorten_path
 from vsodpipe.io.text import LIST_SUFFIXES, make_name_key
+from vsodpipe.redaction import redact
 from vsodpipe.runtime.progress import Reporter
 
 
@@ -53,6 +54,7 @@ def find_videos(
         return bool(name) and not is_dataset and names_files
 
     reporter = reporter or Reporter(quiet=True)
+    names = [path for name in names for path in _expand_video_list(name, reporter)]
     lists = [name for name in names if takes_lists and list_videos.is_list(name)]
     if not lists and all(
         name.lower().endswith((".json", *LIST_SUFFIXES)) and Path(name).is_file() for name in names
@@ -73,9 +75,7 @@ def find_videos(
     for are_paths, group in itertools.groupby(expanded_names, is_path):
         if are_paths:
             paths = [_fall_back_to_root(name, root) for name in group]
-            datasets += find_at_paths(
-                paths, reporter, lambda file: file.with_name(f"{file.name}_FILES")
-            )
+            datasets += find_at_paths(paths, reporter, archive.locate_unpacked)
         else:
             datasets += [catalogue.find(name, root) for name in group]
     if len(datasets) == 1:
@@ -83,6 +83,19 @@ def find_videos(
     videos = _merge_videos(datasets)
     title = names[0] if len(names) == 1 else f"{len(videos)} videos"
     return DatasetFolder(title, datasets[0].root, videos)
+
+
+def _expand_video_list(name: str, reporter: Reporter) -> list[str]:
+    """Return the files of a local list of videos, or else `name` itself."""
+    if "://" in name or not video_lists.is_video_list(name):
+        return [name]
+    urls = video_lists.read_videos(name, reporter, lambda _: None, has_segments=False)
+    if url := next((url for url in urls if "://" in url), None):
+        raise UsageError(
+            f"{name}: lists {redact(url)}, but only pack reads videos at URLs. Download them, or "
+            f"run: {shell('vsodpipe', 'pack', name, '--engine', 'raft_large')}"
+        )
+    return [str(shorten_path(Path(url))) for url in urls]
 
 
 def _fall_back_to_root(name: str, root: Path) -> str:

@@ -294,7 +294,7 @@ def _split_off_missing(name: str, skip_bad: bool) -> tuple[list[str], list[str]]
 def choose_unpacked_folder(file: Path, root: Path) -> Path:
     """Return where to unpack an archive: beside it, or if that is read-only, in the data root."""
     if _is_in_writable_folder(file):
-        return file.with_name(f"{file.name}_FILES")
+        return archive.locate_unpacked(file)
     digest = hashlib.sha256(os.fsencode(os.path.abspath(file))).hexdigest()[:8]
     return (root / record_files.SOURCES_FOLDER / f"{file.name}_{digest}").absolute()
 

@@ -82,7 +82,9 @@ class AttributeImport:
         def read_hash(table: KeptTable, attribute: str, video: str) -> str:
             return given[table.file][attribute].get(video, EMPTY_CELL)
 
-        kept = [] if self._force else list(earlier.values())
+        # `--force` forgets the tables, unless only their records tell whose rows they have.
+        has_moves = any(place.former_urls for place in listed.places.values())
+        kept = [t for t in earlier.values() if not self._force or has_moves or t.held]
         tables = self._reader.read_tables(str(shorten_path(folder)), kept, listed, read_hash)
         old = dataset_file.read_folder(folder, videos)
         new = old.select_columns(None)

@@ -106,6 +106,8 @@ class LabelFolders:
         record = _read_record(folder)
         if record is None:
             return old
+        if new_record and record.inputs.get(MASK_RULE) != new_record.inputs.get(MASK_RULE):
+            self.keeper.note_other_setting()
         if new_record and draft and (KEY in record.made or _has_same_rule(record, new_record)):
             # An edit stays where the sources are the same, even if they are read in another way.
             # Without an inventory, only a draft of the same reading shows what was written.

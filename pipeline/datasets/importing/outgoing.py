@@ -4,7 +4,6 @@ A link loses nothing when it goes. So only the frames that a dataset has as file
 those of a decoded video, and copies.
 """
 
-import glob
 import os
 import shutil
 from collections.abc import Iterator, Mapping, Sequence
@@ -60,7 +59,7 @@ def _digest_own_frames(folder: Path) -> set[str]:
 def _copy_aside(dataset: Path, reporter: Reporter, names: Sequence[str]) -> keeping.SetAside:
     """Copy videos with their masks, maps and flow to a dataset folder that has no links."""
     root = dataset.parent
-    earlier = list(root.glob(keeping.name_aside(glob.escape(dataset.name), keeping.ANY_CONTENT)))
+    earlier = list(root.glob(keeping.match_old_videos(dataset.name)))
 
     def has_same_frames(other: Path) -> bool:
         return all(
@@ -95,8 +94,8 @@ def _write_copy(dataset: Path, names: Sequence[str], reporter: Reporter) -> Path
                 files[file.relative_to(dataset).as_posix()] = file
             else:
                 changed_files.append(file.relative_to(dataset).as_posix())
-    content_hash = keeping.hash_content(compute_fingerprints([files]))
-    aside = dataset.parent / keeping.name_aside(dataset.name, content_hash)
+    keeping.prepare_aside_root(str(dataset.parent))
+    aside = dataset.parent / keeping.name_aside(dataset.name, compute_fingerprints([files]))
     if not aside.exists():
         with replace_atomically(aside) as draft:
             for path, file in files.items():

@@ -84,9 +84,8 @@ def recognise_videos(
             used_names.add(names[video.url])
     places = _describe_places(dataset, known)
     new_paths = {name: path_by_name[name] for name in old_paths}
-    moved_to = set(new_paths.values())
     for name, place in places.items():
-        if name not in path_by_name and place.url in moved_to:
+        if name not in path_by_name and place.url in video_by_path:
             new_paths[name] = recognition.vacate_path(place.url, name)
     for name, path in new_paths.items():
         places[name] = owners.move_place(places[name], path, is_gone=name not in old_paths)
@@ -192,7 +191,7 @@ def _is_in_place(dataset: Path, video: Identity) -> bool:
 
 
 def _has_frames_of(video_dir: Path, source: FoundVideo) -> bool:
-    """Return whether a `source` has all that is known of the frames of an imported video.
+    """Return whether a `source` has the frames of an imported video, except a few deleted ones.
 
     One image does not tell this, since many videos begin with a black frame.
     """
@@ -201,8 +200,11 @@ def _has_frames_of(video_dir: Path, source: FoundVideo) -> bool:
     names = {file.stem for file in folders.list_images(video_dir / "RGB")}
     flow = derived.read_record(video_dir / "FLOW" / record_files.FLOW)
     digests = set(flow.inputs.values()) if flow and flow.inputs.keys() == names else set()
-    has_names = names <= {frame.name for frame in source.frames}
-    return has_names and digests <= set(compute_digests(list_source_files(source)))
+    if not digests:
+        return names <= {frame.name for frame in source.frames}
+    shared = digests.intersection(compute_digests(list_source_files(source)))
+    has_names = not names.isdisjoint(frame.name for frame in source.frames)
+    return has_names and 2 * len(shared) > len(digests)
 
 
 def follow_moves(
@@ -225,8 +227,8 @@ def follow_moves(
         if name in places and name not in old_paths and places[name].url != place.url
     ]
     for place in displaced:
-        heir = next(video for video in moved if places[video.name].url == place.url)
-        if _has_masks_of(dataset / place.name / "GT", heir):
+        heir = _index_by_path(videos).get(place.url)
+        if heir and _has_masks_of(dataset / place.name / "GT", heir):
             raise recognition.refuse_masks_of_namesake(str(heir.path), None)
     for video, _ in namesakes:
         count = _unlink_overwritten_labels(dataset / video.name)

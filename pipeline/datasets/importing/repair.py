@@ -16,6 +16,7 @@ from typing import NamedTuple
 from vsodpipe.datasets import catalogue
 from vsodpipe.datasets.discovery import patterns
 from vsodpipe.datasets.importing import import_record, source_record
+from vsodpipe.datasets.importing.broken_links import find_label_links
 from vsodpipe.datasets.importing.import_record import ImportCall
 from vsodpipe.datasets.naming import folders
 from vsodpipe.errors import few, shell
@@ -39,6 +40,9 @@ def plan_repair(folder: Path, limit: TimeLimit = NO_LIMIT) -> Repair | None:
     changed_paths = source_record.list_changed(folder, limit)
     # commands with a time limit go on to read the files, and so report broken links themselves
     broken_links = {} if limit.is_set else _find_broken_links(folder)
+    # Such commands also warn of an edited table themselves, if they use attributes.
+    tables = [] if limit.is_set else import_record.read_tables(folder)
+    changed_paths += (Path(table.file) for table in tables if table.is_edited())
     if not changed_paths and not broken_links:
         return None
     missing_folders = sorted({_find_missing_root(file) for file in broken_links.values()})
@@ -46,9 +50,9 @@ def plan_repair(folder: Path, limit: TimeLimit = NO_LIMIT) -> Repair | None:
     reason = f"its sources have changed since the import: {names}"
 
     # Repeat the imports that read an affected path, or all imports if none is known to.
-    calls = [call for call in import_record.read_calls(folder) if call.sources]
+    all_calls = [call for call in import_record.read_calls(folder) if call.sources]
     paths = [*changed_paths, *broken_links.values()]
-    calls = [call for call in calls if _reads_any(call, paths)] or calls
+    calls = [call for call in all_calls if _reads_any(call, paths)] or all_calls
     renamed_folders = _find_renamed(folder, missing_folders)
     new_paths = {old: new for old, new in renamed_folders.items() if _contains_source(old, calls)}
     lost_videos = sorted(
@@ -58,26 +62,42 @@ def plan_repair(folder: Path, limit: TimeLimit = NO_LIMIT) -> Repair | None:
     )
 
     card = import_record.read_card_key(folder)
-    dataset_args = [card] if card else ["--own", folder.name]
-    import_words = ("vsodpipe", "import", *dataset_args)
+    import_words = ("vsodpipe", "import", *([card] if card else ["--own", folder.name]))
     data_option = catalogue.data_option(folder.parent)
-    commands = [
-        shell(*import_words, *arguments, *data_option)
-        for arguments in _update_arguments(calls, new_paths, is_benchmark=bool(card))
-    ]
+    argument_lists = _update_arguments(calls, new_paths, is_benchmark=bool(card))
+    has_other_videos = bool(argument_lists and (changed_paths or renamed_folders))
+    # Every import reads the tables again, and drops the links to deleted masks.
+    unlinked_videos = {link.parent.name for link in broken_links}.difference(lost_videos)
+    if not argument_lists and (unlinked_videos or tables):
+        argument_lists = _update_arguments(all_calls, {}, is_benchmark=bool(card))[:1]
+    if not argument_lists and not card:
+        lost_videos = sorted(unlinked_videos.union(lost_videos))
+        edited = [shorten_location(table.file) for table in tables if table.is_edited()]
+        argument_lists = [["--attributes", file] for file in edited[:1]]
 
-    has_new_videos = bool(commands and (changed_paths or renamed_folders))
-    is_all_lost = len(lost_videos) == len(list(folder.glob("*/RGB"))) and not has_new_videos
+    vanished_videos = {
+        link.parts[-3]
+        for link, source in (find_label_links(folder) if broken_links else {}).items()
+        if source and _follow_renaming(renamed_folders, source) == source
+    }.difference(lost_videos)
+    if vanished_videos:
+        argument_lists = [[*arguments, "--force"] for arguments in argument_lists]
+        read_videos = {v for c in calls if _drop_missing_paths(c).sources for v in c.videos or ()}
+        lost_videos = sorted([*lost_videos, *(vanished_videos - read_videos)])
+
+    is_all_lost = len(lost_videos) == len(list(folder.glob("*/RGB"))) and not has_other_videos
     # --remove works neither on a benchmark nor on all videos of a dataset.
     cannot_remove = lost_videos and (card or is_all_lost)
-    if cannot_remove or not (lost_videos or commands):
+    if cannot_remove or not (lost_videos or argument_lists):
         command = shell(*import_words, "NEW_PATH", "--force", *data_option)
         return Repair(f"{reason}. Restore them, or run {command}", [])
     if lost_videos:  # in the first import, which would otherwise read their broken links
-        removal = shell(*chain.from_iterable(("--remove", video) for video in lost_videos))
-        if not commands:
-            commands.append(shell(*import_words, *data_option))
-        commands[0] += f" {removal}"
+        argument_lists = argument_lists or [[]]
+        argument_lists[0] += chain.from_iterable(("--remove", video) for video in lost_videos)
+    commands = [shell(*import_words, *arguments, *data_option) for arguments in argument_lists]
+    if vanished_videos:  # the disk of their masks may only be unmounted
+        remedy = f"Restore them. If they are deleted, run: {' && '.join(commands)}"
+        return Repair(f"{reason}. {remedy}", [])
     return Repair(reason, commands, lost_videos)
 
 

@@ -326,7 +326,7 @@ def _write_record(dataset: Path, record: dict[str, _FolderState]) -> None:
 def _is_hidden_or_output(folder: Path, outputs: set[str]) -> bool:
     """Return whether a folder is hidden, an unpacked archive, a store, flow, or in `outputs`."""
     is_flow = _FLOW_FOLDER.search(folder.name) is not None
-    is_output = is_flow or folder.name.endswith(("_FILES", ".zarr"))
+    is_output = is_flow or folder.name.endswith((archive.UNPACKED_SUFFIX, ".zarr"))
     return folder.name.startswith(".") or is_output or os.path.realpath(folder) in outputs
 
 

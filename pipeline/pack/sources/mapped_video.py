@@ -9,6 +9,9 @@ from dataclasses import dataclass, field, replace
 from typing import Any
 
 from vsodpipe.arrays import get_array
+from vsodpipe.datasets.owners import VideoPlace
+from vsodpipe.pack.source import PackVideo
+from vsodpipe.provenance.records.scanned import ScannedVideo
 from vsodpipe.store.frame_facts import FrameFacts, encode_ends
 from vsodpipe.store.settings import PackSettings, Size
 
@@ -84,3 +87,9 @@ class MappedVideo:
     def list_present(self, array: str) -> Sequence[bool]:
         """Return for each stored frame whether it has `array`."""
         return self.maps[array].present if array in self.maps else self.video.list_present(array)
+
+
+def get_place(video: PackVideo) -> VideoPlace | None:
+    """Return where the source of a video is and was; None unless `pack` has decoded it."""
+    inner = video.video if isinstance(video, MappedVideo) else video
+    return inner.place if isinstance(inner, ScannedVideo) else None

@@ -11,9 +11,12 @@ from typing import Any
 
 from vsodpipe.arrays import Array, get_array
 from vsodpipe.datasets import catalogue
+from vsodpipe.datasets.discovery.found import derive_video_name
+from vsodpipe.datasets.engine_options import list_missing_files
 from vsodpipe.datasets.file_model import FrameFiles
 from vsodpipe.datasets.importing import import_record, source_record
 from vsodpipe.datasets.importing.remaking import ImportSources
+from vsodpipe.datasets.masks.mask_decoding import WHITE_ON_BLACK
 from vsodpipe.errors import DataError, UsageError
 from vsodpipe.io.files import shorten_location
 from vsodpipe.manifest import inheritance
@@ -30,7 +33,7 @@ from vsodpipe.provenance.records.scanned import ScannedVideo
 from vsodpipe.provenance.records.stored_maps import StoredMap, read_stored_maps
 from vsodpipe.provenance.source_checksums import FrameFile, compute_source_crc
 from vsodpipe.resolve import stores
-from vsodpipe.resolve.store_inputs import VectorFiles, hash_stored_frames
+from vsodpipe.resolve.store_inputs import VectorFiles, hash_stored_frames, read_mask_reading
 from vsodpipe.store import pack_record, shards, view
 from vsodpipe.store.reader import Store
 
@@ -96,7 +99,22 @@ class OldSources:
     def has_chosen_reading(self, names: Sequence[str]) -> bool:
         """Return whether options such as `--class` have said how to read masks of these videos."""
         scans = (self._scans[name] for name in names if name in self._scans)
-        return any(scan.labels.chosen_reading.reading_arguments for scan in scans)
+        readings = [read_mask_reading(self.metadata), *(s.labels.chosen_reading for s in scans)]
+        return any(reading.reading_arguments for reading in readings)
+
+    def takes_further_masks(self, name: str) -> bool:
+        """Return whether `--masks` adds a folder of a video's name to the masks that it has."""
+        if not self.is_decoded or name not in self._scans:
+            return False
+        video = self._scans[name]
+        labels = video.labels
+        if list_missing_files(self.request.source.context.settings.as_record().get("engine") or {}):
+            return False  # the command would have to name the file of the engine
+        if video.segment or video.pattern or labels.pattern or labels.has_layout_masks:
+            return False
+        has_name = name == derive_video_name(video.url)
+        is_mixable = labels.reading == str(WHITE_ON_BLACK)  # as the masks that are set aside
+        return has_name and is_mixable and not labels.is_filled and has_unchanged_source(video)
 
     def name_recording(self, name: str) -> str:
         """Return the name by which a video finds its masks and maps."""
@@ -107,15 +125,6 @@ class OldSources:
         """Return the files and folders from which these videos were decoded."""
         scans = (self._scans[name] for name in names if name in self._scans)
         return [*dict.fromkeys(scan.pattern or shorten_location(scan.url) for scan in scans)]
-
-    def list_arguments(self) -> Sequence[str]:
-        """Return arguments of `pack` that name the videos of this update; none if unknown."""
-        names = self.request.arguments
-        if [name.rstrip("/") for name in names] != [self.request.url.rstrip("/")]:
-            return names
-        return self.list_recordings([*self._scans]) or (
-            [self._dataset_name] if self.dataset_folder else []
-        )
 
     def is_removed_from_dataset(self, name: str) -> bool:
         """Return whether `import --remove` has given up exactly the stored frames of a video."""

@@ -18,11 +18,10 @@ from vsodpipe.datasets.owners import VideoPlace
 from vsodpipe.errors import DataError
 from vsodpipe.io.attribute_table import AttributeTable
 from vsodpipe.pack.source import Listing, PackVideo, SourceAttributes
-from vsodpipe.pack.sources.mapped_video import MappedVideo
+from vsodpipe.pack.sources.mapped_video import get_place
 from vsodpipe.pack.writer.request import PackRequest
 from vsodpipe.provenance.records import attribute_sources
 from vsodpipe.provenance.records.attribute_sources import AttributeSources
-from vsodpipe.provenance.records.scanned import ScannedVideo
 from vsodpipe.redaction import redact
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.runtime.python_call import spell_options
@@ -58,8 +57,8 @@ class Turnover:
         """Return the videos that get the frames of what may be another recording."""
 
         def list_contents(video: PackVideo) -> set[str]:
-            if isinstance(scanned := _unwrap_video(video), ScannedVideo):
-                return set(scanned.place.contents)
+            if place := get_place(video):
+                return set(place.contents)
             return {video.hash_arrays(settings)["img"]}
 
         old_by_name = {video.name: video for video in self.stored}
@@ -75,8 +74,8 @@ class Turnover:
     def list_left_out(self, used_urls: Set[str]) -> list[VideoPlace]:
         """Return the removed and skipped videos, except those whose paths other videos have."""
         names = {video.name for video in self.listing.videos}
-        leaving = (_unwrap_video(video) for video in self.stored if video.name not in names)
-        places = [video.place for video in leaving if isinstance(video, ScannedVideo)]
+        leaving = (video for video in self.stored if video.name not in names)
+        places = [place for video in leaving if (place := get_place(video))]
         places += (
             VideoPlace(video.name, video.url, contents=tuple(filter(None, [video.content])))
             for video in sorted(self.listing.removed)
@@ -86,25 +85,23 @@ class Turnover:
         return [place for path, place in by_path.items() if path not in used_urls]
 
 
-def _unwrap_video(video: PackVideo) -> PackVideo:
-    return video.video if isinstance(video, MappedVideo) else video
-
-
 def plan_attributes(
     request: PackRequest[Any],
+    existing: str,
     root: Mapping[str, Any],
     given: SourceAttributes,
     turnover: Turnover,
     arrays: Sequence[str],
     reporter: Reporter,
 ) -> AttributeUpdate:
-    """Return the attributes of the videos of `given`. `root` describes the existing store.
+    """Return the attributes of the videos of `given`.
 
+    `root` describes the store at `existing`, which is a draft if its first job was killed.
     Raises DataError for a table that cannot be read, or does not fit the videos.
     """
     url = request.url.rstrip("/")
     videos = list(given.recordings)
-    stored = _read_stored(url, root, request.force, reporter)
+    stored = _read_stored(existing, root, request.force, reporter)
     earlier = attribute_sources.read_sources(url, root)
     reader = request.tables or TableReader(None, reporter)
     replaced = turnover.list_replaced(request.source.context.settings) if stored else set()

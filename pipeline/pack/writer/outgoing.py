@@ -4,7 +4,6 @@
 `release_edited_files` keeps what the user has written into the store.
 """
 
-import glob
 import os
 from collections.abc import Callable, Sequence
 from contextlib import suppress
@@ -80,8 +79,9 @@ def copy_aside(
     whole = Dataset.from_store(store)
     wanted_names = set(names)
     videos = tuple(video for video in whole.videos if video.name in wanted_names)
-    content_hash = keeping.hash_content([(video.name, video.fingerprint) for video in videos])
-    aside_url = f"{folder}/{keeping.name_aside(file_name, content_hash)}"
+    fingerprints = [(video.name, video.fingerprint) for video in videos]
+    keeping.prepare_aside_root(folder)
+    aside_url = f"{folder}/{keeping.name_aside(file_name, fingerprints)}"
 
     # Under the name of its old dataset, the copy would count as an outdated store of it.
     part = whole.replace_entry(videos=videos, dataset=PurePath(aside_url).stem, origin=None)
@@ -94,7 +94,7 @@ def copy_aside(
         settings = replace(settings, flow="picture")
     result = write_store(PackRequest(open_listed_source(part, settings), aside_url))
 
-    pattern = keeping.name_aside(glob.escape(file_name), keeping.ANY_CONTENT)
+    pattern = keeping.match_old_videos(file_name)
     inner_file = f"/{METADATA_FILE}" if settings.container == "zarr" else ""
     files = OutputFolder(folder).match_files(pattern + inner_file)
     asides = sorted({aside_url, *(f"{folder}/{file.removesuffix(inner_file)}" for file in files)})

@@ -3,13 +3,14 @@
 `list_dropped_labels` compares the store with its planned content, frame by frame. `release_labels`
 writes those that may exist nowhere else as image files, at the size of their frames:
 
-    .set-aside/gt-HASH_STORE/VIDEO/GT/00000.png
+    .set-aside/gt-DATE-HASH_STORE/VIDEO/GT/00000.png
 
-`report_labels` follows the commit, and says how to restore them. `outgoing` does the same for whole
+`report_labels` follows the commit, and says where they are. `outgoing` does the same for whole
 videos.
 """
 
 import os
+from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from itertools import compress
 from pathlib import Path, PurePath
@@ -33,7 +34,6 @@ from vsodpipe.pack.writer.layout import ShardLayout
 from vsodpipe.pack.writer.rows import resize_frame
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.store import hdf5_format
-from vsodpipe.store.reader import Store
 
 
 class DroppedLabels(NamedTuple):
@@ -46,7 +46,7 @@ class DroppedLabels(NamedTuple):
     unlabelled_count: int
     """How many of the others belong to frames that stay in the store."""
     has_frames: bool
-    """Whether the frames of all `lost` labels stay in the store."""
+    """Whether the video stays in the store, with its name and exactly its frames."""
 
 
 def is_label(array: Array) -> bool:
@@ -81,7 +81,9 @@ def list_dropped_labels(
     dropped: list[DroppedLabels] = []
     for name in store.videos:
         hashes = old_hashes.get(name, {})
-        new = by_name.get(name) or by_frames.get(hashes.get("img", ""))
+        new = by_name.get(name)
+        if not new or new.hash_arrays(settings)["img"] != hashes.get("img"):
+            new = by_frames.get(hashes.get("img", ""), new)
         new_hashes = new.hash_arrays(settings) if new else {}
         if name not in settled and not (hashes and hashes == new_hashes):
             dropped += _compare_video(sources, name, hashes, new, new_hashes)
@@ -100,8 +102,10 @@ def _compare_video(
     rows = slice(store.offsets[number], store.offsets[number + 1])
     old_names: Sequence[str] = store.frames(number)
     new_names = new.list_names() if new else ()
-    if old_hashes.get("img") == new_hashes.get("img") and len(old_names) == len(new_names):
+    is_same = old_hashes.get("img") == new_hashes.get("img") and len(old_names) == len(new_names)
+    if is_same:
         old_names = new_names  # a pattern may rename frames
+    has_frames = is_same and new is not None and new.name == name
     new_arrays = {get_array(array).key: array for array in new_hashes}  # a role may have changed
     new_frames = set(new_names)
     has_same_masks = "gt" in old_hashes and old_hashes["gt"] == new_hashes.get("gt")
@@ -124,117 +128,102 @@ def _compare_video(
         if array.name == "gt":
             lost_masks = set(lost)
         unlabelled = {old_names[frame] for frame in {*dropped} - {*lost}} & new_frames
-        has_frames = {old_names[frame] for frame in lost} <= new_frames
         yield DroppedLabels(name, array.name, lost, len(unlabelled), has_frames)
 
 
 class AsideLabels(NamedTuple):
-    """The labels of one array that are set aside."""
+    """The labels that one update sets aside."""
 
-    array: Array
-    videos: Sequence[DroppedLabels]
+    dropped: Sequence[DroppedLabels]
     folder: OutputFolder
     dataset: Path | None
     """The imported dataset from which the store takes these labels, if there is one."""
-    has_ids: bool
-    """Whether the files of masks show their object IDs."""
 
     def describe(self) -> str:
-        noun = "mask" if self.array.name == "gt" else f"{self.array.key} map"
-        count = counted(sum(len(labels.lost) for labels in self.videos), noun)
-        return f"{count} (of {few([labels.video for labels in self.videos])})"
+        """Return `2 masks (of cat)`. The object IDs and void pixels of a mask count as the mask."""
+        masks = {labels.video: labels.lost for labels in self.dropped if labels.array == "gt"}
+        counts: Counter[str] = Counter()
+        for labels in self.dropped:
+            if (
+                get_array(labels.array).origin == "objects"
+                and masks.get(labels.video) == labels.lost
+            ):
+                continue
+            noun = "mask" if labels.array == "gt" else f"{get_array(labels.array).key} map"
+            counts[noun] += len(labels.lost)
+        videos = few(list(dict.fromkeys(labels.video for labels in self.dropped)))
+        amounts = " and ".join(counted(count, noun) for noun, count in counts.items())
+        return f"{amounts} (of {videos})"
 
 
 def release_labels(
     sources: OldSources, dropped: Sequence[DroppedLabels], reporter: Reporter
-) -> list[AsideLabels]:
+) -> AsideLabels | None:
     """Make it safe to drop labels from a store. Raises VsodpipeError if it has to stay as it is."""
     counts = (
         ArrayCount(labels.video, get_array(labels.array).key, deleted=labels.unlabelled_count)
         for labels in dropped
     )
     report_losses(counts, reporter)
-    asides = []
-    for name in dict.fromkeys(labels.array for labels in dropped if labels.lost):
-        videos = [labels for labels in dropped if labels.array == name and labels.lost]
-        aside = _plan_aside(sources, get_array(name), videos)
-        try:
-            for labels in videos:
-                _write_files(sources, sources.store, aside, labels.video, labels.lost)
-        except VsodpipeError as error:
-            refusal = VsodpipeError(
-                f"{sources.request.url}: stays as it is, since {aside.describe()} may exist "
-                f"nowhere else, and cannot be set aside: {error}"
-            )
-            refusal.exit_code = error.exit_code
-            raise refusal from error
-        asides.append(aside)
-    return asides
-
-
-def report_labels(sources: OldSources, asides: Sequence[AsideLabels], reporter: Reporter) -> None:
-    """Tell the user where labels are set aside, once the store is updated."""
-    url = sources.request.url.rstrip("/")
-    for aside in asides:
-        are_frames_there = all(labels.has_frames for labels in aside.videos)
-        purpose = "To restore them" if are_frames_there else "With their frames, this restores them"
-        reporter.warn(
-            f"{url}: sets aside {aside.describe()} that may exist nowhere else, in "
-            f"{shorten_location(aside.folder.url)}. Delete that if you do not need them. "
-            f"{purpose}: {_propose_restoring(sources, aside)}"
-        )
-        if aside.dataset is None:
-            _add_present_labels(sources, Store(url, allow_damage=True), aside)
-
-
-def _add_present_labels(sources: OldSources, store: Store, aside: AsideLabels) -> None:
-    """Complete the files, since `--masks` and `--map` replace all labels of a recording."""
-    recordings = {sources.name_recording(labels.video) for labels in aside.videos}
-    for number, video in enumerate(store.videos):
-        if sources.name_recording(video) in recordings:
-            has_label = store.has(aside.array.name)[
-                store.offsets[number] : store.offsets[number + 1]
-            ]
-            _write_files(sources, store, aside, video, np.flatnonzero(has_label).tolist())
-
-
-def _plan_aside(sources: OldSources, array: Array, videos: Sequence[DroppedLabels]) -> AsideLabels:
-    """Choose a folder beside the store, whose name depends on the content of the labels."""
+    if not (dropped := [labels for labels in dropped if labels.lost]):
+        return None
     store = sources.store
-    rows = [store.rows(store.video_numbers[labels.video], labels.lost) for labels in videos]
-    checksums = store.checksums(array.name)[np.concatenate(rows)].tolist()
-    content_hash = keeping.hash_content([videos, checksums])
+    checksums = [
+        store.checksums(array)[store.rows(store.video_numbers[video], frames)].tolist()
+        for video, array, frames, *_ in dropped
+    ]
     url = sources.request.url.rstrip("/")
     parent, file_name = os.path.split(url if "://" in url else os.path.abspath(url))
-    name = keeping.name_aside(PurePath(file_name).stem, content_hash, array.key)
-    dataset = _find_dataset_for(sources, array, videos)
-    shows_ids = array.name == "gt" and dataset is None and "object_ids" not in sources.stored_maps
-    has_ids = shows_ids and bool(store.has("object_ids")[np.concatenate(rows)].any())
-    return AsideLabels(array, videos, OutputFolder(f"{parent}/{name}"), dataset, has_ids)
+    kind = get_array(dropped[0].array).key
+    name = keeping.name_aside(PurePath(file_name).stem, [dropped, checksums], kind)
+    aside = AsideLabels(dropped, OutputFolder(f"{parent}/{name}"), _find_dataset(sources, dropped))
+    try:
+        keeping.prepare_aside_root(parent)
+        for labels in dropped:
+            _write_files(sources, aside, labels)
+    except VsodpipeError as error:
+        refusal = VsodpipeError(
+            f"{sources.request.url}: stays as it is, since {aside.describe()} may exist nowhere "
+            f"else, and cannot be set aside: {error}"
+        )
+        refusal.exit_code = error.exit_code
+        raise refusal from error
+    return aside
 
 
-def _find_dataset_for(
-    sources: OldSources, array: Array, videos: Sequence[DroppedLabels]
-) -> Path | None:
+def report_labels(sources: OldSources, aside: AsideLabels, reporter: Reporter) -> None:
+    """Tell the user where labels are set aside, once the store is updated."""
+    warning = (
+        f"{sources.request.url.rstrip('/')}: sets aside {aside.describe()} that may exist nowhere "
+        f"else, in {shorten_location(aside.folder.url)}. Delete that if you do not need them."
+    )
+    command = _propose_restoring(sources, aside)
+    reporter.warn(f"{warning} To restore them: {command}" if command else warning)
+
+
+def _find_dataset(sources: OldSources, dropped: Sequence[DroppedLabels]) -> Path | None:
     folder = sources.dataset_folder
-    if folder is None or not is_imported(folder) or array.name in sources.stored_maps:
+    if folder is None or not is_imported(folder):
         return None
-    names = [labels.video for labels in videos]
-    if array.name == "gt" and any(map(sources.has_separate_masks, names)):
-        return None
-    return folder if all((folder / name / "RGB").is_dir() for name in names) else None
+    for video, array, *_ in dropped:
+        is_separate = array in sources.stored_maps or sources.has_separate_masks(video)
+        if is_separate or not (folder / video / "RGB").is_dir():
+            return None
+    return folder
 
 
-def _write_files(
-    sources: OldSources, store: Store, aside: AsideLabels, video: str, frames: Sequence[int]
-) -> None:
-    number = store.video_numbers[video]
+def _write_files(sources: OldSources, aside: AsideLabels, labels: DroppedLabels) -> None:
+    store, array = sources.store, get_array(labels.array)
+    number = store.video_numbers[labels.video]
     names = store.frames(number)
-    richer_array = "object_ids" if aside.has_ids else SOFT_MASKS
-    has_richer = store.has(richer_array)[store.rows(number, frames)] & (aside.array.name == "gt")
-    folder = f"{sources.name_recording(video)}/{aside.array.folder}"
-    for frame, is_richer in zip(frames, has_richer, strict=True):
-        stored = get_array(richer_array) if is_richer else aside.array
+    rows = store.rows(number, labels.lost)
+    # `--masks` reads the object IDs from the masks, whereas a dataset has a folder for them.
+    shows_ids = aside.dataset is None and "object_ids" not in sources.stored_maps
+    richer_array = "object_ids" if shows_ids and store.has("object_ids")[rows].any() else SOFT_MASKS
+    has_richer = store.has(richer_array)[rows] & (array.name == "gt")
+    folder = f"{sources.name_recording(labels.video)}/{array.folder}"
+    for frame, is_richer in zip(labels.lost, has_richer, strict=True):
+        stored = get_array(richer_array) if is_richer else array
         try:
             values = store.read(number, frame, stored.name)
         except DataError:  # it is damaged, and so is lost already
@@ -244,27 +233,21 @@ def _write_files(
         aside.folder.write(f"{folder}/{names[frame]}{suffix}", data)
 
 
-def _propose_restoring(sources: OldSources, aside: AsideLabels) -> str:
-    array, dataset = aside.array, aside.dataset
+def _propose_restoring(sources: OldSources, aside: AsideLabels) -> str | None:
+    """Return the command that brings all labels back, so that later updates keep them; or None."""
+    videos = list(dict.fromkeys(labels.video for labels in aside.dropped))
+    if sources.has_chosen_reading(videos) or not all(d.has_frames for d in aside.dropped):
+        return None
     folder = shorten_location(aside.folder.url)
     url = sources.request.url.rstrip("/")
     container = "hdf5" if url.endswith(hdf5_format.SUFFIXES) else None
     options: dict[str, Any] = {"out": shorten_location(url), "container": container}
-    if dataset is not None and "://" not in folder:
+    if (dataset := aside.dataset) is not None and "://" not in folder:
         if dataset.parent.resolve() != catalogue.data_root(None).resolve():
             options["data"] = dataset.parent
         copy = format_restoring_copy(Path(folder), shorten_path(dataset))
-        return f"{copy} && {format_pack_command(dataset.name, **options)}"
-    if sources.is_from_arrays:
-        values = " (white is True)" if array.role.name == "mask" and not aside.has_ids else ""
-        key = "object_ids" if aside.has_ids else array.key
-        return f"read these images, and pass their values{values} to write_store as {key}."
-    if array.name != "gt" and (names := sources.list_arguments()):
-        role = f":{array.role.name}" if array.is_own else ""
-        return format_pack_command(*names, maps=[f"{array.key}{role}={folder}"], **options)
-    videos = [labels.video for labels in aside.videos]
-    if sources.is_decoded and (urls := sources.list_recordings(videos)):
-        if sources.has_chosen_reading(videos):
-            options["masks_as"] = "objects" if aside.has_ids else "white"
-        return format_pack_command(*urls, masks=folder, **options)
-    return "copy these files to the place of the originals, and pack again."
+        return copy and f"{copy} && {format_pack_command(dataset.name, **options)}"
+    are_masks = all(labels.array == "gt" for labels in aside.dropped)
+    if are_masks and all(map(sources.takes_further_masks, videos)):
+        return format_pack_command(*sources.list_recordings(videos), masks=folder, **options)
+    return None

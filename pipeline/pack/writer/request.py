@@ -31,8 +31,6 @@ class PackRequest(Generic[V]):
     """Called with the tasks of the missing shards before they start."""
     maps: Mapping[MapName, Path] = field(default_factory=dict)
     """The folders of `--map`."""
-    arguments: Sequence[str] = ()
-    """The videos as the user has named them, for the commands that warnings propose."""
     tables: TableReader | None = None
     """Has the table of `--attributes`."""
     skip_bad: bool = False

@@ -134,7 +134,7 @@ def _update_store(
 
     given = update.source.collect_attributes(listing.videos, reporter)
     turnover = Turnover(stored_videos, listing)
-    table = plan_attributes(request, metadata, given, turnover, layout.arrays, reporter)
+    table = plan_attributes(request, target.url, metadata, given, turnover, layout.arrays, reporter)
 
     # At a URL, listing all shards takes many requests; so do it only if no video has changed.
     stored = update.find_damage(stored, compare_sizes=listing.is_stored or target.output.is_local)
@@ -162,7 +162,8 @@ def _update_store(
             keeping.release_videos(name, outgoing, set_aside, reporter)
             aside_labels = release_labels(sources, dropped_labels, reporter)
             release_edited_files(sources, stored, reporter)
-        report_labels(sources, aside_labels, reporter)
+        if aside_labels is not None:
+            report_labels(sources, aside_labels, reporter)
         metadata = store_record.read_metadata(target.url) or {}
 
     kept_tables.report_changes(name, table.old, table.new, reporter)

@@ -545,7 +545,7 @@ def test_moved_frames(tmp_path: Path) -> None:
     own(tmp_path / "data", tmp_path / "in")
     (tmp_path / "in").rename(tmp_path / "moved")
     link = tmp_path / "data/mine/dog/RGB/00000.jpg"
-    with pytest.raises(DataError, match=f"{link}: links to .*, which is gone. Import the data"):
+    with pytest.raises(DataError, match=f"{link}: links to .*, which is gone. Restore it, or"):
         images.read_image(link)
     assert own(tmp_path / "data", tmp_path / "moved").frames == 2
     write_video(tmp_path / "other/dog", 2, 2)

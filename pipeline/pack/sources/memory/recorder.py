@@ -223,7 +223,7 @@ class Recorder:
         is_remote = "://" in self._url
         folder, file_name = os.path.split(self._url if is_remote else os.path.abspath(self._url))
         content = [self._source.settings, [(name, v.hashes) for name, v in videos.items()]]
-        name = keeping.name_aside(file_name, keeping.hash_content(content), age="new")
+        name = keeping.name_aside(file_name, content, "new")
         # The error may be that the types of an attribute differ.
         given = {v.name: v.attributes for v in videos.values() if v.attributes is not None}
         uniform = attributes.convert_mixed_to_text(given)
@@ -231,10 +231,10 @@ class Recorder:
         source = replace(self._source, dataset=PurePath(name).stem, videos={}, scanned=videos)
         failures = []
         # The error may be that the store's disk is full, or that its bucket is out of reach.
-        for url in dict.fromkeys(
-            f"{p}/{name}" for p in (folder, os.getcwd(), tempfile.gettempdir())
-        ):
+        for parent in dict.fromkeys((folder, os.getcwd(), tempfile.gettempdir())):
+            url = f"{parent}/{name}"
             try:
+                keeping.prepare_aside_root(parent)
                 with Cluster(None, self._reporter.say) as cluster:
                     result = pack_store(PackRequest(source, url), cluster, self._reporter)
             except VsodpipeError as error:

@@ -1,0 +1,137 @@
+"""After a source is deleted or edited, the commands go on, or their remedy ends the error."""
+
+import re
+import shutil
+import subprocess
+from pathlib import Path
+
+import cv2
+import numpy as np
+import pytest
+
+from sequences.shell import refuse, succeed
+from sequences.test_pairing import IMPORT, PACK, delete, paint, read_labels, record, write_table
+from vsodpipe.store.reader import Store
+
+FLOW = "flow lab --engine dis"
+
+
+@pytest.fixture(autouse=True)
+def record_two_videos(request):
+    for number, name in enumerate(("cat", "dog"), 1):
+        record(name, number, is_folder="linked_frames" in request.node.name)
+
+
+def follow_trace():
+    commands = succeed("trace").value["commands"]
+    for command in commands:
+        succeed(command.removeprefix("vsodpipe "))
+    assert not succeed("trace").value["commands"]
+    return commands
+
+
+def test_a_deleted_clip_loses_only_its_linked_masks():
+    succeed(IMPORT), succeed(FLOW)
+    delete("dog")
+    assert "dog loses 3 masks" in succeed(IMPORT).text
+    succeed(FLOW)
+    assert "loses" not in succeed(IMPORT).text
+    succeed("manifest lab"), succeed("pack lab --size native --out lab.zarr")
+    assert Store("lab.zarr").has("gt").tolist() == [True] * 3 + [False] * 3
+
+
+@pytest.mark.parametrize("command", [FLOW, "manifest lab", "pack lab --size 16"])
+def test_deleted_linked_frames_name_their_removal(command):
+    succeed(IMPORT)
+    shutil.rmtree("clips/dog"), shutil.rmtree("masks/dog")
+    assert "--remove dog" in succeed(IMPORT).text
+    error = refuse(command).error
+    assert "clips/dog" in error
+    succeed(re.search("vsodpipe (import .*--remove dog)", error)[1])
+    succeed(command)
+
+
+@pytest.mark.parametrize("is_empty", [False, True])
+def test_masks_on_an_unmounted_disk_are_not_dropped(is_empty):
+    succeed(IMPORT)
+    Path("masks").rename("away")
+    if is_empty:
+        Path("masks").mkdir()
+    refuse(IMPORT), refuse("import --own lab clips")
+    Path("away").replace("masks")
+    assert sum(file.exists() for file in Path("datasets/lab").glob("*/GT/*.png")) == 6
+
+
+def test_an_import_goes_on_without_its_table():
+    write_table("cat,1", "dog,2")
+    succeed(f"{IMPORT} --attributes t.csv")
+    Path("t.csv").unlink()
+    record("cow", 3)
+    assert "t.csv" in succeed(IMPORT).text
+    assert read_labels(IMPORT) == {1: 1, 2: 2, 3: None}
+
+
+@pytest.mark.parametrize("command", [PACK, IMPORT])
+def test_trace_sees_a_corrected_table(command):
+    write_table("cat,1", "dog,2")
+    succeed(f"{command} --attributes t.csv")
+    follow_trace()
+    write_table("cat,7", "dog,2")
+    assert follow_trace()
+    assert read_labels(command) == {1: 7, 2: 2}
+
+
+def test_trace_names_the_archive_of_masks_and_not_its_old_content():
+    shutil.make_archive("drawn", "zip", "masks")
+    succeed(PACK.replace("--masks masks", "--masks drawn.zip"))
+    record("dog", 3)
+    shutil.make_archive("drawn", "zip", "masks")
+    (command,) = follow_trace()
+    assert command.endswith("--masks drawn.zip")
+    assert Store("lab.zarr").read("dog", 0, "gt").sum() == 6
+
+
+@pytest.mark.parametrize("value", [(0, 0, 200), 2], ids=["colours", "numbers"])
+def test_a_store_has_no_command_that_would_give_objects_other_ids(value):
+    for file in Path("masks").glob("*/*.png"):
+        cv2.imwrite(str(file), np.multiply.outer(cv2.imread(str(file), 0) // 255, np.uint8(value)))
+    succeed(PACK)
+    Path("masks/dog/00001.png").unlink()
+    (warning,) = re.findall("sets aside .*", succeed(PACK).text)
+    assert "1 mask (of dog)" in warning and "restore" not in warning
+    assert len(list(Path(".set-aside").glob("*/dog/GT/00001.png"))) == 1
+
+
+def test_a_restored_mask_leaves_no_file_that_seems_edited():
+    for frame in range(3):
+        paint("dog", frame, 4, level=1)
+    succeed(IMPORT)
+    paint("dog", 1, 9, level=1)
+    (command,) = re.findall("To restore them: (.*)", succeed(IMPORT).text)
+    subprocess.run(command, shell=True, check=True)
+    assert not list(Path("datasets").rglob("*~*"))
+    assert cv2.imread("datasets/lab/dog/GT/00001.png", 0).astype(bool).sum() == 8
+
+
+def test_flow_takes_a_list_of_videos():
+    Path("videos.txt").write_text("# two\nclips/cat.mp4\nclips/dog.mp4\n")
+    succeed("flow videos.txt --engine dis --format flo --out out")
+    assert {file.parent.name for file in Path("out").rglob("*.flo")} == {"cat", "dog"}
+    Path("videos.txt").write_text("https://example.invalid/cat.mp4\n")
+    assert "vsodpipe pack videos.txt" in refuse("flow videos.txt --engine dis").error
+
+
+def test_a_stray_file_among_the_shards_does_not_corrupt_the_flow():
+    succeed(IMPORT), succeed(f"{FLOW} --format jpg --format vectors")
+    (shards,) = Path("datasets/lab/cat").glob("**/flow/c")
+    (shards / ".DS_Store").touch()
+    succeed("pack lab --size native --flow vectors --out lab.zarr")
+    assert Store("lab.zarr").has("flow").all()
+
+
+def test_a_first_pack_that_was_killed_before_its_last_step_is_finished():
+    write_table("cat,1", "dog,2")
+    succeed(f"{PACK} --attributes t.csv")
+    Path("lab.zarr").rename(".lab.zarr.partial")
+    succeed(f"{PACK} --attributes t.csv")
+    assert read_labels() == {1: 1, 2: 2}
