@@ -16,11 +16,10 @@ sys.path.insert(0, str(Path(__file__).resolve().parents[1]))
 
 from sequences import covering  # noqa: E402
 from sequences.edits import play_edits  # noqa: E402
+from sequences.history import play_history  # noqa: E402
 from sequences.journey import travel  # noqa: E402
 from sequences.machine import play_sequences  # noqa: E402
-from sequences.painting import play_painting  # noqa: E402
 from sequences.table import TABLE  # noqa: E402
-from sequences.tidying import play_tidying  # noqa: E402
 
 SEQUENCES_PER_SEED = 10
 
@@ -36,7 +35,7 @@ def main() -> int:
     parser.add_argument(
         "--edits",
         action="store_true",
-        help="edit a project instead: it must equal a fresh one, and lose no frame",
+        help="edit a project instead: it must equal a fresh one, and lose or mispair nothing",
     )
     parser.add_argument(
         "--pairs",
@@ -57,8 +56,7 @@ def main() -> int:
                 travel(TABLE.sample(seed))
             elif asked.edits:
                 play_edits(seed)
-                play_tidying(seed)
-                play_painting(seed)
+                play_history(seed)
             else:
                 play_sequences(seed, SEQUENCES_PER_SEED)
         except Exception as error:

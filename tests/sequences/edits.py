@@ -19,8 +19,6 @@ from pathlib import Path
 from typing import Any
 from unittest import mock
 
-import typer
-
 import vsodpipe as vp
 from sequences import seen, shell
 from sequences.model import require
@@ -34,7 +32,6 @@ MAX_REMEDIES = 5
 """Times that a user follows the advice of one command, as each step may outdate the next."""
 TRAIN = "train net.py --device cpu --workers 0 --set batch=1 --set data.size=[16,24]"
 _REMEDY = re.compile(r"(?:Run|run|change that): (vsodpipe .*?)\.?$", re.MULTILINE)
-_get_command = cache(typer.main.get_command)  # building the parser takes longer than most commands
 _find_entry_points = cache(plugins.entry_points)
 
 
@@ -274,7 +271,7 @@ def play_edits(seed: int) -> None:
         os.environ.pop("VSODPIPE_DATA", None)
         stack.enter_context(mock.patch.object(hints, "has_gpu", lambda: False))
         stack.enter_context(mock.patch.object(plugins, "entry_points", _find_entry_points))
-        stack.enter_context(mock.patch.object(typer.main, "get_command", _get_command))
+        stack.enter_context(shell.keep_parser())
         stack.enter_context(mock.patch.object(sys, "dont_write_bytecode", True))
         stack.enter_context(mock.patch.object(sys, "path", list(sys.path)))
         stack.enter_context(mock.patch.object(os, "fsync", lambda _: None))

@@ -5,18 +5,16 @@ import shutil
 import tempfile
 from contextlib import ExitStack, chdir
 from dataclasses import replace
-from functools import cache
 from itertools import count
 from pathlib import Path
 from unittest import mock
 
-import typer
 from hypothesis import HealthCheck, Phase, note, seed, settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, precondition, rule
 from hypothesis.stateful import run_state_machine_as_test as run_machine
 
-from sequences import files
+from sequences import files, shell
 from sequences.model import LENGTH, WHERE, Dataset, Video, count_frames
 from sequences.player import Player
 from vsodpipe.runtime import hints
@@ -286,6 +284,5 @@ def play_sequences(first_seed: int, sequences: int) -> None:
         phases=[Phase.generate],  # shrinking would replay a sequence hundreds of times
         report_multiple_bugs=False,
     )
-    # building the parser takes longer than most commands
-    with mock.patch.object(typer.main, "get_command", cache(typer.main.get_command)):
+    with shell.keep_parser():
         run_machine(seed(first_seed)(lambda: Commands()), settings=limits)

@@ -6,11 +6,14 @@ import re
 import shlex
 import sys
 from collections.abc import Sequence
-from contextlib import redirect_stderr, redirect_stdout
+from contextlib import AbstractContextManager, redirect_stderr, redirect_stdout
 from dataclasses import dataclass
+from functools import cache
 from pathlib import Path
 from typing import Any
 from unittest import mock
+
+import typer
 
 from sequences.model import Fault, require
 from vsodpipe.cli import parameters
@@ -23,6 +26,7 @@ TRAIN = (
     *("--set", "epochs=1", "--set", "batch=2", "--set", "data.size=[32,32]"),
 )
 """A training that takes a moment."""
+_get_command = cache(typer.main.get_command)
 _ADVICE = re.compile(r"(?:Run|run|flow|store): (vsodpipe .*)")
 _SEED_ADVICE = re.compile(r"(vsodpipe manifest .*) comes closer")
 
@@ -80,6 +84,11 @@ def run_command(words: Sequence[str], codes: Sequence[int] = (0, 2)) -> Result:
             code = end.code
     require(code in codes, "crash", said.getvalue())
     return Result(None if code else json.loads(printed.getvalue()), said.getvalue())
+
+
+def keep_parser() -> AbstractContextManager[object]:
+    """Let the commands of a block share one parser, which takes longer to build than most run."""
+    return mock.patch.object(typer.main, "get_command", _get_command)
 
 
 def parse_options(words: Sequence[str]) -> dict[str, Any]:
