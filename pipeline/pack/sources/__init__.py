@@ -12,7 +12,7 @@ from somewhere else:
 
 1. Write a `PackSource` with its `PackVideo`, and a `RowReader` (`pack/writer/rows.py`).
    `remainder.py` is a short example.
-2. Recognise the source in `pack/planner/routes.py`, and return its `PackPlan`.
+2. Recognise the source in `pack/planner/routes.py`, and return its `PackPlan` from a file there.
 3. Add a branch to `source_check.py`, which compares a store with its sources, and to
    `old_sources.py`, without which an update sets every replaced video aside.
 4. For further settings, subclass `PackSettings` in `provenance/records/store_record.py`.

@@ -1,0 +1,188 @@
+"""The plan that decodes videos or folders of frames, and computes their flow into the store."""
+
+import os
+from collections.abc import Callable
+from contextlib import suppress
+from dataclasses import replace
+from functools import partial
+from pathlib import Path, PurePosixPath
+from typing import Any
+
+from vsodpipe import record_files
+from vsodpipe.arrays import get_file_array
+from vsodpipe.datasets import card, catalogue
+from vsodpipe.datasets.discovery import found
+from vsodpipe.datasets.discovery.recognition import clean_name
+from vsodpipe.datasets.discovery.search import Discovery
+from vsodpipe.errors import DataError, few
+from vsodpipe.pack.default_name import choose_store_name
+from vsodpipe.pack.plan import PackPlan
+from vsodpipe.pack.planner import review
+from vsodpipe.pack.planner.command import PackCommand, Target
+from vsodpipe.pack.planner.engine import attach_engine
+from vsodpipe.pack.planner.kept_segments import choose_tables
+from vsodpipe.pack.source import PackSource
+from vsodpipe.pack.sources.decoded import label_exports, listing, naming
+from vsodpipe.pack.sources.decoded.label_reading import MaskSettings
+from vsodpipe.pack.sources.decoded.segmented_source import SegmentedSource
+from vsodpipe.pack.sources.decoded.watched_source import WatchedSource
+from vsodpipe.pack.transaction import destination
+from vsodpipe.provenance import readings, video_search
+from vsodpipe.provenance.records import mask_choices
+from vsodpipe.provenance.records.segment_tables import read_tables
+from vsodpipe.provenance.records.source_arguments import merge_arguments
+from vsodpipe.provenance.records.store_record import (
+    DecodeSettings,
+)
+from vsodpipe.resolve import store_names
+from vsodpipe.store.reader import Store
+
+
+def plan_decoding(command: PackCommand) -> PackPlan:
+    """Return the plan for video files, folders of frames, and options such as `--stride`."""
+    review.check_decoding(command)
+    url = command.options.out or f"{command.root}/{_choose_store_name(command)}.zarr"
+    target = Target.inspect(url)
+    destination.check_name(target.url, command.options.container)
+    if command.stage is not None and command.options.out is None and target.settings is not None:
+        if not (target.decoded and command.serves_stage(target.decoded)):  # keep it, add another
+            stem, size = target.url.removesuffix(".zarr"), command.stage.data.size
+            target = Target.inspect(store_names.format_sized_store_path(stem, size, "decoded"))
+
+    options, flow_origin = command.options, "as given"
+    if not command.maps_flow(target):
+        options, engine_origin = command.choose_engine(target.decoded, target.url)
+        flow_origin = f"computed by {options.engine} ({engine_origin})" if options.engine else ""
+    stored_tables = read_tables(target.url, target.metadata)
+    has_tables = bool(options.segments or stored_tables)
+    make_source: Callable[..., WatchedSource] = WatchedSource
+    if has_tables:
+        is_table_named = bool(options.segments)
+        tables = choose_tables(command, target)
+        command = tables.command
+        options = replace(command.options, **options.engine_arguments)
+        make_source = partial(
+            SegmentedSource,
+            opened=tables.open_tables(),
+            is_table_named=is_table_named,
+            is_named=tables.is_named,
+        )
+    has_engine = options.engine is not None
+    chosen = command.choose_decode_settings(target, has_engine)
+    settings = DecodeSettings(**chosen.values, engine={} if has_engine else None)
+    review.check_settings(command, settings, target)
+    review.refuse_decoding_a_part(command, target)
+
+    # A dataset or frame list is the whole content of its store. Other videos are added to a store.
+    is_whole = (options.is_dataset or command.frame_list is not None) and not has_tables
+    dataset = _choose_store_name(command) if is_whole else clean_name(PurePosixPath(url).stem)
+
+    def find_videos() -> PackSource[Any]:
+        is_official = is_whole and card.find_card(dataset, command.root) is not None
+        # A choice is the `--masks` and `--unlabelled` of one command, which the store remembers.
+        stored_choices = mask_choices.read_choices(target.url, target.metadata)
+        choice = command.choose_masks(target)
+        discovery = command.discovery
+        if target.decoded and not is_whole:
+            discovery = naming.follow_store(discovery, target.url)
+        videos = _find_masks(command, discovery, choice)
+        review.check_classes(command, choice, stored_choices, videos)
+        own_masks = (f.gt for video in videos if not video.masks for f in video.frames if f.gt)
+        if is_whole and (mask := next(own_masks, None)):
+            readings.warn_of_mask_file(mask, choice.reading, command.reporter.warn, target.url)
+        if choice.ignores_nearby:
+            videos = _drop_layout_masks(videos, target)
+        choices = mask_choices.add_choice(stored_choices, choice, videos)
+        _, split = catalogue.get_group_and_split(card.load_cards(command.root), dataset)
+        inherited = replace(options, unlabelled=choice.unlabelled)
+        watched_names = () if is_whole or has_tables else options.names
+        source = make_source(
+            dataset=dataset,
+            split=split,
+            videos=listing.add_stamps(videos),
+            settings=settings,
+            masks=MaskSettings(
+                is_official=is_official, for_new_masks=choice.reading, **inherited.mask_arguments
+            ),
+            keep_unlisted=not is_whole,
+            skip_bad=options.skip_bad,
+            unreadable=command.screened.unreadable if options.is_dataset else {},
+            default_url=target.url if options.out is None and not options.is_dataset else None,
+            attribute_file=_find_attribute_file(command),
+            arguments=merge_arguments(target.url, target.metadata, watched_names),
+            choices=choices,
+            tables=stored_tables,
+            has_new_choices=choices != stored_choices,
+        )
+        return attach_engine(source, options, command.reporter)
+
+    named = f"the {'segments' if has_tables else 'videos'} of {few(options.names, 3)}"
+    return PackPlan(
+        source=f"the frames of {dataset}" if is_whole else named,
+        url=target.url,
+        settings=chosen,
+        flow=flow_origin,
+        open_source=find_videos,
+        remove=options.remove,
+        warnings=review.warn_of_decoding(command, target, has_engine),
+        root=command.root,
+        is_engine_new=has_engine and not target.has_flow and bool(command.options.engine_arguments),
+    )
+
+
+def _find_attribute_file(command: PackCommand) -> str | None:
+    """Return the `attributes.csv` of the dataset that the command names, if it names one."""
+    options = command.options
+    folder = command.root / options.name if options.is_dataset else Path(options.name)
+    file = folder / record_files.ATTRIBUTES
+    is_found = not options.more and os.path.isfile(file) and catalogue.is_dataset(folder)
+    return str(file) if is_found else None
+
+
+def _choose_store_name(command: PackCommand) -> str:
+    """Return the default name of the store: that of the only argument, or of the common folder."""
+    options = command.options
+    if options.is_dataset:
+        return options.name
+    if command.frame_list is not None:
+        return command.frame_list.name
+
+    def list_videos() -> list[str]:
+        if any(map(video_search.is_archive, options.names)):  # listing would unpack them
+            return [name if "://" in name else os.path.abspath(name) for name in options.names]
+        return [video.url for video in command.discovery.videos]
+
+    return choose_store_name(options.names, list_videos)
+
+
+def _find_masks(
+    command: PackCommand, discovery: Discovery, choice: mask_choices.MaskChoice
+) -> list[found.FoundVideo]:
+    options = command.options
+    review.report_inherited_masks(command, choice)
+    masks = command.locate_masks(choice)
+    if masks is None and command.frame_list is not None:  # its rows name the masks
+        return discovery.videos
+    is_named = options.masks is not None
+    return label_exports.find_lasting_masks(
+        discovery, masks, command.root, choice.reading.classes, is_required=is_named
+    )
+
+
+def _drop_layout_masks(videos: list[found.FoundVideo], target: Target) -> list[found.FoundVideo]:
+    """Apply `--masks none` to the masks beside the frames. A stored video keeps its masks."""
+    annotated = set()
+    with suppress(DataError):  # a new store has none, and packing reports a damaged one
+        store = Store(target.url, allow_damage=True)
+        annotated = {name for n, name in enumerate(store.videos) if any(store.annotated(n))}
+
+    def drop_masks(frame: catalogue.FrameFiles) -> catalogue.FrameFiles:
+        maps = {k: f for k, f in frame.maps.items() if get_file_array(k).origin != "objects"}
+        return replace(frame, gt=None, maps=maps)
+
+    return [
+        video
+        if video.name in annotated
+        else replace(video, masks=None, frames=tuple(map(drop_masks, video.frames)))
+        for video in videos
+    ]
