@@ -9,9 +9,9 @@ from collections import Counter, defaultdict
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import replace
 
+from vsodpipe.attribute_names import name_flag
+from vsodpipe.attribute_table import Value, format_value
 from vsodpipe.errors import DataError, UsageError, counted, few
-from vsodpipe.io.attribute_names import name_flag
-from vsodpipe.io.attribute_table import Value, format_value
 from vsodpipe.manifest.schema import Split
 from vsodpipe.manifest.source import Source
 from vsodpipe.resolve.dataset import list_datasets

@@ -9,9 +9,9 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, Generic, Protocol, TypedDict, TypeVar
 
+from vsodpipe.attribute_table import AttributeRows
 from vsodpipe.datasets.attributes.kept_tables import KeptTable
 from vsodpipe.datasets.owners import VideoPlace
-from vsodpipe.io.attribute_table import AttributeRows
 from vsodpipe.io.derived import Record
 from vsodpipe.pack.transaction.journal import PackJournal
 from vsodpipe.pack.writer.rows import ReadContext, RowReader

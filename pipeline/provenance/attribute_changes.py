@@ -7,10 +7,10 @@ manifest that has selected or split by an attribute is outdated with it.
 from collections.abc import Callable, Collection, Iterable, Iterator
 from pathlib import Path
 
+from vsodpipe.attribute_table import AttributeTable
 from vsodpipe.datasets.attributes.kept_tables import KeptTable
 from vsodpipe.datasets.importing import import_record
 from vsodpipe.errors import few, shell
-from vsodpipe.io.attribute_table import AttributeTable
 from vsodpipe.io.files import shorten_location, shorten_path
 from vsodpipe.provenance import dataset_changes, origin_changes
 from vsodpipe.provenance.finding import Change

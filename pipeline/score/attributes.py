@@ -12,8 +12,8 @@ from typing import Any
 import numpy as np
 import yaml
 
+from vsodpipe.attribute_table import format_value
 from vsodpipe.errors import DataError, few
-from vsodpipe.io.attribute_table import format_value
 from vsodpipe.io.text import make_name_key, read_text
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.score.results import EvalResult, MetricRow

@@ -3,9 +3,9 @@
 from collections.abc import Collection, Sequence
 from functools import cached_property
 
+from vsodpipe import attribute_names
+from vsodpipe.attribute_table import AttributeTable, Kind, Value, unify_kinds
 from vsodpipe.errors import UsageError, unknown
-from vsodpipe.io import attribute_names
-from vsodpipe.io.attribute_table import AttributeTable, Kind, Value, unify_kinds
 from vsodpipe.provenance import attribute_changes
 from vsodpipe.resolve.dataset import Dataset
 from vsodpipe.runtime.progress import Reporter

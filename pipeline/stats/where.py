@@ -21,9 +21,9 @@ from typing import Any, Literal
 import numpy as np
 from numpy.typing import NDArray
 
+from vsodpipe.attribute_table import MAX_EXACT_INTEGER, Kind
 from vsodpipe.datasets.naming import frame_names
 from vsodpipe.errors import DataError, UsageError, few, similar, unknown
-from vsodpipe.io.attribute_table import MAX_EXACT_INTEGER, Kind
 from vsodpipe.io.text import make_name_key
 from vsodpipe.stats.columns import COLUMNS, FLAGS, MEASURES, TEXTS
 from vsodpipe.stats.table import FrameTable

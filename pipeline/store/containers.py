@@ -7,9 +7,9 @@ from functools import partial
 from pathlib import Path
 from typing import Any, Literal
 
+from vsodpipe.attribute_table import AttributeTable
 from vsodpipe.errors import DataError, RefusedError
 from vsodpipe.io import remote
-from vsodpipe.io.attribute_table import AttributeTable
 from vsodpipe.store import (
     hdf5_format,
     schema,

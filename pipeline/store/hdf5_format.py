@@ -20,8 +20,8 @@ from typing import Any
 import numpy as np
 
 from vsodpipe.arrays import get_array
+from vsodpipe.attribute_table import Kind
 from vsodpipe.errors import DataError, VsodpipeError
-from vsodpipe.io.attribute_table import Kind
 from vsodpipe.io.files import summarise_error
 from vsodpipe.store import optional_tables, schema, shards, video_attributes
 from vsodpipe.store.fetch import Files

@@ -24,9 +24,9 @@ import numpy as np
 from numpy.typing import NDArray
 
 from vsodpipe.arrays import find_array, get_array
+from vsodpipe.attribute_table import AttributeTable
 from vsodpipe.errors import DataError, RemoteError, UsageError, counted, unknown
 from vsodpipe.io import remote
-from vsodpipe.io.attribute_table import AttributeTable
 from vsodpipe.io.files import summarise_error
 from vsodpipe.io.text import make_name_key
 from vsodpipe.runtime.python_call import name_keywords, spell_options

@@ -15,8 +15,8 @@ from typing import Any
 import numpy as np
 from pydantic import BaseModel, ValidationError, field_validator
 
-from vsodpipe.io import attribute_names
-from vsodpipe.io.attribute_table import AttributeTable, Kind, Value
+from vsodpipe import attribute_names
+from vsodpipe.attribute_table import AttributeTable, Kind, Value
 from vsodpipe.store import schema, shards
 
 GROUP = "video_attributes"

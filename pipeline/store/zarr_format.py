@@ -15,8 +15,8 @@ import numpy as np
 from numpy.typing import NDArray
 
 from vsodpipe.arrays import get_array
+from vsodpipe.attribute_table import Kind
 from vsodpipe.errors import DataError
-from vsodpipe.io.attribute_table import Kind
 from vsodpipe.io.files import summarise_error
 from vsodpipe.store import optional_tables, schema, shards, video_attributes
 from vsodpipe.store.fetch import Files

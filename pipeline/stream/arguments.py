@@ -16,11 +16,10 @@ from typing import Any, Literal
 import numpy as np
 import torch
 
-from vsodpipe import arrays
+from vsodpipe import arrays, attribute_names
 from vsodpipe.arrays import is_sparse_key
 from vsodpipe.errors import DataError, UsageError, check_whole, few, names_of, unknown
 from vsodpipe.flows.records.remedy import format_flow_remedy
-from vsodpipe.io import attribute_names
 from vsodpipe.manifest.maps import propose_map
 from vsodpipe.models.data_hooks import can_call
 from vsodpipe.models.recipe import FLOW_FLAGS, FLOW_KEYS, is_size

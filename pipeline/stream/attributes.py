@@ -10,10 +10,10 @@ import numpy as np
 import torch
 from numpy.typing import NDArray
 
+from vsodpipe import attribute_names
 from vsodpipe.arrays import is_own_key
+from vsodpipe.attribute_table import AttributeTable, Kind, unify_kinds
 from vsodpipe.errors import UsageError, counted, few, names_of, unknown
-from vsodpipe.io import attribute_names
-from vsodpipe.io.attribute_table import AttributeTable, Kind, unify_kinds
 from vsodpipe.provenance import attribute_changes
 from vsodpipe.store.video_attributes import DTYPES, FILL_VALUES
 from vsodpipe.stream import arguments

@@ -9,11 +9,10 @@ from collections.abc import Sequence
 
 import torch
 
-from vsodpipe import __version__, models, record_files
+from vsodpipe import __version__, attribute_names, models, record_files
 from vsodpipe.arrays import is_sparse_key
 from vsodpipe.errors import DataError, UsageError, VsodpipeError, shell
 from vsodpipe.flows.records.remedy import format_flow_remedy
-from vsodpipe.io import attribute_names
 from vsodpipe.io.files import shorten_location, write_bytes
 from vsodpipe.manifest import freshness
 from vsodpipe.manifest.source import Source

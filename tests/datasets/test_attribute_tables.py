@@ -5,11 +5,11 @@ from pathlib import Path
 
 import pytest
 
+from vsodpipe import attribute_names
+from vsodpipe.attribute_table import AttributeTable
 from vsodpipe.datasets.attributes import cells, dataset_file, matching, table_file
 from vsodpipe.datasets.owners import VideoPlace
 from vsodpipe.errors import DataError
-from vsodpipe.io import attribute_names
-from vsodpipe.io.attribute_table import AttributeTable
 from vsodpipe.stats.columns import COLUMNS
 from vsodpipe.stream import arguments
 

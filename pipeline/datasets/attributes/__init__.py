@@ -2,5 +2,5 @@
 
 `table_file` reads a table of the user, `matching` finds the video of each row, and `kept_tables`
 decides which tables an update reads. `dataset_file` is the `attributes.csv` of a dataset. The
-values in memory are an `io.attribute_table`; for stores, see `store.video_attributes`.
+values in memory are an `AttributeTable`; for stores, see `store.video_attributes`.
 """

@@ -6,7 +6,7 @@ import re
 from collections.abc import Sequence
 from typing import Any, NamedTuple
 
-from vsodpipe.io.attribute_table import (
+from vsodpipe.attribute_table import (
     KINDS,
     MAX_EXACT_INTEGER,
     MAX_INTEGER,

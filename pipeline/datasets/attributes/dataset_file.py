@@ -8,13 +8,13 @@ from itertools import takewhile
 from pathlib import Path, PurePosixPath
 
 from vsodpipe import record_files
+from vsodpipe.attribute_table import AttributeTable, Value, format_value
 from vsodpipe.datasets import owners
 from vsodpipe.datasets.attributes import cells, matching, table_file
 from vsodpipe.datasets.attributes.matching import TableMatch, VideoList
 from vsodpipe.datasets.owners import VideoPlace
 from vsodpipe.errors import RefusedError
 from vsodpipe.io import remote
-from vsodpipe.io.attribute_table import AttributeTable, Value, format_value
 from vsodpipe.io.files import shorten_location, write_bytes
 
 _MAX_DATASETS = 20

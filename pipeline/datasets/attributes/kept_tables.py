@@ -14,11 +14,11 @@ from typing import NamedTuple
 
 from pydantic import BaseModel
 
+from vsodpipe.attribute_table import AttributeRows, AttributeTable
 from vsodpipe.datasets.attributes import matching, table_file
 from vsodpipe.datasets.attributes.matching import EarlierRows, HeldRows, TableMatch, VideoList
 from vsodpipe.datasets.attributes.table_file import TableFile
 from vsodpipe.errors import counted, few
-from vsodpipe.io.attribute_table import AttributeRows, AttributeTable
 from vsodpipe.io.files import read_bytes, shorten_location
 from vsodpipe.redaction import redact
 from vsodpipe.runtime.progress import Reporter

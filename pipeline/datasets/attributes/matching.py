@@ -11,12 +11,12 @@ from dataclasses import dataclass
 from functools import cached_property, partial
 from typing import NamedTuple
 
+from vsodpipe.attribute_table import AttributeRows, Value, format_value
 from vsodpipe.datasets import owners
 from vsodpipe.datasets.attributes.table_file import TableFile
 from vsodpipe.datasets.discovery.recognition import clean_name
 from vsodpipe.datasets.owners import Owner, VideoPlace
 from vsodpipe.errors import DataError, counted, few
-from vsodpipe.io.attribute_table import AttributeRows, Value, format_value
 
 EMPTY_CELL = "-"
 """The hash of an empty cell."""

@@ -8,15 +8,15 @@ from dataclasses import dataclass
 from pathlib import PurePosixPath
 from typing import Any
 
-from vsodpipe import record_files
+from vsodpipe import attribute_names, record_files
+from vsodpipe.attribute_table import MAX_COLUMNS, AttributeRows, AttributeTable
 from vsodpipe.datasets import segment_columns, table_rows
 from vsodpipe.datasets.attributes import cells
 from vsodpipe.datasets.attributes.cells import TEXT_SUFFIX, Column
 from vsodpipe.datasets.discovery import video_lists
 from vsodpipe.datasets.discovery.locations import is_video_file
 from vsodpipe.errors import DataError, counted, few
-from vsodpipe.io import attribute_names, text
-from vsodpipe.io.attribute_table import MAX_COLUMNS, AttributeRows, AttributeTable
+from vsodpipe.io import text
 from vsodpipe.redaction import redact
 
 MAX_BYTES = 2**30

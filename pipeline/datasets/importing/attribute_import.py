@@ -11,6 +11,7 @@ from typing import NamedTuple
 
 from vsodpipe import record_files
 from vsodpipe.arrays import get_file_array
+from vsodpipe.attribute_table import AttributeRows, AttributeTable
 from vsodpipe.datasets import catalogue
 from vsodpipe.datasets.attributes import dataset_file, kept_tables
 from vsodpipe.datasets.attributes.kept_tables import KeptTable, ReadTable, TableReader
@@ -19,7 +20,6 @@ from vsodpipe.datasets.importing import import_record, renaming
 from vsodpipe.datasets.importing.import_record import ImportedTable
 from vsodpipe.datasets.importing.import_types import ImportedDataset
 from vsodpipe.datasets.owners import VideoPlace
-from vsodpipe.io.attribute_table import AttributeRows, AttributeTable
 from vsodpipe.io.files import shorten_path
 from vsodpipe.io.set_aside import FileKeeper, Reason
 from vsodpipe.runtime.progress import Reporter

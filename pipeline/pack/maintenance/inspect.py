@@ -14,12 +14,12 @@ import numpy as np
 
 from vsodpipe import record_files
 from vsodpipe.arrays import SOFT_MASKS, sort_names
+from vsodpipe.attribute_table import AttributeTable, Value, format_value
 from vsodpipe.datasets import array_files
 from vsodpipe.errors import DataError, counted, few
 from vsodpipe.flows.colour import flow_to_picture
 from vsodpipe.flows.files import STEPS
 from vsodpipe.io import images
-from vsodpipe.io.attribute_table import AttributeTable, Value, format_value
 from vsodpipe.io.output import OutputFolder
 from vsodpipe.io.text import shown
 from vsodpipe.manifest import preview as manifest_preview

@@ -3,9 +3,9 @@
 from collections.abc import Callable, Sequence
 from dataclasses import replace
 
+from vsodpipe.attribute_table import AttributeRows, AttributeTable
 from vsodpipe.datasets.attributes import kept_tables
 from vsodpipe.errors import DataError
-from vsodpipe.io.attribute_table import AttributeRows, AttributeTable
 from vsodpipe.pack.source import SourceAttributes
 from vsodpipe.runtime.progress import Reporter
 

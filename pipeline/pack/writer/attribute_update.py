@@ -10,13 +10,13 @@ from dataclasses import dataclass
 from typing import Any
 
 from vsodpipe.arrays import get_array
+from vsodpipe.attribute_table import AttributeTable
 from vsodpipe.datasets.attributes import kept_tables
 from vsodpipe.datasets.attributes.kept_tables import KeptTable, ReadTable, TableReader
 from vsodpipe.datasets.attributes.matching import VideoList, hash_value
 from vsodpipe.datasets.discovery.found import derive_video_name
 from vsodpipe.datasets.owners import VideoPlace
 from vsodpipe.errors import DataError
-from vsodpipe.io.attribute_table import AttributeTable
 from vsodpipe.pack.source import Listing, PackVideo, SourceAttributes
 from vsodpipe.pack.sources.mapped_video import get_place
 from vsodpipe.pack.writer.request import PackRequest

@@ -17,6 +17,7 @@ from typing import NamedTuple
 
 from vsodpipe import record_files
 from vsodpipe.arrays import get_array
+from vsodpipe.attribute_table import AttributeTable
 from vsodpipe.datasets.attributes import matching, table_file
 from vsodpipe.datasets.discovery import locations
 from vsodpipe.datasets.discovery.found import FoundVideo, warn_of_conversion
@@ -27,7 +28,6 @@ from vsodpipe.errors import DataError
 from vsodpipe.flows import Engine
 from vsodpipe.io import images
 from vsodpipe.io import video as video_files
-from vsodpipe.io.attribute_table import AttributeTable
 from vsodpipe.io.derived import Record
 from vsodpipe.manifest import inheritance
 from vsodpipe.manifest.schema import Selection

@@ -3,10 +3,10 @@
 from collections.abc import Mapping
 from typing import Any
 
+from vsodpipe import attribute_names
+from vsodpipe.attribute_table import KINDS, AttributeRows, Value, format_value
 from vsodpipe.datasets.attributes import cells, table_file
 from vsodpipe.errors import DataError
-from vsodpipe.io import attribute_names
-from vsodpipe.io.attribute_table import KINDS, AttributeRows, Value, format_value
 
 KEY = "attributes"
 Attributes = Mapping[str, Value | None]

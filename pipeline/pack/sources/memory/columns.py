@@ -22,10 +22,10 @@ from numpy.typing import NDArray
 
 from vsodpipe import arrays
 from vsodpipe.arrays import Array
+from vsodpipe.attribute_table import Value
 from vsodpipe.datasets import given_flow
 from vsodpipe.datasets.masks.objects import MAX_ID
 from vsodpipe.errors import DataError, UsageError, VsodpipeError
-from vsodpipe.io.attribute_table import Value
 from vsodpipe.io.files import summarise_error
 from vsodpipe.io.image_arrays import (
     RANGE_TOLERANCE,

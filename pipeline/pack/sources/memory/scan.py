@@ -14,13 +14,13 @@ from typing import Any, NamedTuple, Protocol
 import numpy as np
 from numpy.typing import NDArray
 
+from vsodpipe.attribute_table import Value
 from vsodpipe.datasets import given_flow
 from vsodpipe.datasets.discovery.recognition import clean_name
 from vsodpipe.datasets.left_out import ArrayCount
 from vsodpipe.errors import DataError, UsageError
 from vsodpipe.flows import Image, shot_ends, shots
 from vsodpipe.io import images
-from vsodpipe.io.attribute_table import Value
 from vsodpipe.io.video.thumbnails import Change
 from vsodpipe.pack.sources.memory import attributes
 from vsodpipe.pack.sources.memory.chunks import VideoChunks

@@ -6,8 +6,8 @@ from collections.abc import Collection, Iterable, Sequence
 from dataclasses import dataclass, field
 from typing import Literal, NamedTuple, Self
 
+from vsodpipe import attribute_names
 from vsodpipe.errors import DataError, counted, few
-from vsodpipe.io import attribute_names
 
 Value = bool | int | float | str
 Kind = Literal["bool", "integer", "float", "text"]
