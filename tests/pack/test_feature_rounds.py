@@ -229,6 +229,17 @@ def test_a_training_goes_on_after_the_next_round_has_taken_its_features(url, com
     assert computed == [1, 5, 9, 0]
 
 
+@pytest.mark.slow
+def test_a_training_goes_on_after_that_round_was_reverted(computed):
+    label(BUCKET, {1, 9})
+    earlier = cache_features(BUCKET)
+    label(BUCKET, {0, 1, 9})
+    cache_features(BUCKET)
+    label(BUCKET, {1, 9})
+    check_features(earlier, [1, 9])
+    assert computed == [1, 9, 0]
+
+
 def test_a_cache_of_shards_has_no_features_of_earlier_code():
     label(BUCKET, {1, 9})
     cache_features(BUCKET)

@@ -36,6 +36,7 @@ from vsodpipe.store import features
 from vsodpipe.store.fetch import Files
 from vsodpipe.store.reader import Store, Successor
 from vsodpipe.store.updates import COMMIT
+from vsodpipe.store.zarr_format import METADATA_FILE
 
 TOLERANCE = 0.02
 """Relative difference up to which stored features count as those of an encoder. Devices differ by
@@ -100,7 +101,7 @@ def add_features(
     finally:
         encoder.cpu()
     array = store.open_features(layout, plan.sizes, folder)
-    array.read_moved = _MovedFeatures(store, encoder, data, device, fallback)
+    array.read_moved = _MovedFeatures(store, encoder, data, device, fallback, folder, layout.name)
     return layout
 
 
@@ -159,7 +160,9 @@ def _complete_array(
     tasks = [adoption.plan_task(number) for number in sorted(missing)]
     _write_shards(writer, tasks, plan.frame_count, compute, reporter)
 
-    if is_in_store and _is_settled(store):  # a bucket has no lock
+    if is_in_store:
+        if not _is_settled(store):  # a bucket has no lock, and its new state may need any array
+            return
         register_array(output, layout.name, layout.encode_metadata())
         outgrown_features.mark_finished(output, layout)
     adoption.delete_superseded()
@@ -218,13 +221,17 @@ class _MovedFeatures:
     data: Data
     device: str
     fallback: str | None
+    folder: str
+    array_name: str
     _successor: Successor | None = None
 
     def __call__(self, frames: Sequence[int], out: NDArray[np.float16]) -> bool:
         with _RENEWING:
             if self._successor is None:
                 latest = self.store.reopen()
-                if latest.fingerprint == self.store.fingerprint:
+                # The array is also gone if the update was reverted after the other training.
+                node = OutputFolder(self.folder).read(f"{self.array_name}/{METADATA_FILE}")
+                if latest.fingerprint == self.store.fingerprint and node is not None:
                     return False
                 compute = ComputeResources(self.device)
                 reporter = Reporter(quiet=True)

@@ -162,18 +162,18 @@ def read_arrays(
     """
     arrays = {}
     for name in sorted({file.partition("/")[0] for file in files}):
+        node_file = f"{name}/{METADATA_FILE}"
+        marker = f"{name}/{_MARKER}"
         with suppress(ValueError, TypeError):
-            if f"{name}/{METADATA_FILE}" in files:
-                node = json.loads(output.read(f"{name}/{METADATA_FILE}") or b"")
+            if node_file in files:
+                node = json.loads(output.read(node_file) or b"")
                 if layout := features.read_layout(name, node):
                     runs = _match_videos(store, node["attributes"].get("videos", {}))
                     arrays[name] = OutgrownArray(
                         layout.frames, layout.shape, layout.provenance, runs
                     )
-            elif f"{name}/{_MARKER}" in files and features.is_array_name(name):
-                arrays[name] = _OUTGROWN_ARRAY.validate_json(
-                    output.read(f"{name}/{_MARKER}") or b""
-                )
+            elif marker in files and features.is_array_name(name):
+                arrays[name] = _OUTGROWN_ARRAY.validate_json(output.read(marker) or b"")
     return arrays
 
 
