@@ -176,12 +176,12 @@ class _Series:
 
     def has_changed(self, wanted: Path) -> bool:
         """Return whether a file was overwritten since, at least the `wanted` one."""
-        files: Iterable[Path] = [wanted]
-        now = time.monotonic()
-        if len(self.stamps) <= MAX_COMPARED_FILES or now - self.compared_at > COMPARISON_SECONDS:
-            files = self.stamps
-            self.compared_at = now
-        return any(read_stamp(file) != self.stamps.get(file) for file in files)
+        is_recent = time.monotonic() - self.compared_at < COMPARISON_SECONDS
+        if len(self.stamps) > MAX_COMPARED_FILES and is_recent:
+            return read_stamp(wanted) != self.stamps.get(wanted)
+        is_changed = any(read_stamp(file) != stamp for file, stamp in self.stamps.items())
+        self.compared_at = time.monotonic()
+        return is_changed
 
 
 @lru_cache(maxsize=16)
