@@ -9,8 +9,7 @@ import os
 import threading
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, nullcontext
-from dataclasses import dataclass
-from functools import partial
+from dataclasses import dataclass, field
 from pathlib import Path
 
 import numpy as np
@@ -105,18 +104,22 @@ def add_features(
     return layout
 
 
+@dataclass
 class _EncoderProbe:
     """Tells whether stored features are those of an encoder, whose code no hash covers."""
 
-    def __init__(self, encoder: nn.Module, store: Store, data: Data, device: str) -> None:
-        self._encode_frames = partial(
-            encoder_worker.encode_frames, encoder, store, data=data, device=device
-        )
-        self._encoded: dict[int, NDArray[np.float32]] = {}
+    encoder: nn.Module
+    store: Store
+    data: Data
+    device: str
+    _encoded: dict[int, NDArray[np.float32]] = field(default_factory=dict)
 
     def encode_frame(self, frame: int) -> NDArray[np.float32]:
         if frame not in self._encoded:
-            self._encoded[frame] = self._encode_frames([frame])[0].astype(np.float32)
+            (values,) = encoder_worker.encode_frames(
+                self.encoder, self.store, [frame], self.data, self.device
+            )
+            self._encoded[frame] = values.astype(np.float32)
         return self._encoded[frame]
 
     def is_reproduced(self, frame: int, stored: NDArray[np.float16]) -> bool:
