@@ -145,7 +145,9 @@ class Successor:
         # The colours of a rendered flow image may depend on the flow of its whole video.
         if (video, key) not in self._same_flow:
             arrays = ("flow", array)
-            fingerprints = self.store.fingerprint_videos([self.store.find_video(new_frame)], arrays)
+            fingerprints = self.store.fingerprint_videos(
+                [self.store._find_video(new_frame)], arrays
+            )
             if fingerprints != earlier.fingerprint_videos([video], arrays):
                 return False
             self._same_flow.add((video, key))
@@ -413,7 +415,7 @@ class Store(StoreTables):
         has = self._has[self.name_source(key)][indices]
         if not has.all():
             index = int(indices[int(np.argmin(has))])
-            video = self.videos[self.find_video(index)]
+            video = self.videos[self._find_video(index)]
             name = f"{self.dataset}/{video}/{self._names[index]}"
             remedy = self.choose_remedy("Add it to the data and re-pack it.", f"its {key}")
             raise DataError(f"{self.url}: {name} has no {key}. {remedy}")
@@ -579,7 +581,7 @@ class Store(StoreTables):
         """Write the flow image of frame `index`, by the colour rule of the store's flow."""
         from vsodpipe.store import flow_images
 
-        video = self.find_video(index)
+        video = self._find_video(index)
         motion = flow_images.decode_motion(chunk, codec, self.stored_size(index), self.size(video))
         rule = str((self.metadata.get("flow") or {}).get("colour", "frame"))
         flow_images.render_motion(motion, rule, lambda: self._measure_motion(video), out)
@@ -645,7 +647,7 @@ class Store(StoreTables):
         if self.container == "zarr":
             file = self._get_array(key, group).files[shard]
             if file not in self._files.shard_contents:
-                content = self.describe_shard(self.name_source(key), group, shard)
+                content = self._describe_shard(self.name_source(key), group, shard)
                 self._files.shard_contents[file] = content
 
     def _load_shard_indices(self, chunks: Sequence[_Chunk]) -> None:

@@ -151,7 +151,11 @@ class StoreTables:
             fingerprints.append(hashlib.sha256(b"/".join(parts)).hexdigest()[:16])
         return fingerprints
 
-    def describe_shard(self, array: str, group: int, shard: int) -> shards.ShardContent:
+    def hash_shard(self, array: str, group: int, shard: int) -> str:
+        """Return a hash of the content of a shard."""
+        return self._describe_shard(array, group, shard).hash_frames()
+
+    def _describe_shard(self, array: str, group: int, shard: int) -> shards.ShardContent:
         capacity = self.groups[group].shard
         rows = slice(shard * capacity, (shard + 1) * capacity)
         order = self._orders[group]
@@ -350,6 +354,5 @@ class StoreTables:
         groups = self._group[indices]
         return self._row[indices] // lengths[groups] * np.int32(len(self.groups)) + groups
 
-    def find_video(self, index: int) -> int:
-        """Return the number of the video that has the frame `index`."""
+    def _find_video(self, index: int) -> int:
         return int(np.searchsorted(self.offsets, index, "right")) - 1

@@ -125,7 +125,7 @@ class StoreView(Store):
     def locate_in_whole(self, video: int) -> tuple[int, list[int]]:
         """Return the number of a video in `whole`, and the positions of its frames there."""
         indices = self._indices[self.offsets[video] : self.offsets[video + 1]]
-        number = self.whole.find_video(int(indices[0]))
+        number = self.whole._find_video(int(indices[0]))
         return number, (indices - self.whole.offsets[number]).tolist()
 
     def fingerprint_videos(
