@@ -76,7 +76,7 @@ class _StoreCheck:
         self._store = store
         self._limit = limit
         self._cacheable_before_ns = time.time_ns() - fingerprints.SETTLE_SECONDS * 1e9
-        self._source_list = SourceList(store)
+        self._source_list = SourceList(store.url, store.videos)
         self._videos_with_images = self._source_list.list_with_files()
         """The numbers of the videos that have image files: frames, masks or maps."""
 

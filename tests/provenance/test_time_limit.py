@@ -198,7 +198,7 @@ def test_the_list_of_sources_is_read_in_parts_whatever_its_text(layout):
     url = 'C:\\é\udcff\\{"url": "x", "name": "y", "stamp": "z", "files": "1\\'
     group["attributes"]["videos"][1]["url"] = url
     file.write_text(json.dumps(group, **layout))
-    listed = source_list.SourceList(Store("s.zarr"))
+    listed = source_list.SourceList("s.zarr", Store("s.zarr").videos)
     assert listed.urls[1] == url and listed.list_with_files() == [0]
     assert [listed.load_video(n) for n in range(2)] == source_list.load_videos("s.zarr")
     for damaged in (group["attributes"]["videos"][:1], group["attributes"]["videos"][::-1]):

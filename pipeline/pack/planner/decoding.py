@@ -84,7 +84,7 @@ def plan_decoding(command: PackCommand) -> PackPlan:
         choice = command.choose_masks(target)
         discovery = command.discovery
         if target.decoded and not is_whole:
-            discovery = naming.follow_store(discovery, target.url)
+            discovery = naming.follow_store(discovery, target.url, target.metadata)
         videos = _find_masks(command, discovery, choice)
         review.check_classes(command, choice, stored_choices, videos)
         own_masks = (f.gt for video in videos if not video.masks for f in video.frames if f.gt)

@@ -11,7 +11,7 @@ commit.json      all files are staged; lists those to delete after moving them
 
 import hashlib
 import json
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
@@ -94,8 +94,10 @@ class PackJournal:
         """Keep the planned order of the videos."""
         self.output.write(ORDER, json.dumps(urls).encode())
 
-    def load_order(self) -> list[str]:
-        """Return the order that an interrupted job had planned."""
+    def load_order(self, files: Collection[str]) -> list[str]:
+        """Return the order that an interrupted job had planned; `files` are from `list_files`."""
+        if ORDER not in files:
+            return []
         return list(json.loads(self.output.read(ORDER) or b"[]"))
 
     def locate_note(self, key: str) -> str:

@@ -68,12 +68,13 @@ class SourceList:
     Parsing 200,000 videos takes several seconds. Raises DataError if the list is unreadable.
     """
 
-    def __init__(self, store: Store) -> None:
-        self._store = store
-        self._data = OutputFolder(store.url).read(record_files.SOURCE_LIST) or b""
+    def __init__(self, url: str, names: Sequence[str]) -> None:
+        self._url = url
+        self._names = names
+        self._data = OutputFolder(url).read(record_files.SOURCE_LIST) or b""
         if not _ENTRY_START.search(self._data) or not self._data.endswith(_FILE_END):
             # Another program has reformatted the JSON. Restore the spacing that the regexes expect.
-            self._data = encode_videos(load_videos(store.url))
+            self._data = encode_videos(load_videos(url))
         self._entry_offsets: list[int] = []
         """The byte at which each entry starts, and finally the end of the last entry."""
         urls, stamps = [], []
@@ -82,11 +83,11 @@ class SourceList:
             urls.append(match[1])
             stamps.append(match[2])
         self._entry_offsets.append(len(self._data) - len(_FILE_END))
-        with _raise_as_corrupt(store.url):
+        with _raise_as_corrupt(url):
             # Join the raw JSON strings to an array, to decode all of them in one call.
             self.urls: list[str] = json.loads(b"[%b]" % b",".join(urls))
             self.stamps: list[str] = json.loads(b"[%b]" % b",".join(stamps))
-            if len(urls) != len(store.videos):
+            if len(urls) != len(names):
                 raise ValueError("it lists other videos than the store has")
 
     def list_with_files(self) -> list[int]:
@@ -111,9 +112,9 @@ class SourceList:
 
     def load_video(self, number: int) -> ScannedVideo:
         """Parse and return the entry of one video."""
-        with _raise_as_corrupt(self._store.url):
+        with _raise_as_corrupt(self._url):
             (video,) = VIDEOS.validate_python([json.loads(self.get_entry(number))])
-            if video.name != self._store.videos[number]:
+            if video.name != self._names[number]:
                 raise ValueError("it lists other videos than the store has")
         return video
 

@@ -292,7 +292,7 @@ class DecodedSource:
                         raise DataError(f"{result.reason} To go on without bad videos: --skip-bad.")
                     results[result.url] = result
         # A resumed job keeps its order of videos, so that its finished shards stay valid.
-        order = map(self._credentials.restore_url, journal.load_order())
+        order = map(self._credentials.restore_url, journal.load_order(context.files))
         positions = {url: position for position, url in enumerate(order)}
         urls = [video.url for video in videos]
         urls.sort(key=lambda url: positions.get(url, math.inf))

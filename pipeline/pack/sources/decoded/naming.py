@@ -7,6 +7,7 @@ is unique in the store.
 import os
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
+from typing import Any
 
 from vsodpipe.datasets import owners
 from vsodpipe.datasets.discovery.found import FoundVideo
@@ -25,8 +26,8 @@ from vsodpipe.pack.sources.decoded import listing, recordings
 from vsodpipe.provenance.records.relocation import Relocator
 from vsodpipe.provenance.records.scanned import ScannedVideo
 from vsodpipe.provenance.records.source_list import SourceList
+from vsodpipe.provenance.records.store_record import list_stored_names
 from vsodpipe.redaction import redact
-from vsodpipe.store.reader import Store
 
 
 def merge_videos(
@@ -74,18 +75,18 @@ def give_up_paths(videos: Sequence[ScannedVideo]) -> list[ScannedVideo]:
     ]
 
 
-def follow_store(discovery: Discovery, url: str) -> Discovery:
+def follow_store(discovery: Discovery, url: str, metadata: Mapping[str, Any]) -> Discovery:
     """Return a `discovery` that knows under which paths the store at `url` has had its videos."""
+    names = list_stored_names(metadata)
     try:
-        store = Store(url, allow_damage=True)
-        entries = SourceList(store)
+        entries = SourceList(url, names)
     except DataError:  # a new store has no videos, and packing reports a damaged one
         return discovery
     listed = listing.add_stamps(discovery.videos)
     stamps = {video.url: video.stamp for video in listed}
-    recording_names = inheritance.read_part(store.metadata, url).recordings
+    recording_names = inheritance.read_part(metadata, url).recordings
     numbers = set(entries.list_moved())
-    for number, (name, path) in enumerate(zip(store.videos, entries.urls, strict=True)):
+    for number, (name, path) in enumerate(zip(names, entries.urls, strict=True)):
         is_local = "://" not in path
         is_elsewhere = stamps.get(path) != entries.stamps[number] and is_local
         if is_elsewhere and (path in stamps or not os.path.exists(path)):
