@@ -143,12 +143,13 @@ def read_work(root: Path = Path()) -> set[object]:
     return work | {file.read_text() for file in list_files(root, "note*.txt")}
 
 
-def list_flow() -> dict[tuple[str, frozenset[int]], list[str]]:
-    """Return the flow images of each video of the dataset, by its name and its frames."""
+def list_flow() -> dict[tuple[object, ...], list[str]]:
+    """Return the flow images of each video of the dataset, by the files and codes of its frames."""
     videos = {}
     for video in DATASET.glob("[!.]*/"):
-        codes = frozenset(world.read_files(list_files(video / "RGB", "*.jpg")))
-        videos[video.name, codes] = [file.name for file in list_files(video / "FLOW", "*.jpg")]
+        images = sorted(video.glob("RGB/*.jpg"))  # a link may have lost its file
+        codes = frozenset(world.read_files(filter(Path.exists, images)))
+        videos[*images, codes] = [file.name for file in list_files(video / "FLOW", "*.jpg")]
     return videos
 
 

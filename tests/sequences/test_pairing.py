@@ -293,3 +293,16 @@ def test_a_moved_video_with_a_row_in_another_table_takes_none_under_its_former_p
     write_table("a.mp4,1", "c.mp4,3", file="clips/day2/t.csv")
     succeed(PACK)
     assert read_labels() == {1: 1, 2: 2, 3: 3}
+
+
+def test_a_moved_video_keeps_no_mask_from_its_former_folder_in_an_archive():
+    def pack_archive():
+        shutil.make_archive("drawn", "zip", "masks")
+        succeed(PACK.replace("--masks masks", "--masks drawn.zip"))
+
+    record("day1/a", 1), record("day2/b", 2)
+    Path("masks/day1/a/00001.png").unlink()
+    pack_archive()
+    move("day1/a", "day2/a"), move("day2/b", "day1/a")
+    pack_archive()
+    assert vp.Store("lab.zarr").has("gt").tolist() == [True, False, True, True, True, True]

@@ -37,6 +37,8 @@ class FileSet:
     """Files that are already assigned to a frame and an object, as by a pattern."""
     source: str = ""
     """The folder, file or pattern where the files were found; empty in a known layout."""
+    root: str = field(default="", compare=False)
+    """The folder with the masks of all videos: `source`, or what it was unpacked into."""
     is_named: bool = False
     """True if the user gave the `source` on the command line, False if it was found nearby."""
     is_among_videos: bool = False

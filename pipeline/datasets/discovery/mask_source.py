@@ -265,6 +265,7 @@ class MaskSource:
         return replace(
             masks,
             source=self._request.source or self.source,
+            root=self._root,
             is_named=self._request.source is not None,
             origins={file: str(label_files[-1]) for file, label_files in origins.items()},
             label_files=frozenset(chain(self._class_files, *origins.values())),

@@ -406,7 +406,7 @@ def _drop_moved_masks(
 
     @cache
     def is_kept(folder: str) -> bool:
-        is_replaced = not masks.is_named or folder.startswith(os.path.join(masks.source, ""))
+        is_replaced = not masks.is_named or folder.startswith(os.path.join(masks.root, ""))
         has_own_name = not names.isdisjoint(locations.to_path(folder).parts[-2:])
         return not is_replaced and has_own_name and ("://" in folder or os.path.isdir(folder))
 
