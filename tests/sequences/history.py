@@ -47,6 +47,8 @@ EDITS = {
 }
 """The edits of `World` and `User`, and their weights."""
 _COMMAND = re.compile(r": ((?:vsodpipe|cp) .*?)\.?$", re.MULTILINE)
+_WARNING = re.compile(r"^warning: (?!unpacked|\d+ masks? left out|.* 1 px of motion)", re.MULTILINE)
+"""A warning that is not among those that every update may have."""
 
 
 @dataclass(frozen=True)
@@ -412,7 +414,7 @@ class User:
             by_number.setdefault(video.codes[0] // SERIALS, []).append(video)
         for recording in self.world.list_usable():
             if fault := self._find_difference(recording, by_number.get(recording.number, [])):
-                require("warning" in self.said, f"silently {fault}", recording.place)
+                require(_WARNING.search(self.said), f"silently {fault}", recording.place)
                 self.doubts.append(f"{fault} {recording.place}")
                 self.log.append(f"# {fault}: {recording.place}")
 
@@ -422,7 +424,10 @@ class User:
         if len(found) != 1:
             return "stored twice" if found else "missing"
         (video,) = found
-        codes = list(map(recording.encode, recording.serials))[:: self._stride]
+        serials = recording.serials[:: self._stride]
+        if self.habits.command == "import":  # which counts by the numbers of the files
+            serials = [serial for serial in recording.serials if serial % self._stride == 0]
+        codes = list(map(recording.encode, serials))
         if video.codes != codes:
             return "outdated frames"
         expected = {recording.encode(serial): v for serial, v in recording.masks.items()}
