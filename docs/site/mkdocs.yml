@@ -31,6 +31,7 @@ nav:  # hooks.py adds the pages that lie outside of docs/
       - clusters.md
       - server.md
   - Reference:
+      - glossary.md
       - api.md
       - commands.md
       - models.md

@@ -28,7 +28,7 @@ VIDEOS = {"train": {"bear": 5, "bus": 4}, "val": {"dog": 4}}
 
 
 def read_readme_commands():
-    text = (ROOT / "README.md").read_text(encoding="utf-8").partition("In a clone")[0]
+    text = (ROOT / "README.md").read_text(encoding="utf-8").partition("\n## ")[0]
     lines = (line for line in text.splitlines() if line.startswith("    vsodpipe "))
     return [shlex.split(line, comments=True)[1:] for line in lines]
 
