@@ -5,8 +5,10 @@ that was packed from videos. Nothing is run here.
 """
 
 from collections.abc import Mapping, Sequence
+from itertools import filterfalse
 from pathlib import Path
 
+from vsodpipe.datasets.discovery import locations
 from vsodpipe.datasets.hints.pack_commands import format_pack_command
 from vsodpipe.datasets.importing import source_record
 from vsodpipe.io import archive
@@ -37,13 +39,15 @@ def propose_pack_commands(store: Store, videos: VideoComparison) -> list[str]:
     arguments_by_masks: dict[str | None, list[str]] = {
         masks: sorted(arguments) for masks, arguments in videos.outdated_exports.items()
     }
-    for video in videos.changed:
-        arguments_by_masks.setdefault(video.masks, []).append(video.argument)
+    # Added files come first: one may be a renamed video, whose old path has another video now.
     for file in videos.added:
         # A new video gets the first known mask folder with a subfolder of its name, if any.
         roots = (root for root in videos.mask_roots if Path(root, Path(file).stem).is_dir())
         arguments_by_masks.setdefault(next(roots, None), []).append(file)
-    arguments_by_masks = _widen_mask_roots(store, videos, arguments_by_masks)
+    for video in videos.changed:
+        if "://" in video.argument or source_record.has_match(video.argument):
+            arguments_by_masks.setdefault(video.masks, []).append(video.argument)
+    arguments_by_masks = _join_folders(_widen_mask_roots(store, videos, arguments_by_masks))
     commands = []
     for masks, urls in _widen_to_earlier_arguments(store, arguments_by_masks).items():
         if len(urls) > MAX_NAMED_VIDEOS and len(videos.mask_roots) <= 1:
@@ -71,6 +75,20 @@ def _widen_mask_roots(
             masks = str(root)
         widened.setdefault(masks, []).extend(arguments)
     return widened
+
+
+def _join_folders(
+    arguments_by_masks: Mapping[str | None, list[str]],
+) -> dict[str | None, list[str]]:
+    """Pack a folder together with its changed videos, so that renamed ones are recognised."""
+    joined = {masks: list(arguments) for masks, arguments in arguments_by_masks.items()}
+    for folder in filterfalse(locations.is_video_file, arguments_by_masks.get(None, ())):
+        for masks, arguments in arguments_by_masks.items():
+            if masks is not None and any(contains(folder, argument) for argument in arguments):
+                joined[None].remove(folder)
+                joined[masks].append(folder)
+                break
+    return {masks: arguments for masks, arguments in joined.items() if arguments}
 
 
 def _widen_to_earlier_arguments(

@@ -135,3 +135,31 @@ def test_a_first_pack_that_was_killed_before_its_last_step_is_finished():
     Path("lab.zarr").rename(".lab.zarr.partial")
     succeed(f"{PACK} --attributes t.csv")
     assert read_labels() == {1: 1, 2: 2}
+
+
+def test_trace_packs_a_renamed_video_before_the_one_that_has_its_path():
+    shutil.rmtree("clips"), record("cat", 1, is_folder=True), record("dog", 2, is_folder=True)
+    write_table("clips/cat,1", "clips/dog,2")
+    succeed(f"{PACK} --attributes t.csv")
+    Path("clips/dog").rename("clips/old"), shutil.rmtree("masks/dog")
+    record("dog", 3, is_folder=True)
+    follow_trace()
+    assert read_labels() == {1: 1, 2: 2, 3: None}
+
+
+def test_a_removed_video_stays_out_after_its_disk_was_unmounted():
+    record("cow", 3)
+    succeed(f"{PACK} --remove cow")
+    Path("clips").rename("away")
+    succeed("pack lab.zarr --remove dog")
+    Path("away").rename("clips")
+    succeed(PACK)
+    assert Store("lab.zarr").videos == ["cat"]
+
+
+def test_trace_names_no_video_file_that_is_gone():
+    succeed(PACK)
+    Path("clips/dog.mp4").unlink()
+    paint("dog", 1, 9)
+    status = succeed("trace").value
+    assert "masks/dog" in str(status) and not status["commands"]
