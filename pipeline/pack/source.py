@@ -215,7 +215,7 @@ class PackSource(Protocol[V]):
         deletes its unfinished shards instead of keeping them for a retry.
         """
 
-    def load_stored(self, url: str) -> list[V]:
+    def load_stored(self, url: str, metadata: Mapping[str, Any]) -> list[V]:
         """Return the videos of a store of this kind of source. Raises DataError if damaged."""
 
     def list_videos(self, context: ListContext[V]) -> Listing[V]:

@@ -138,6 +138,15 @@ def test_no_edit_moves_a_recording_or_loses_a_video(seed):
     assert "vsodpipe pack rec" not in json.dumps(run_command(["trace"], (0, 1, 2)).value)
 
 
+def test_a_second_removal_brings_no_segment_back():
+    record("hall")
+    write_table("parts.csv", [("hall", n, n + 2, name) for n, name in enumerate("abc", 1)])
+    succeed(f"{PACK} --segments parts.csv")
+    succeed("pack parts.zarr --remove a"), succeed("pack parts.zarr --remove b")
+    succeed(PACK)
+    assert Store("parts.zarr").videos == ["c"]
+
+
 def test_a_table_speaks_for_its_own_recordings():
     record(*NAMES[:3])
     write_table("monday.csv", [("hall", 1, 3, "a"), ("park", 1, 3, "b")])

@@ -31,8 +31,10 @@ from vsodpipe.provenance import readings, video_search
 from vsodpipe.provenance.records import mask_choices
 from vsodpipe.provenance.records.segment_tables import read_tables
 from vsodpipe.provenance.records.source_arguments import merge_arguments
+from vsodpipe.provenance.records.source_list import SourceList
 from vsodpipe.provenance.records.store_record import (
     DecodeSettings,
+    list_stored_names,
 )
 from vsodpipe.resolve import store_names
 from vsodpipe.store.reader import Store
@@ -83,8 +85,9 @@ def plan_decoding(command: PackCommand) -> PackPlan:
         stored_choices = mask_choices.read_choices(target.url, target.metadata)
         choice = command.choose_masks(target)
         discovery = command.discovery
-        if target.decoded and not is_whole:
-            discovery = naming.follow_store(discovery, target.url, target.metadata)
+        entries = None if is_whole else _read_source_list(target)
+        if entries is not None:
+            discovery = naming.follow_store(discovery, entries, target.url, target.metadata)
         videos = _find_masks(command, discovery, choice)
         review.check_classes(command, choice, stored_choices, videos)
         own_masks = (f.gt for video in videos if not video.masks for f in video.frames if f.gt)
@@ -108,6 +111,8 @@ def plan_decoding(command: PackCommand) -> PackPlan:
             skip_bad=options.skip_bad,
             unreadable=command.screened.unreadable if options.is_dataset else {},
             default_url=target.url if options.out is None and not options.is_dataset else None,
+            remote_list=entries if "://" in target.url else None,
+            remote_metadata=target.metadata,
             attribute_file=_find_attribute_file(command),
             arguments=merge_arguments(target.url, target.metadata, watched_names),
             choices=choices,
@@ -128,6 +133,13 @@ def plan_decoding(command: PackCommand) -> PackPlan:
         root=command.root,
         is_engine_new=has_engine and not target.has_flow and bool(command.options.engine_arguments),
     )
+
+
+def _read_source_list(target: Target) -> SourceList | None:
+    if target.decoded:
+        with suppress(DataError):  # packing reports a damaged list
+            return SourceList(target.url, list_stored_names(target.metadata))
+    return None
 
 
 def _find_attribute_file(command: PackCommand) -> str | None:

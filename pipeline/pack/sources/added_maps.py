@@ -124,12 +124,12 @@ class MappedSource:
     def is_cheap(self) -> bool:
         return self._source.is_cheap
 
-    def load_stored(self, url: str) -> list[MappedVideo]:
+    def load_stored(self, url: str, metadata: Mapping[str, Any]) -> list[MappedVideo]:
         """Return the videos of the existing store, with the maps that it has recorded."""
         store = Store(url, allow_damage=True)
         keys = {get_array(name).key for name in self._stored_maps}
         videos = []
-        for number, video in enumerate(self._source.load_stored(url)):
+        for number, video in enumerate(self._source.load_stored(url, metadata)):
             rows = slice(store.offsets[number], store.offsets[number + 1])
             facts = FrameFacts.from_store(store, number)
             maps = {

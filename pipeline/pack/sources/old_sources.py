@@ -173,7 +173,7 @@ class OldSources:
         source = self.request.source
         with suppress(DataError):  # other stores have no such list
             if isinstance(source, DecodedSource):
-                videos = source.locate_sources(source.load_stored(self.request.url))
+                videos = source.locate_sources(source.load_stored(self.request.url, self.metadata))
             else:
                 videos = source_list.load_videos(self.request.url)
             return {video.name: video for video in videos}

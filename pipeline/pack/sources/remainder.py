@@ -4,10 +4,11 @@ It lists the remaining videos with their stored hashes. So the writer copies all
 store itself, and the original files are not needed.
 """
 
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from functools import partial
+from typing import Any
 
 from vsodpipe.datasets import catalogue
 from vsodpipe.errors import DataError, UsageError
@@ -45,7 +46,7 @@ class RemainderSource:
         """The name of the store's dataset."""
         return self.store.dataset
 
-    def load_stored(self, url: str) -> list[FileVideo]:
+    def load_stored(self, url: str, metadata: Mapping[str, Any]) -> list[FileVideo]:
         """Return the videos of the existing store at `url`."""
         return file_source.load_file_videos(Store(url))
 

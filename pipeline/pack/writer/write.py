@@ -241,7 +241,7 @@ class _StoreUpdate(Generic[V]):
             check_settings(name, metadata, self.source.dataset, self._settings)
         videos: list[V] = []
         try:
-            videos = self.source.load_stored(url)
+            videos = self.source.load_stored(url, metadata)
             if not self._request.force:
                 return videos, describe_stored(url, metadata, videos, self._settings)
         except DataError:

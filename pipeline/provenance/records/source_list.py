@@ -58,8 +58,11 @@ def encode_videos(videos: Sequence[ScannedVideo]) -> bytes:
 def load_videos(url: str) -> list[ScannedVideo]:
     """Return the scanned videos of a finished store. Raises DataError if they are unreadable."""
     with _raise_as_corrupt(url):
-        data = OutputFolder(url).read(record_files.SOURCE_LIST) or b""
-        return VIDEOS.validate_python(json.loads(data)["attributes"]["videos"])
+        return _decode_videos(OutputFolder(url).read(record_files.SOURCE_LIST) or b"")
+
+
+def _decode_videos(data: bytes) -> list[ScannedVideo]:
+    return VIDEOS.validate_python(json.loads(data)["attributes"]["videos"])
 
 
 class SourceList:
@@ -89,6 +92,11 @@ class SourceList:
             self.stamps: list[str] = json.loads(b"[%b]" % b",".join(stamps))
             if len(urls) != len(names):
                 raise ValueError("it lists other videos than the store has")
+
+    def load_all(self) -> list[ScannedVideo]:
+        """Return all videos, as `load_videos` did when the list was read."""
+        with _raise_as_corrupt(self._url):
+            return _decode_videos(self._data)
 
     def list_with_files(self) -> list[int]:
         """Return the numbers of the videos that have image files: frames, masks or maps."""

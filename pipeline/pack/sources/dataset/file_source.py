@@ -264,7 +264,7 @@ class FileSource:
                 inputs[name][kind] = fingerprint
         return inputs
 
-    def load_stored(self, url: str) -> list[FileVideo]:
+    def load_stored(self, url: str, metadata: Mapping[str, Any]) -> list[FileVideo]:
         return load_file_videos(Store(url, allow_damage=True))
 
     def list_videos(self, context: ListContext[FileVideo]) -> Listing[FileVideo]:

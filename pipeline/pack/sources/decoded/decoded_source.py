@@ -13,7 +13,7 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import closing, suppress
 from dataclasses import dataclass, field, replace
 from functools import cached_property, lru_cache, partial
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 from vsodpipe import record_files
 from vsodpipe.arrays import get_array
@@ -109,6 +109,9 @@ class DecodedSource:
     """Videos of a dataset that could not even be listed, by name."""
     default_url: str | None = None
     """The URL of the store if it has its default name; None with `--out`."""
+    remote_list: source_list.SourceList | None = None
+    """The list of sources that the plan has downloaded from a store with `remote_metadata`."""
+    remote_metadata: Mapping[str, Any] | None = None
     attribute_file: str | None = None
     """The `attributes.csv` of the dataset that the videos are in."""
     is_cheap: bool = field(default=False, init=False)
@@ -122,8 +125,10 @@ class DecodedSource:
     def _credentials(self) -> Credentials:
         return Credentials(self.videos)
 
-    def load_stored(self, url: str) -> list[ScannedVideo]:
+    def load_stored(self, url: str, metadata: Mapping[str, Any]) -> list[ScannedVideo]:
         """Return the videos of the existing store at `url`."""
+        if self.remote_list is not None and metadata == self.remote_metadata:
+            return self.remote_list.load_all()
         return source_list.load_videos(url)
 
     def locate_sources(self, stored: Sequence[ScannedVideo]) -> list[ScannedVideo]:
@@ -225,14 +230,15 @@ class DecodedSource:
         if context.is_rebuilt:
             videos = self._rescan_unlisted(videos, context)
         # A new file at the path of a deleted one is another video.
-        removed = {video for video in removed if "://" in video.url or os.path.exists(video.url)}
+        removed = {video for video in removed if not _is_deleted(video.url)}
         return CollectedVideos(videos, skipped, removed)
 
     def _list_removed(self, context: ListContext[ScannedVideo]) -> set[RemovedVideo]:
         """Return the videos that this command removes from the store, and those that stay out."""
         stored = map(describe_removed, context.stored)
         # A stored video may have moved to the path of a removed one.
-        kept_urls = {redact(v.url) for v in context.stored if not context.is_removed(v.name)}
+        whole_videos = (video for video in context.stored if not video.segment)
+        kept_urls = {redact(v.url) for v in whole_videos if not context.is_removed(v.name)}
         earlier = {video for video in context.removed_earlier if video.url not in kept_urls}
         removed = {v for v in (*stored, *earlier) if context.is_removed(v.name)}
         named_urls = {redact(video.url) for video in self.videos}
@@ -560,3 +566,9 @@ def _describe_selection(
 
 # The tasks of a video follow each other, so one cached video is enough.
 _list_sources = lru_cache(maxsize=1)(label_arrays.collect_source_files)
+
+
+def _is_deleted(url: str) -> bool:
+    """Return whether a local file is gone, but not with all its neighbours, as on another disk."""
+    folder = os.path.dirname(url)
+    return not os.path.exists(url) and os.path.isdir(folder) and bool(os.listdir(folder))

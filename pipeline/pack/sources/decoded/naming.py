@@ -20,7 +20,6 @@ from vsodpipe.datasets.discovery.recognition import (
 )
 from vsodpipe.datasets.discovery.search import Discovery
 from vsodpipe.datasets.naming import folders
-from vsodpipe.errors import DataError
 from vsodpipe.manifest import inheritance
 from vsodpipe.pack.sources.decoded import listing, recordings
 from vsodpipe.provenance.records.relocation import Relocator
@@ -75,13 +74,11 @@ def give_up_paths(videos: Sequence[ScannedVideo]) -> list[ScannedVideo]:
     ]
 
 
-def follow_store(discovery: Discovery, url: str, metadata: Mapping[str, Any]) -> Discovery:
+def follow_store(
+    discovery: Discovery, entries: SourceList, url: str, metadata: Mapping[str, Any]
+) -> Discovery:
     """Return a `discovery` that knows under which paths the store at `url` has had its videos."""
     names = list_stored_names(metadata)
-    try:
-        entries = SourceList(url, names)
-    except DataError:  # a new store has no videos, and packing reports a damaged one
-        return discovery
     listed = listing.add_stamps(discovery.videos)
     stamps = {video.url: video.stamp for video in listed}
     recording_names = inheritance.read_part(metadata, url).recordings

@@ -10,6 +10,7 @@ from collections import Counter
 from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
+from typing import Any
 
 import numpy as np
 
@@ -78,7 +79,7 @@ class MemorySource:
         """The settings and the flow engine, which all readers share."""
         return ReadContext(self.settings, self.get_engine)
 
-    def load_stored(self, url: str) -> list[MemoryVideo]:
+    def load_stored(self, url: str, metadata: Mapping[str, Any]) -> list[MemoryVideo]:
         """Return the videos of the existing store at `url`."""
         return load_memory_videos(Store(url, allow_damage=True))
 
