@@ -12,6 +12,7 @@ import os
 import re
 from collections import Counter, defaultdict
 from collections.abc import Callable, Container, Iterable, Mapping, Sequence
+from contextlib import suppress
 from functools import cache
 from pathlib import PurePosixPath
 from typing import NamedTuple
@@ -128,7 +129,8 @@ def find_owners(
             video.
         settled: The videos that have a row under their present path in another table.
     """
-    claims_by_cell = _Table(table, cells, videos).list_claims()
+    successors = _find_successors(videos)
+    claims_by_cell = _Table(table, cells, [*videos, *successors]).list_claims()
     cell_by_video = dict.fromkeys(settled, "")
     """The videos that have a row under their present path."""
     owners = {}
@@ -156,7 +158,30 @@ def find_owners(
         if len(chosen) == 1 and chosen[0].is_current and chosen[0].video not in cell_by_video:
             cell_by_video[chosen[0].video] = cell
             pending += open_cells[chosen[0].video]
+    for cell, owner in owners.items():
+        if all(video in successors for video in owner.videos):
+            owners[cell] = owner._replace(videos=[])
     return owners
+
+
+def _find_successors(videos: Sequence[VideoPlace]) -> dict[VideoPlace, None]:
+    """Return the unlisted files that lie at the former paths of `videos`, as an ordered set."""
+    urls = {video.url for video in videos}
+    return dict.fromkeys(
+        VideoPlace(get_stem(path), path)
+        for video in videos
+        for path in map(undo_vacating, video.former_urls)
+        if path not in urls and os.path.exists(path) and not _seem_equal(path, video.url)
+    )
+
+
+def _seem_equal(path: str, other: str) -> bool:
+    """Return whether two videos have the same size, or two folders the same names of files."""
+    with suppress(OSError):
+        if os.path.isdir(path):
+            return set(os.listdir(path)) == set(os.listdir(other))
+        return os.path.getsize(path) == os.path.getsize(other)
+    return False
 
 
 def _is_loose(claim: _Claim) -> bool:

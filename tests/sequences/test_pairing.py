@@ -306,3 +306,35 @@ def test_a_moved_video_keeps_no_mask_from_its_former_folder_in_an_archive():
     move("day1/a", "day2/a"), move("day2/b", "day1/a")
     pack_archive()
     assert vp.Store("lab.zarr").has("gt").tolist() == [True, False, True, True, True, True]
+
+
+def test_a_broken_file_at_a_former_path_keeps_its_row_until_it_is_repaired():
+    record("a", 1), record("b", 2)
+    write_table("a,1", "b,2")
+    succeed(f"{PACK} --attributes t.csv")
+    move("a", "c")
+    write_table("c,1", "b,2")
+    succeed(PACK)
+    Path("clips/a.mp4").write_bytes(b"no video")
+    write_table("a,3", "c,1", "b,2")
+    for _ in range(2):
+        succeed(f"{PACK} --skip-bad")
+    write_table("a,3", "b,2")
+    alone = "pack clips/b.mp4 --out lab.zarr"  # which knows nothing of the skipped file
+    assert "clips/a.mp4 or clips/c.mp4" in refuse(alone).error
+    write_table("clips/a.mp4,3", "b,2")
+    succeed(alone)
+    assert read_labels() == {1: 1, 2: 2}
+    record("a", 3)
+    succeed(PACK)
+    assert read_labels() == {1: 1, 2: 2, 3: 3}
+
+
+def test_a_row_for_the_original_follows_its_copy():
+    record("a", 1)
+    write_table("clips/a.mp4,1")
+    succeed(f"{PACK} --attributes t.csv")
+    shutil.copytree("clips", "backup")
+    write_table("clips/a.mp4,5")
+    succeed(PACK.replace("clips", "backup"))
+    assert read_labels() == {1: 5}

@@ -183,7 +183,7 @@ class _History:
                 is_left_out = video not in self._videos.names_by_place
                 if video.contents and (is_left_out or (video.is_gone and has_files)):
                     holder = video.contents[0]
-                elif owner.rivals:
+                elif owner.rivals and not is_left_out:
                     holder = video.name
             if holder is not None:
                 held[cell] = holder, self._hash_row(cell, self._table.columns)
