@@ -51,6 +51,10 @@ class AttributeTable:
         kinds = {name: self.kinds[name] for name in (*first, *self.kinds) if name in self.kinds}
         return type(self)(kinds, {name: self.columns[name] for name in kinds})
 
+    def list_videos(self) -> set[str]:
+        """Return the videos that have any value."""
+        return {video for column in self.columns.values() for video in column}
+
     def list_values(self, name: str, videos: Iterable[str]) -> list[Value | None]:
         """Return the value of each video; None where it has none."""
         return list(map(self.columns.get(name, {}).get, videos))

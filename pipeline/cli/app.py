@@ -207,8 +207,8 @@ AttributesOption = Annotated[
     str | None,
     Option(
         metavar="TABLE",
-        help="Labels, captions or subjects: a CSV, TSV or JSON Lines file with a row for each "
-        "video, and a column video.",
+        help="Labels, captions or subjects: a CSV, TSV or JSON file with a row for each "
+        "video and a column video, or a list of PATH LABEL.",
     ),
 ]
 MapOption = Annotated[

@@ -20,7 +20,8 @@ from pydantic import BeforeValidator, ConfigDict, TypeAdapter, ValidationError, 
 from vsodpipe import arrays
 from vsodpipe.datasets.user_maps import MapName
 from vsodpipe.errors import DataError, UsageError, unknown
-from vsodpipe.io.text import make_name_key, parse_toml, read_text, split_cells, split_rows
+from vsodpipe.io.table_rows import split_line, split_lines
+from vsodpipe.io.text import make_name_key, parse_toml, read_text
 
 OVERRIDABLE_CARDS = ("davis17", "davis17u")
 """Built-in cards that private cards may override, as earlier versions left these names free."""
@@ -141,19 +142,23 @@ def read_video_list(file: Path, videos: Collection[str]) -> list[str]:
 
     A row is a name (`bear`) or the path of a frame (`JPEGImages/bear/00000.jpg`), and may have
     further columns. Names get the spelling of the known `videos`, whatever their case. A row that
-    matches no video is returned unchanged.
+    matches no video is returned unchanged, unless it begins with `#`.
     """
     video_by_key = {make_name_key(video).casefold(): video for video in videos}
     video_by_key |= {make_name_key(video): video for video in videos}
     names = []
-    for _, row in split_rows(read_text(file)):
+    for _, row in split_lines(read_text(file)):
         # The separator is unknown, so try the whole row, and its first cell under each separator.
-        first_cells = [row, *(split_cells(row, separator)[0] for separator in "\t;, ")]
+        first_cells = [row, *(split_line(row, separator)[0] for separator in "\t;, ")]
         paths = [cell.replace("\\", "/").strip("/").split("/") for cell in first_cells]
         # In the path of a frame, the parent folder names the video.
         keys = [make_name_key(path[-2] if len(path) > 1 else path[0]) for path in paths]
         keys += [key.casefold() for key in keys]
-        names.append(next((video_by_key[key] for key in keys if key in video_by_key), row))
+        video = next((video_by_key[key] for key in keys if key in video_by_key), None)
+        if not row.startswith("#"):
+            names.append(video or row)
+        elif video and video.startswith("#") and row.startswith(video):
+            names.append(video)
     return list(dict.fromkeys(names))
 
 

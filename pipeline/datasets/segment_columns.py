@@ -66,11 +66,10 @@ def normalise(title: str) -> str:
     return re.sub(r"[\W_]", "", title.lower())
 
 
-def find_columns(file: str, header: Sequence[str], first_row: Sequence[str]) -> Columns | None:
-    """Return the columns of a `header`; None if it has no start and end. Raises DataError."""
+def find_columns(file: str, header: Sequence[str]) -> Columns | None:
+    """Return the columns except the video; None without a start and an end. Raises DataError."""
     titles = list(map(normalise, header))
-
-    find = partial(_find_title, file, titles)
+    find = partial(find_title, file, titles)
 
     def find_bounds(unit: str) -> tuple[int, int] | None:
         forms = SPELLINGS[unit]
@@ -81,21 +80,28 @@ def find_columns(file: str, header: Sequence[str], first_row: Sequence[str]) -> 
     times = seconds or find_bounds("milliseconds")
     if not (times or frames):
         return None
-    video = find_video_column(file, header, first_row)
-    return Columns(times, frames, seconds is None, video, find(["name"]))
+    return Columns(times, frames, seconds is None, name=find(["name"]))
 
 
-def find_video_column(file: str, header: Sequence[str], first_row: Sequence[str]) -> int | None:
-    """Return the position of the column that names the video, if any. Raises DataError."""
+def find_video_columns(
+    file: str, header: Sequence[str], first_row: Sequence[str]
+) -> tuple[int | None, int | None]:
+    """Return the `video` and the `file_column` of a `VideoTable`. Raises DataError."""
     titles = list(map(normalise, header))
     # Among the titles that name a video, one with file names comes before one with IDs.
     files = [n for n, cell in enumerate(first_row[: len(titles)]) if is_video_file(cell)]
     file_titles = [title for title in SPELLINGS["video"] if title in (titles[n] for n in files)]
-    video = _find_title(file, titles, ["video", *file_titles, *SPELLINGS["video"]])
-    return files[0] if video is None and files else video
+    video = find_title(file, titles, ["video", *file_titles, *SPELLINGS["video"]])
+    file_column = files[0] if files else None
+    if video is None:
+        return file_column, None
+    if video in files or titles[video] == "video":
+        return video, None
+    return video, file_column
 
 
-def _find_title(file: str, titles: Sequence[str], spellings: Sequence[str]) -> int | None:
+def find_title(file: str, titles: Sequence[str], spellings: Sequence[str]) -> int | None:
+    """Return the position of the first of the `spellings` among normalised `titles`, if any."""
     title = next((spelling for spelling in spellings if spelling in titles), None)
     if title is not None and titles.count(title) > 1:
         raise DataError(f"{file}: has the column {title} twice. Rename one.")

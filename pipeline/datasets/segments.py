@@ -3,27 +3,29 @@
     video,start,end,name
     walk.mp4,12.5,1:03,first_lap
 
-`read_table` parses the rows, whose columns `segment_columns` finds, and
+`open_table` finds the header with `segment_columns`, `parse_rows` parses the rows below it, and
 `Segment.locate` finds the frames of a row in its recording.
 """
 
 import re
 from collections import Counter
-from collections.abc import Callable, Sequence
-from dataclasses import dataclass
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
+from itertools import chain
 from typing import Any, NamedTuple
 
 import numpy as np
 from numpy.typing import NDArray
 
-from vsodpipe.datasets import segment_columns, table_rows
+from vsodpipe.datasets import segment_columns
 from vsodpipe.datasets.attributes import table_file
 from vsodpipe.datasets.attributes.cells import Column
-from vsodpipe.datasets.discovery import video_lists
 from vsodpipe.datasets.discovery.locations import is_video_file
 from vsodpipe.datasets.segment_columns import NEEDED_HEADER, Columns
+from vsodpipe.datasets.video_table import VideoTable
 from vsodpipe.errors import DataError, counted, few
 from vsodpipe.io import text
+from vsodpipe.io.table_rows import Say, TableText
 from vsodpipe.redaction import redact
 
 TIME_TOLERANCE = 1e-3 + 1e-9
@@ -78,21 +80,50 @@ class SegmentRow(NamedTuple):
     """The title and the text of each cell, if no known column names the video."""
 
 
-def read_table(file: str, say: Callable[[str], None] = lambda _: None) -> list[SegmentRow]:
-    """Return the rows, with the video as it is written and perhaps no name. Raises DataError.
+def open_table(file: str, say: Say = lambda _: None) -> VideoTable:
+    """Return the cells of a file or URL. `say` receives what was assumed. Raises DataError."""
+    table_text = TableText(file, text.read_text(file, file_names=True))
+    for header in chain.from_iterable(table_text.propose_headers()):
+        titles = header.row.cells
+        if segment_columns.find_columns(file, titles):
+            video, other = segment_columns.find_video_columns(file, titles, header.first_cells)
+            rows = table_text.read_body(header, say)
+            return VideoTable(file, titles, rows, header.separator, video, file_column=other)
 
-    `say` receives notes on the columns that were taken, and on rows that were left out.
+    for separator in ",\t":
+        rows = list(table_text.read_rows(separator))
+        cuts = [row.cells for row in rows if not row.has_hash]
+        if cuts and all(map(_is_cut, cuts)):
+            say(
+                f"note: {file}: has no header, so its columns are taken as start, end in "
+                "seconds, name"
+            )
+            return VideoTable(
+                file, ["start", "end", "name"], rows, separator, None, has_header=False
+            )
+    raise DataError(
+        f"{file}: expected one row for each segment, below the header {NEEDED_HEADER} or "
+        "video,start_frame,end_frame, and optionally name. Add or rename these columns."
+    )
+
+
+def parse_rows(table: VideoTable, say: Say = lambda _: None) -> list[SegmentRow]:
+    """Return the rows of a fitted table, with the video as it is written and perhaps no name.
+
+    `say` receives notes on the columns that were taken, and on rows that were left out. Raises
+    DataError.
     """
-    header, columns, lines, _ = _split_table(file, say)
-    if header and (description := columns.describe(header)):
+    file = table.file
+    columns = _get_columns(table)
+    if description := columns.describe(table.titles):
         say(f"note: {file}: taking {description}")
-    _check_clock(file, header, [cells for _, cells in lines])
-    rows = [_parse_row(_name_place(file, line), cells, columns) for line, cells in lines]
-    if header and columns.video is None:
-        rows = [
-            row._replace(cells=tuple(zip(header, cells, strict=True)))
-            for row, (_, cells) in zip(rows, lines, strict=True)
-        ]
+    _check_clock(file, table.titles, [row.cells for row in table.rows])
+    rows = []
+    for row in table.rows:
+        parsed = _parse_row(_name_place(file, row.number), row.cells, columns)
+        if columns.video is None and table.has_header:
+            parsed = parsed._replace(cells=tuple(zip(table.titles, row.cells, strict=True)))
+        rows.append(parsed)
     if points := [row for row in rows if row.segment.start == row.segment.end]:
         say(f"note: {_list_lines(file, points, 'without a duration')}")
     rows = [row for row in rows if row.segment.start != row.segment.end]
@@ -115,22 +146,18 @@ class FurtherColumns(NamedTuple):
     """A warning of rows that repeat a segment with other values; empty if there are none."""
 
 
-def read_further_columns(file: str, say: Callable[[str], None]) -> FurtherColumns:
+def parse_further_columns(table: VideoTable, say: Say) -> FurtherColumns:
     """Return the columns that do not define the segments. `say` learns of unusable ones."""
-    header, used, lines, separator = _split_table(file, lambda _: None)
-    columns = table_file.parse_columns(
-        redact(file),
-        header,
-        lines,
-        used.list_positions(),
-        say,
-        has_decimal_commas=separator == ";",
-        is_optional=True,
-    )
-    positions = {_name_place(file, line): position for position, (line, _) in enumerate(lines)}
+    file = table.file
+    used = _get_columns(table)
+    redacted = replace(table, file=redact(file))
+    columns = table_file.parse_columns(redacted, used.list_positions(), say, is_optional=True)
+    positions = {_name_place(file, row.number): position for position, row in enumerate(table.rows)}
+    if not columns:
+        return FurtherColumns(columns, positions, conflict="")
     first_positions: dict[tuple[str, Segment], int] = {}
     conflicts = []
-    for position, (line, cells) in enumerate(lines if columns else ()):
+    for position, (line, _, cells) in enumerate(table.rows):
         row = _parse_row(_name_place(file, line), cells, used)
         first = first_positions.setdefault((row.name, row.segment), position)
         is_kept = row.segment.start != row.segment.end
@@ -143,13 +170,14 @@ def read_further_columns(file: str, say: Callable[[str], None]) -> FurtherColumn
     return FurtherColumns(columns, positions, conflict)
 
 
+def _get_columns(table: VideoTable) -> Columns:
+    columns = segment_columns.find_columns(table.file, table.titles)
+    assert columns is not None
+    return columns._replace(video=table.video)
+
+
 def _name_place(file: str, line: int) -> str:
     return f"{file}, line {line}"
-
-
-def is_for_one_recording(rows: Sequence[SegmentRow]) -> bool:
-    """Return whether the rows are those of a table without the column `video`."""
-    return not rows[0].segment.recording
 
 
 def _list_lines(file: str, rows: Sequence[SegmentRow], reason: str) -> str:
@@ -168,30 +196,6 @@ def _make_labels_unique(rows: Sequence[SegmentRow]) -> list[SegmentRow]:
     ]
 
 
-def _split_table(
-    file: str, say: Callable[[str], None]
-) -> tuple[list[str], Columns, list[tuple[int, list[str]]], str]:
-    """Return the header, its columns, the number and the cells of each row, and the separator."""
-    rows = video_lists.split_table(text.read_text(file, file_names=True))
-    for titles, separator, first_cells, position in table_rows.propose_headers(rows):
-        if columns := segment_columns.find_columns(file, titles, first_cells):
-            lines = table_rows.split_rows(file, rows[position + 1 :], separator, len(titles))
-            return titles, columns, lines, separator
-
-    for separator in ",\t":
-        if rows and all(_is_cut(text.split_cells(row, separator)) for _, row in rows):
-            say(
-                f"note: {file}: has no header, so its columns are taken as start, end in "
-                "seconds, name"
-            )
-            lines = table_rows.split_rows(file, rows, separator, 3)
-            return [], Columns((0, 1), None, name=2), lines, separator
-    raise DataError(
-        f"{file}: expected one row for each segment, below the header {NEEDED_HEADER} or "
-        "video,start_frame,end_frame, and optionally name. Add or rename these columns."
-    )
-
-
 def _is_cut(cells: Sequence[str]) -> bool:
     """Return whether a row has two times and a label, as LosslessCut writes it."""
     is_label = len(cells) == 3 and not _TIME.fullmatch(cells[2]) and not is_video_file(cells[2])
@@ -201,7 +205,9 @@ def _is_cut(cells: Sequence[str]) -> bool:
 def _check_clock(file: str, header: Sequence[str], rows: Sequence[Sequence[str]]) -> None:
     """Raise DataError for a table of BORIS whose times are not those of the video files."""
     titles = list(map(segment_columns.normalise, header))
-    for row in rows if "observationid" in titles else ():
+    if "observationid" not in titles:
+        return
+    for row in rows:
         cells = dict(zip(titles, row, strict=True))
         files = re.split(r"[;|]", cells.get("source", ""))
         has_offset = re.search("[1-9]", cells.get("timeoffsets", ""))

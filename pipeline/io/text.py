@@ -1,11 +1,9 @@
 """Text that users write: recipes, cards, lists and manifests, as any editor or shell saves it."""
 
 import codecs
-import csv
 import re
 import tomllib
 import unicodedata
-from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
@@ -18,8 +16,6 @@ MAX_BYTES = 2**26
 
 LIST_SUFFIXES = (".txt", ".csv", ".tsv", ".lst")
 """Suffixes of lists of files."""
-MAX_HEADER_ROWS = 10
-"""Rows of titles and headers that a list may have above its first file."""
 
 _BYTE_ORDER_MARKS = {
     codecs.BOM_UTF8: "utf-8",
@@ -30,9 +26,6 @@ _BYTE_ORDER_MARKS = {
 }
 _ASCII_RUN = re.compile(rb"[\t\r\n -~]{12}")
 """Bytes of ordinary text, which UTF-16 never has in a row unless its words are rare ideograms."""
-
-_SKIPPED_ROW = re.compile(r"\s*(#.*|[\s;,]*|sep=.)", re.IGNORECASE)
-"""Rows of a list to skip: comments, empty rows, and the `sep=;` of spreadsheets."""
 
 
 def read_text(path: str | Path, limit: int = MAX_BYTES, *, file_names: bool = False) -> str:
@@ -108,26 +101,6 @@ def make_encoding_error(name: object, line: int) -> DataError:
         f"{name}: line {line} is not UTF-8 text, but probably in an older code page such as "
         "Windows-1252. Save the file as UTF-8."
     )
-
-
-def split_rows(text: str, *, keeps_comments: bool = False) -> Iterator[tuple[int, str]]:
-    """Yield number and text of each row of a list, without `#` comments and empty rows.
-
-    Spreadsheets write empty rows as separators, and may name theirs in a first row `sep=;`.
-    """
-    for number, row in enumerate(text.split("\n"), 1):
-        if not _SKIPPED_ROW.fullmatch(row) or (keeps_comments and "#" in row):
-            yield number, row.strip()
-
-
-def split_cells(row: str, separator: str) -> list[str]:
-    """Return the cells of a `row`; those in quotes may contain the separator."""
-    quote = "'" if row.startswith("'") else '"'
-    reader = csv.reader([row], delimiter=separator, quotechar=quote, skipinitialspace=True)
-    try:
-        return [cell.strip() for cell in next(reader)]
-    except csv.Error:  # no program writes such long cells
-        return [row]
 
 
 def shown(text: str, most: int = 80) -> str:

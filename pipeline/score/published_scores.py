@@ -3,24 +3,25 @@
 The entry point is `read_published_scores`, which also describes the CSV file.
 """
 
-import csv
 import math
 import re
 import unicodedata
 from collections.abc import Iterable, Mapping, Sequence
-from itertools import islice, zip_longest
+from itertools import chain, zip_longest
 from pathlib import Path
 from typing import Any
 
 from vsodpipe.errors import DataError, UsageError, few, unknown
-from vsodpipe.io import text
+from vsodpipe.io import table_rows, text
+from vsodpipe.io.table_rows import TableText
 from vsodpipe.resolve.dataset import Dataset
 from vsodpipe.runtime.progress import Reporter, escape_unprintable
 from vsodpipe.score.dataset_names import index_by_published_name, normalise_dataset_name
 from vsodpipe.score.metrics.table import METRICS
 
 REQUIRED_COLUMNS = ("method", "dataset", "source")
-
+MAX_TITLE_ROWS = 100
+"""Rows among which the header is searched."""
 COST_COLUMNS = {"parameters": (1000, "their number, such as 27300000"), "fps": (0, "such as 31.5")}
 """Optional columns about the network: their minimum, and an example for error messages."""
 _MISSING = ("", "-", "--", "\N{EN DASH}", "\N{EM DASH}", "n/a")
@@ -69,13 +70,10 @@ def read_published_scores(
     Raises DataError for a file of another form, and for scores outside -100..100 (a decay can be
     negative).
     """
-    content = text.read_text(file)
-    raw_lines = content.split("\n")  # with the leading tabs of empty columns
-    lines = [(number, raw_lines[number - 1].strip(" \r")) for number, _ in text.split_rows(content)]
-    # the header is the first line with most of the required columns
-    matches = [len({*_split_header(row)[1]} & {*REQUIRED_COLUMNS}) for _, row in lines]
-    lines = lines[matches.index(max(matches)) :] if lines else [(1, "")]
-    separator, columns = _split_header(lines[0][1])
+    table_text = TableText(file, text.read_text(file))
+    headers = chain.from_iterable(table_text.propose_headers(MAX_TITLE_ROWS))
+    header = max(headers, key=_count_required_columns, default=None)
+    columns = [title.lower() for title in header.row.cells] if header else []
     if missing := [name for name in REQUIRED_COLUMNS if name not in columns]:
         expected = ", ".join(REQUIRED_COLUMNS)
         raise DataError(f"{file}: has no column {missing[0]}. Expected: {expected} and metrics.")
@@ -84,24 +82,26 @@ def read_published_scores(
     by_dataset: dict[str, list[dict[str, Any]]] = {dataset.name: [] for dataset in datasets}
     datasets_by_spelling = index_by_published_name(datasets)
     skipped_names = []
-    # a cell in quotes can have several lines
-    rows = csv.reader([row for _, row in lines], delimiter=separator, skipinitialspace=True)
-    for cells in islice(rows, 1, None):
-        line_number, _ = lines[rows.line_num - 1]
-        location = f"{file}, line {line_number}"
-        if sum(bool(cell.strip()) for cell in cells) == 1 and not re.search(
-            r"[.,]\d", "".join(cells)
-        ):
+    assert header is not None
+    rows = table_rows.drop_comments(
+        file,
+        table_text.read_body(header, reporter.say),
+        is_full=lambda row: len(row.cells) == len(columns),
+        say=reporter.say,
+    )
+    for line, _, cells in rows:
+        location = f"{file}, line {line}"
+        if sum(map(bool, cells)) == 1 and not re.search(r"[.,]\d", "".join(cells)):
             continue  # the title of a group of rows, as it has no score
         # Text that is pasted from a paper has no-break spaces.
         row = {name: " ".join(cell.split()) for name, cell in zip(columns, cells, strict=False)}
         has_cell_without_column = any(
-            cell.strip() and not name for name, cell in zip_longest(columns, cells, fillvalue="")
+            cell and not name for name, cell in zip_longest(columns, cells, fillvalue="")
         )
         if has_cell_without_column or not all(row.get(column) for column in REQUIRED_COLUMNS):
             raise DataError(
                 f"{location}: expected a value for each column, also for source. Put values that "
-                f"contain {separator!r} in double quotes."
+                f"contain {header.separator!r} in double quotes."
             )
         name = row["dataset"]
         spelling = normalise_dataset_name(name)  # drops letters that are not ASCII
@@ -120,10 +120,8 @@ def read_published_scores(
     return by_dataset
 
 
-def _split_header(line: str) -> tuple[str, list[str]]:
-    """Return the separator that a line has most of, and its cells in lower case."""
-    separator = max(",;\t", key=line.count)
-    return separator, [name.lower() for name in text.split_cells(line, separator)]
+def _count_required_columns(header: table_rows.Header) -> int:
+    return len({title.lower() for title in header.row.cells}.intersection(REQUIRED_COLUMNS))
 
 
 def _simplify_heading(heading: str) -> str:

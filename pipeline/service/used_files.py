@@ -362,13 +362,16 @@ class _FileSearch:
         places = [VideoPlace(name, url) for url, name in names.items()]
         unused_urls = set(names)
         for table in inputs.segments:
-            cells = {row.segment.recording for row in segments.read_table(table)}
+            rows = segments.parse_rows(segments.open_table(table).fit(places))
+            cells = {row.segment.recording for row in rows}
             if "" in cells:  # the table has no column video
                 return set()
             for owner in find_owners(table, sorted(cells), places).values():
                 unused_urls.difference_update(v.url for v in (*owner.videos, *owner.rivals))
         stored_keys = set(inputs.recording_keys)
-        for video in self._discovery.videos if stored_keys else ():
+        if not stored_keys:
+            return unused_urls
+        for video in self._discovery.videos:
             with suppress(DataError):  # a missing file cannot be sent
                 if video.url in unused_urls and recordings.read_search_key(video) in stored_keys:
                     unused_urls.remove(video.url)

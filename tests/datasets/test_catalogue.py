@@ -7,7 +7,7 @@ import pytest
 
 from vsodpipe import record_files
 from vsodpipe.datasets import catalogue
-from vsodpipe.datasets.card import find_card
+from vsodpipe.datasets.card import find_card, read_video_list
 from vsodpipe.datasets.naming import file_tree, folders
 from vsodpipe.errors import DataError, UsageError
 from vsodpipe.io import images
@@ -237,3 +237,8 @@ def test_files_that_do_not_match_are_named(tmp_path: Path, files: list[str], wor
         catalogue.find("S", tmp_path)
     assert words in str(error.value)
     assert str(tmp_path / "S") in str(error.value)
+
+
+def test_the_list_of_a_split_keeps_a_video_whose_name_begins_with_a_hash(tmp_path) -> None:
+    (file := tmp_path / "train.txt").write_text("# mine\n#2\n#bear\n#a/bear/0.jpg\ndog\n")
+    assert read_video_list(file, ["#2", "bear"]) == ["#2", "dog"]

@@ -5,7 +5,8 @@ from fractions import Fraction
 import numpy as np
 import pytest
 
-from vsodpipe.datasets.segments import Segment, read_table
+from vsodpipe.datasets.owners import VideoPlace
+from vsodpipe.datasets.segments import Segment, open_table, parse_rows
 from vsodpipe.errors import DataError
 
 BORIS = (
@@ -66,6 +67,10 @@ TABLES = {
 }
 
 
+def read_table(file, say=lambda _: None, recordings=()):
+    return parse_rows(open_table(file, say).fit([*map(VideoPlace, recordings)], say), say)
+
+
 @pytest.mark.parametrize("form", TABLES)
 def test_published_tables(tmp_path, form):
     text, video, note = TABLES[form]
@@ -84,6 +89,19 @@ def test_a_quotation_over_several_rows_hides_none(tmp_path, row):
     (file := tmp_path / "table.tsv").write_text("\n".join([header, *rows]))
     segments = [row.segment for row in read_table(str(file))]
     assert segments == [Segment("a", n, 9, is_timed=True) for n in range(5)]
+
+
+def test_a_line_with_a_hash_is_a_row_if_it_names_a_recording(tmp_path):
+    (file := tmp_path / "t.csv").write_text("video,start,end\n#2,0,1\n#cat,1,2\n# ok\ncat,2,3")
+    notes = []
+    rows = read_table(str(file), notes.append, ["#2", "cat"])
+    assert [(row.segment.recording, row.segment.start) for row in rows] == [("#2", 0), ("cat", 2)]
+    assert notes == [f"note: {file}: skipped 1 row after a #, as comments: line 3"]
+
+
+def test_the_title_id_names_no_recording(tmp_path):
+    (file := tmp_path / "t.csv").write_text("id,start,end\n7,0,1\n")
+    assert read_table(str(file))[0].segment.recording == ""
 
 
 def test_tables_that_cannot_be_read_show_the_header(tmp_path):

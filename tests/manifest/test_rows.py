@@ -135,3 +135,12 @@ def test_the_cause_is_named(here: Path, text: str, words: str) -> None:
 def test_another_code_page_is_named(here: Path) -> None:
     with pytest.raises(DataError, match="line 1 is not UTF-8 text"):
         read(here, "data/Bär/RGB/0.png -\n", "cp1252")
+
+
+def test_a_row_with_a_hash_counts_if_it_begins_with_a_file(here: Path) -> None:
+    marked = [f"#2/{kind}/0.png" for kind in KINDS]
+    for path in marked:
+        write_bytes(here / path, b"")
+    found, said = read(here, f"{' '.join(marked)}\n# by hand\n{lines()}# {' '.join(PLAIN[0])}\n")
+    assert found == [marked, *PLAIN]
+    assert said == [f"note: {here / 'list.txt'}: skipped 1 row after a #, as comments: line 5"]

@@ -106,6 +106,14 @@ def test_an_ambiguous_quoted_metric_is_refused(tmp_path, headings):
         read_quoted(tmp_path / "q.csv", ["A"])
 
 
+def test_quoted_scores_keep_cells_of_several_lines_and_count_comments(tmp_path, capsys):
+    text = 'method,dataset,source,S\n#old,A,y,0.1\n\'Tis,A,"Table 2,\n\n#3",0.9\n'
+    (tmp_path / "q.csv").write_text(text)
+    (row,) = read_quoted(tmp_path / "q.csv", ["A"])["A"]
+    assert (row["name"], row["source"]) == ("'Tis", "Table 2, #3")
+    assert "as comments: line 2" in capsys.readouterr().err
+
+
 def test_a_quoted_decay_has_the_unit_of_j(tmp_path):
     (tmp_path / "q.csv").write_text("method,dataset,source,J,J dec,S,MAE\nx,A,y,80,0.5,0.9,2 %")
     (row,) = read_quoted(tmp_path / "q.csv", ["A"])["A"]

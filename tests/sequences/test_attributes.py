@@ -3,6 +3,7 @@
 import csv
 import json
 import logging
+import re
 import shutil
 from pathlib import Path
 
@@ -380,3 +381,41 @@ def test_a_correction_has_no_dry_run_and_reaches_unpacked_files():
     succeed("pack lab.zarr --attributes t.csv")
     succeed("unpack lab.zarr --out unpacked")
     assert read("unpacked/lab")["cat"]["label"] == 4
+
+
+def test_a_packed_list_says_how_to_get_its_labels():
+    add_clips("#2")
+    write("clips/my list.txt", "cat.mp4 3\n#2.mp4 5\n")
+    pack = "pack 'clips/my list.txt' --size native --out lab.zarr"
+    (command,) = re.findall("To store them as label: vsodpipe (.*)", succeed(pack).text)
+    succeed(command)
+    assert read("lab.zarr") == {"cat": {"label": 3}, "#2": {"label": 5}}
+    assert not succeed(pack).names("not stored")
+    succeed(f"{IMPORT} --attributes 'clips/my list.txt'")
+    assert read("mine") == {"cat": {"label": 3}, "#2": {"label": 5}, "fox": {}}
+
+
+def test_a_list_that_is_no_table_of_attributes_gets_no_command():
+    write("clips/list.txt", "cat.mp4 3\ncat.mp4 5\n")
+    assert not succeed("pack clips/list.txt --size native --out lab.zarr").names("--attributes")
+
+
+def test_names_that_have_lost_their_zeros_get_a_warning():
+    add_clips("0001")
+    write("t.csv", "video,label\ncat,3\n1,5\n")
+    assert succeed(f"{IMPORT} --attributes t.csv").names("turned 0001 into 1")
+    edit("t.csv", "\n1,", "\n0001,")
+    assert not succeed(IMPORT).names("spreadsheet")
+    edit("datasets/mine/attributes.csv", '"0001"', "1")
+    for command in (IMPORT, "pack mine --size 16", "pack mine --size 16 --stride 2 --out b.zarr"):
+        assert succeed(command).names("turned 0001 into 1"), command
+
+
+def test_segments_take_rows_with_a_hash_and_a_column_of_files():
+    add_clips("#2")
+    write(
+        "t.csv", "clip,video_id,start_frame,end_frame\n#2.mp4,7,0,2\n#fox.mp4,x,0,2\ncat.mp4,8,1,3"
+    )
+    result = succeed(f"{PACK} --segments t.csv")
+    assert result.names("taking 'clip' as video") and result.names("as comments: line 3")
+    assert read("lab.zarr") == {"#2_0-2": {"video_id": 7}, "cat_1-3": {"video_id": 8}}

@@ -28,6 +28,7 @@ from vsodpipe.flows.engines.raft import stream
 from vsodpipe.flows.foreign import adoption
 from vsodpipe.manifest import schema
 from vsodpipe.pack.sources.decoded.decode import DecodedRows
+from vsodpipe.runtime.progress import Reporter
 from vsodpipe.score import flow_folders
 from vsodpipe.score.frames import FrameToScore, Rules, evaluate_frame
 from vsodpipe.store.read_ahead import ReadAhead
@@ -76,15 +77,15 @@ def test_a_folder_of_flow_has_the_name_of_its_video():
 
 def test_a_list_of_images_of_a_rare_format_loses_only_its_header():
     Path("rows.txt").write_text("img gt\na/0.jp2 a/0.pgx\n")
-    header, lines = list_rows._read_titles_and_data(Path("rows.txt"))
+    header, lines = list_rows._read_titles_and_data(Path("rows.txt"), [], Reporter())
     assert [len(header), len(lines)] == [1, 1]
     Path("rows.txt").write_text("a/0.pgx a/0.pgx\nb b\n")
-    assert list_rows._read_titles_and_data(Path("rows.txt"))[0] == []
+    assert list_rows._read_titles_and_data(Path("rows.txt"), [], Reporter())[0] == []
 
 
 def test_a_list_of_videos_keeps_names_of_any_encoding():
     Path("videos.txt").write_bytes(b"caf\xe9.avi\n")
-    assert video_lists.read_rows("videos.txt") == [(1, "caf\udce9.avi")]
+    assert [row.text for row in video_lists.read_rows("videos.txt")] == ["caf\udce9.avi"]
 
 
 def test_cut_outs_are_read_as_masks():

@@ -23,6 +23,8 @@ MAX_TEXT_CHARACTERS = 100_000
 _INTEGER = re.compile(r"0|-?[1-9][0-9]{0,18}")
 _FLOAT = re.compile(r"-?((0|[1-9][0-9]{0,18})(\.[0-9]+)?|\.[0-9]+)([eE][-+]?[0-9]{1,2})?")
 _WRITTEN_FLOAT = re.compile(r"-?[1-9](\.[0-9]+)?[eE][-+][0-9]{3}")
+_THOUSANDS = re.compile(r"-?[1-9][0-9]{0,2}\.[0-9]{3}")
+"""Where commas are decimal points, `1.200` may mean 1200."""
 _MISSING_NUMBERS = ("na", "n/a", "#n/a", "nan", "null", "none")
 """What R, NumPy, spreadsheets and databases write for an empty cell."""
 
@@ -50,7 +52,11 @@ def parse_cells(
     remarks = [f"takes {min(markers)} as empty"] if markers else []
     if example := min((cell for cell in values if "," in cell), default=None):
         remarks.append(f"takes {example} as {values[example]}")
-    if example := min((c for c in values if c + "0" in values and "." in c), default=None):
+    with_point = [cell for cell in values if "." in cell]
+    if has_decimal_commas and with_point and all(map(_THOUSANDS.fullmatch, with_point)):
+        example = min(with_point)
+        remarks.append(f"takes {example} as {values[example]}, not as {example.replace('.', '')}")
+    if example := min((cell for cell in with_point if f"{cell}0" in values), default=None):
         remarks.append(f"takes {example} and {example}0 as one number")
     kind = KINDS[type(next(iter(values.values())))]
     return Column(kind, list(map(values.get, cells)), " and ".join(remarks))

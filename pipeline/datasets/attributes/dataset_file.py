@@ -3,7 +3,7 @@
 import os
 import re
 from collections import defaultdict
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence, Set
 from itertools import takewhile
 from pathlib import Path, PurePosixPath
 
@@ -16,6 +16,7 @@ from vsodpipe.datasets.owners import VideoPlace
 from vsodpipe.errors import RefusedError
 from vsodpipe.io import remote
 from vsodpipe.io.files import shorten_location, write_bytes
+from vsodpipe.runtime.progress import Reporter
 
 _MAX_DATASETS = 20
 """The most datasets with attributes that one list of frames may join."""
@@ -35,8 +36,10 @@ def find_files(
     for length in reversed(range(len(shared) + 1)):
         if _is_file(file := locate("/".join((*shared[:length], record_files.ATTRIBUTES)))):
             return {file: list(paths)}
+    if shared:
+        return {}
     videos_by_top = defaultdict(list)
-    for video, parts in paths.items() if not shared else ():
+    for video, parts in paths.items():
         videos_by_top["/".join((*parts[:1], record_files.ATTRIBUTES))].append(video)
     if len(videos_by_top) > _MAX_DATASETS:  # these are the folders of videos
         return {}
@@ -60,12 +63,12 @@ def read_files(videos_by_file: Mapping[str, Sequence[str]]) -> AttributeTable:
     return table
 
 
-def read_file(file: str | Path, videos: Iterable[str] = ()) -> AttributeTable:
+def read_file(file: str | Path, videos: Sequence[str] = ()) -> AttributeTable:
     """Return all rows of the file. A row that names one of `videos` by its file gets its name.
 
     Raises DataError.
     """
-    table = table_file.read_table(shorten_location(os.fspath(file)))
+    table = table_file.read_table(shorten_location(os.fspath(file)), [*map(VideoPlace, videos)])
     rows, unused_positions, *_ = _match_names(table, videos)
     other_cells = filter(None, (table.videos[position] for position in unused_positions))
     other_names = set(map(owners.derive_name, other_cells)).difference(rows.videos)
@@ -81,10 +84,19 @@ def _match_names(table: table_file.TableFile, videos: Iterable[str]) -> TableMat
     return matching.match_table(table, VideoList({name: VideoPlace(name) for name in videos}))
 
 
-def read_folder(folder: Path, videos: Iterable[str] = ()) -> AttributeTable:
+def read_folder(folder: Path, videos: Sequence[str] = ()) -> AttributeTable:
     """Return the attributes of a local dataset; an empty table if it has none."""
     file = folder / record_files.ATTRIBUTES
     return read_file(file, videos) if file.is_file() else AttributeTable()
+
+
+def warn_of_lost_zeros(
+    file: str | Path, names: Set[str], videos: Collection[str], reporter: Reporter
+) -> None:
+    """Warn if the `names` in such a file have `1` in place of the video `0001`."""
+    if explanation := matching.explain_lost_zeros(sorted(names - {*videos}), {*videos} - names):
+        place = shorten_location(os.fspath(file))
+        reporter.warn(f"{place}: some videos have no row. {explanation}")
 
 
 def write_folder(folder: Path, table: AttributeTable, videos: Sequence[str]) -> None:
@@ -98,14 +110,16 @@ def write_folder(folder: Path, table: AttributeTable, videos: Sequence[str]) -> 
 
 def encode_table(table: AttributeTable, videos: Sequence[str]) -> bytes:
     """Return the CSV file from which `read_file` gets the same values, of the same kinds."""
-    others = sorted({video for column in table.columns.values() for video in column} - {*videos})
+    others = sorted(table.list_videos().difference(videos))
     names = [*videos, *others]
     titles = ["video"]
     for name, kind in table.kinds.items():
         texts = list(map(format_value, table.columns[name].values()))
         looks_typed = kind == "text" and cells.parse_cells(texts).kind != "text"
-        titles.append(name + cells.TEXT_SUFFIX * looks_typed)
-    columns = [names, *(table.list_values(name, names) for name in table.kinds)]
+        titles.append(name + cells.TEXT_SUFFIX if looks_typed else name)
+    # Blanks around a cell are dropped, but not those within a path.
+    name_cells = [name if name == name.strip() else f"./{name}/" for name in names]
+    columns = [name_cells, *(table.list_values(name, names) for name in table.kinds)]
     rows = (",".join(map(format_cell, row)) for row in zip(*columns, strict=True))
     return "".join(f"{row}\n" for row in (",".join(titles), *rows)).encode()
 

@@ -15,9 +15,10 @@ from typing import NamedTuple
 from pydantic import BaseModel
 
 from vsodpipe.attribute_table import AttributeRows, AttributeTable
-from vsodpipe.datasets.attributes import matching, table_file
+from vsodpipe.datasets.attributes import matching, table_file, table_forms
 from vsodpipe.datasets.attributes.matching import EarlierRows, HeldRows, TableMatch, VideoList
 from vsodpipe.datasets.attributes.table_file import TableFile
+from vsodpipe.datasets.video_table import VideoTable
 from vsodpipe.errors import counted, few
 from vsodpipe.io.files import read_bytes, shorten_location
 from vsodpipe.redaction import redact
@@ -60,7 +61,7 @@ ReadHash = Callable[[KeptTable, str, str], str]
 def hash_table(file: str) -> str:
     if "://" in file:
         return ""
-    return hashlib.sha256(read_bytes(file, limit=table_file.MAX_BYTES)).hexdigest()[:16]
+    return hashlib.sha256(read_bytes(file, limit=table_forms.MAX_BYTES)).hexdigest()[:16]
 
 
 def record_table(file: str, columns: Iterable[str]) -> KeptTable:
@@ -79,23 +80,37 @@ class TableReader:
     def __init__(self, named: str | None, reporter: Reporter) -> None:
         self._reporter = reporter
         self._named = named and locate_table(named)
-        self._files: dict[str, tuple[TableFile, str]] = {}
+        self._hashes: dict[str, str] = {}
+        self._tables: dict[str, TableFile] = {}
+        self._open_tables: dict[str, VideoTable] = {}
+        """Those whose rows depend on the videos, and are parsed for each store or dataset."""
         self.has_several_targets = False
         """Whether the command writes several stores, of which the table need not fit each."""
         if named:
-            self._read_file(named)
+            self._open_file(named)
 
     @property
     def has_named_table(self) -> bool:
         return bool(self._named)
 
-    def _read_file(self, file: str) -> tuple[TableFile, str]:
+    def _open_file(self, file: str) -> None:
         key = locate_table(file)
-        if key not in self._files:
-            content = hash_table(file)
-            table = table_file.read_table(shorten_location(file), self._reporter.say)
-            self._files[key] = table, content
-        return self._files[key]
+        self._hashes[key] = hash_table(file)
+        table = table_forms.open_table(shorten_location(file), self._reporter.say)
+        if not table.needs_videos:
+            self._tables[key] = table_file.parse_table(table, (), self._reporter.say)
+            return
+        self._open_tables[key] = table
+        if table.file_column is None:  # then most errors are certain, and should come early
+            table_file.parse_table(table, ())
+
+    def _read_file(self, file: str, videos: VideoList) -> TableFile:
+        if file not in self._hashes:
+            self._open_file(file)
+        if table := self._open_tables.get(file):
+            places = videos.list_places()
+            self._tables[file] = table_file.parse_table(table, places, self._reporter.say)
+        return self._tables[file]
 
     def read_tables(
         self, place: str, kept: Sequence[KeptTable], videos: VideoList, read_hash: ReadHash
@@ -146,7 +161,7 @@ class TableReader:
         self, earlier: Mapping[str, EarlierRows], videos: VideoList
     ) -> dict[str, TableMatch]:
         """Match some tables. A video that has moved with its row takes none at its former path."""
-        tables = {file: self._read_file(file)[0] for file in earlier}
+        tables = {file: self._read_file(file, videos) for file in earlier}
         matches = {
             file: matching.match_table(tables[file], videos, earlier[file]) for file in tables
         }
@@ -159,7 +174,8 @@ class TableReader:
         return matches
 
     def _describe_match(self, file: str, match: TableMatch, earlier: EarlierRows) -> ReadTable:
-        table, content = self._read_file(file)
+        table = self._tables[file]
+        content = self._hashes[file]
         if match.doubtful_cells and not earlier.columns:
             self._reporter.warn(
                 f"{table.file}: the folders of the videos are unknown, so only the file names of "
@@ -187,7 +203,7 @@ class TableReader:
         named = [table for table in tables if table.record.file == self._named]
         is_matched = any(t.earlier_columns or (t.rows and t.rows.videos) for t in named)
         if self._named and not is_matched and not self.has_several_targets:
-            raise matching.make_no_match_error(self._files[self._named][0], videos)
+            raise matching.make_no_match_error(self._tables[self._named], videos)
 
 
 def _is_replaced(old: ReadTable, new: ReadTable) -> bool:
@@ -226,7 +242,8 @@ def warn_of_unmatched(
         for video in videos:
             if lacking := [name for name in read_columns if video not in videos_by_column[name]]:
                 lone_videos.append(video)
-                kept_count += any(video in result.columns.get(name, ()) for name in lacking)
+                if any(video in result.columns.get(name, ()) for name in lacking):
+                    kept_count += 1
     if warning := matching.describe_unmatched(list(unused.values()), lone_videos, kept_count):
         reporter.warn(warning)
 

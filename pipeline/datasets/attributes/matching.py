@@ -6,7 +6,7 @@ and the row stays with that video until the user edits it.
 
 import json
 import zlib
-from collections.abc import Callable, Collection, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from functools import cached_property, partial
 from typing import NamedTuple
@@ -44,6 +44,10 @@ class VideoList:
         for name, place in self.places.items():
             names.setdefault(place, []).append(name)
         return names
+
+    def list_places(self) -> list[VideoPlace]:
+        """Return all that a row may name, also segments and videos that were left out."""
+        return [*self.names_by_place, *self.left_out, *map(VideoPlace, self.segments)]
 
 
 class EarlierRows(NamedTuple):
@@ -92,8 +96,8 @@ def match_table(
         elif not table.is_same_row(first := positions.setdefault(key, position), position):
             name = key if isinstance(key, str) else key.name
             raise DataError(
-                f"{table.file}, line {table.lines[position]}: differs from line "
-                f"{table.lines[first]}, which also names {name}. Keep one row for each video; "
+                f"{table.file}, {table.name_row(position)}: differs from "
+                f"{table.name_row(first)}, which also names {name}. Keep one row for each video; "
                 "further captions need further columns."
             )
     position_by_video = {
@@ -124,7 +128,7 @@ def match_table(
 def _require_one(table: TableFile, position: int, owner: Owner) -> VideoPlace | None:
     if len(owner.videos) > 1:
         raise DataError(
-            f"{table.file}, line {table.lines[position]}: {table.videos[position]} "
+            f"{table.file}, {table.name_row(position)}: {table.videos[position]} "
             f"{owners.describe_choices(table.file, owner.videos)}"
         )
     return owner.videos[0] if owner.videos else None
@@ -250,7 +254,7 @@ def describe_unmatched(
     """
     parts = []
     for table, positions in tables:
-        cells = [table.videos[n] or f"line {table.lines[n]}" for n in sorted(positions)]
+        cells = [table.videos[n] or table.name_row(n) for n in sorted(positions)]
         if cells:
             parts.append(f"{counted(len(cells), 'row')} without a video ({few(cells, 3)})")
     if videos:
@@ -258,6 +262,9 @@ def describe_unmatched(
     if not parts:
         return None
     warning = f"{few([table.file for table, _ in tables])}: {' and '.join(parts)}."
+    unused_cells = (table.videos[n] for table, positions in tables for n in sorted(positions))
+    if explanation := explain_lost_zeros(unused_cells, videos):
+        warning += f" {explanation}"
     if kept_count:
         warning += (
             f" Of these, {kept_count} keep their earlier attributes; to delete a value, leave its "
@@ -266,9 +273,23 @@ def describe_unmatched(
     return warning
 
 
+def explain_lost_zeros(cells: Iterable[str], videos: Iterable[str]) -> str | None:
+    """Return cause and remedy if a row without a video says `1`, and `0001` has no row."""
+    padded = [video for video in videos if video.isdecimal() and video[0] == "0" and video != "0"]
+    video_by_number = {video.lstrip("0") or "0": video for video in padded}
+    for cell in cells:
+        if cell in video_by_number:
+            return (
+                f"A spreadsheet may have turned {video_by_number[cell]} into {cell}. Format that "
+                "column as text, and restore the zeros."
+            )
+    return None
+
+
 def make_no_match_error(table: TableFile, videos: Sequence[str]) -> DataError:
     cells = few([cell for cell in table.videos[:3] if cell], 3) or "nothing"
+    remedy = f"Write these names or the paths of their files into {table.video_column}."
     return DataError(
         f"{table.file}: names none of the videos. Its rows name {cells}, and the videos are "
-        f"{few(videos, 3)}. Write these names or the paths of their files into the column video."
+        f"{few(videos, 3)}. {explain_lost_zeros(table.videos, videos) or remedy}"
     )

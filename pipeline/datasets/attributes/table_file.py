@@ -1,28 +1,23 @@
-"""Read a table of attributes, which has a row for each video: CSV, TSV or JSON Lines."""
+"""Turn the cells of a table of attributes, which has a row for each video, into typed columns."""
 
-import json
 import re
-from collections.abc import Callable, Iterable, Mapping, Sequence
-from contextlib import suppress
-from dataclasses import dataclass
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass, replace
 from pathlib import PurePosixPath
 from typing import Any
 
 from vsodpipe import attribute_names, record_files
 from vsodpipe.attribute_table import MAX_COLUMNS, AttributeRows, AttributeTable
-from vsodpipe.datasets import segment_columns, table_rows
-from vsodpipe.datasets.attributes import cells
+from vsodpipe.datasets.attributes import cells, table_forms
 from vsodpipe.datasets.attributes.cells import TEXT_SUFFIX, Column
-from vsodpipe.datasets.discovery import video_lists
-from vsodpipe.datasets.discovery.locations import is_video_file
-from vsodpipe.errors import DataError, counted, few
+from vsodpipe.datasets.owners import VideoPlace
+from vsodpipe.datasets.video_table import VideoTable
+from vsodpipe.errors import DataError, few
 from vsodpipe.io import text
-from vsodpipe.redaction import redact
+from vsodpipe.io.table_rows import Row, Say
 
-MAX_BYTES = 2**30
 _GUARDED = re.compile(r"'+[=+\-@]")
 """A text that `dataset_file` has kept a spreadsheet from taking for a formula."""
-Say = Callable[[str], None]
 
 
 @dataclass(frozen=True)
@@ -34,6 +29,13 @@ class TableFile:
     videos: list[str]
     """The cell that names the video in each row."""
     columns: dict[str, Column]
+    video_column: str
+    """How a message calls the column of `videos`, as in `the column video_id`."""
+    unit: str
+    """What `lines` counts."""
+
+    def name_row(self, position: int) -> str:
+        return f"{self.unit} {self.lines[position]}"
 
     def select_rows(self, position_by_video: Mapping[str, int]) -> AttributeRows:
         """Return the table in which each video has the row at its position."""
@@ -53,87 +55,65 @@ def select_rows(
     return AttributeRows(table, position_by_video.keys())
 
 
-def read_table(file: str, say: Say = lambda _: None) -> TableFile:
-    """Return the rows of a file or URL. `say` receives what was assumed. Raises DataError."""
-    content = text.read_text(file, MAX_BYTES)
-    file = redact(file)
-    if re.match(r"\s*(\[\s*)?\{", content):
-        table = _parse_json_lines(file, content, say)
+def read_table(file: str, videos: Sequence[VideoPlace], say: Say = lambda _: None) -> TableFile:
+    """Return the rows of a file or URL that may speak of these `videos`. Raises DataError."""
+    return parse_table(table_forms.open_table(file, say), videos, say)
+
+
+def parse_table(
+    table: VideoTable, videos: Sequence[VideoPlace], say: Say = lambda _: None
+) -> TableFile:
+    """Do the same for a table that is open. `say` receives what was assumed."""
+    table = table.fit(videos, say)
+    video = table.video
+    assert video is not None
+    if table.objects is not None:
+        columns = _convert_objects(table, table.objects, video, say)
     else:
-        table = _parse_separated(file, content, say)
-    if not table.columns:
-        raise DataError(f"{file}: has no column besides that of the video. Add one, such as label.")
-    if remarks := [f"{name} {c.remark}" for name, c in table.columns.items() if c.remark]:
-        say(f"note: {file}: {few(remarks, 6)}")
-    return table
-
-
-def _parse_separated(file: str, content: str, say: Say) -> TableFile:
-    rows = video_lists.split_table(content, keeps_comments=True)
-    headers = list(table_rows.propose_headers(rows))
-    for header in (header for header in headers if len(header.titles) > 1):
-        # Below a title, the file name in a row of data would count as the name of a column.
-        is_data = any(map(is_video_file, header.titles))
-        video = segment_columns.find_video_column(file, header.titles, header.first_cells)
-        if video is not None and not is_data and _has_width(header):
-            break
-    else:
-        titles = max((header.titles for header in headers[:3]), key=len, default=[])
-        raise _make_no_video_error(file, titles)
-    count = len(header.titles)
-
-    def is_row(row: str) -> bool:
-        """A caption in the first column may begin with a hashtag."""
-        is_full = len(text.split_cells(row, header.separator)) == count
-        return bool(video) and is_full
-
-    body = rows[header.position + 1 :]
-    body = [(n, row) for n, row in body if not table_rows.is_comment(row) or is_row(row)]
-    lines = table_rows.split_rows(file, body, header.separator, count)
-    lines = [(line, row) for line, row in lines if row != header.titles]  # of joined tables
-    if PurePosixPath(file.replace("\\", "/")).name == record_files.ATTRIBUTES:
-        lines = [(n, [c[1:] if _GUARDED.match(c) else c for c in row]) for n, row in lines]
-    columns = parse_columns(
-        file, header.titles, lines, {video}, say, has_decimal_commas=header.separator == ";"
+        if PurePosixPath(table.file.replace("\\", "/")).name == record_files.ATTRIBUTES:
+            table = replace(table, rows=list(map(_remove_guards, table.rows)))
+        columns = parse_columns(table, [video], say)
+    if not columns:
+        raise table_forms.make_one_column_error(table.file)
+    if remarks := [f"{name} {column.remark}" for name, column in columns.items() if column.remark]:
+        say(f"note: {table.file}: {few(remarks, 6)}")
+    title = table.titles[video]
+    has_title = table.has_header and title
+    return TableFile(
+        file=table.file,
+        lines=[row.number for row in table.rows],
+        videos=[row.cells[video] for row in table.rows],
+        columns=columns,
+        video_column=f"the column {title}" if has_title else f"column {video + 1}",
+        unit=table.unit,
     )
-    return TableFile(file, [line for line, _ in lines], [row[video] for _, row in lines], columns)
 
 
-def _has_width(header: table_rows.Header) -> bool:
-    """Return whether the next row fits a header, which a title above the table does not."""
-    return not any(header.first_cells[len(header.titles) :]) or any(
-        segment_columns.normalise(title) in segment_columns.SPELLINGS["video"]
-        for title in header.titles
-    )
+def _remove_guards(row: Row) -> Row:
+    return row._replace(cells=[cell[1:] if _GUARDED.match(cell) else cell for cell in row.cells])
 
 
 def parse_columns(
-    file: str,
-    titles: Sequence[str],
-    lines: Sequence[tuple[int, Sequence[str]]],
-    used: Iterable[int],
-    say: Say,
-    *,
-    has_decimal_commas: bool,
-    is_optional: bool = False,
+    table: VideoTable, used: Iterable[int], say: Say, *, is_optional: bool = False
 ) -> dict[str, Column]:
-    """Return the columns of a table except the `used` ones, by the name of their attribute.
+    """Return the columns of a fitted table except the `used` ones, by the name of their attribute.
 
     A column that cannot be an attribute raises DataError; if `is_optional`, it is left out.
     """
     columns = {}
-    for name, position in _name_columns(file, titles, used, say, is_optional).items():
-        texts = [row[position] for _, row in lines]
+    for name, position in _name_columns(table, used, say, is_optional).items():
+        texts = [row.cells[position] for row in table.rows]
         if fault := _find_bad_text(texts):
             row, reason = fault
-            message = f"{file}, line {lines[row][0]}: {name} {reason}"
+            message = f"{table.file}, line {table.rows[row].number}: {name} {reason}"
             if not is_optional:
                 raise DataError(f"{message}.")
             say(f"note: {message}. Until then, the column is no attribute")
             continue
-        is_text = titles[position].endswith(TEXT_SUFFIX)
         columns[name] = cells.parse_cells(
-            texts, is_text=is_text, has_decimal_commas=has_decimal_commas
+            texts,
+            is_text=table.titles[position].endswith(TEXT_SUFFIX),
+            has_decimal_commas=table.separator == ";",
         )
     return columns
 
@@ -148,79 +128,60 @@ def _find_bad_text(texts: Sequence[str]) -> tuple[int, ValueError] | None:
 
 
 def _name_columns(
-    file: str, titles: Sequence[str], used: Iterable[int], say: Say, is_optional: bool
+    table: VideoTable, used: Iterable[int], say: Say, is_optional: bool
 ) -> dict[str, int]:
     """Return attribute -> position of its column. One without a title is an index, as of pandas."""
     positions: dict[str, int] = {}
+    conflicts: list[str] = []
+    new_names = []
     renamed = []
-    for position in sorted(set(range(len(titles))).difference(used)):
-        title = titles[position].removesuffix(TEXT_SUFFIX)
+    faults = []
+    for position in sorted(set(range(len(table.titles))).difference(used)):
+        title = table.titles[position].removesuffix(TEXT_SUFFIX)
         if not (name := attribute_names.clean_title(title)):
             continue
-        fault = None
-        if len(positions) == MAX_COLUMNS:
-            fault = f"has over {MAX_COLUMNS} columns, which is the limit. Leave some out"
-        elif conflict := attribute_names.find_conflict(name, positions):
-            new_name = attribute_names.propose_name(name)
-            fault = f"the column {name} {conflict}. Rename it, as to {new_name}"
-        if fault and not is_optional:
-            raise DataError(f"{file}: {fault}.")
-        if fault:
-            say(f"note: {file}: {fault}, to get an attribute")
-            if len(positions) == MAX_COLUMNS:
-                break
+        if len(positions) + len(conflicts) == MAX_COLUMNS:
+            faults.append(table_forms.TOO_MANY_COLUMNS)
+            break
+        if conflict := attribute_names.find_conflict(name, positions):
+            conflicts.append(f"the column {name} {conflict}")
+            new_names.append(attribute_names.propose_name(name))
             continue
         positions[name] = position
-        renamed += [f"{text.shown(title)} as {name}"] * (name != title)
+        if name != title:
+            renamed.append(f"{text.shown(title)} as {name}")
+    if conflicts:
+        pronoun = "it" if len(conflicts) == 1 else "them"
+        faults.append(f"{'; '.join(conflicts)}. Rename {pronoun}, as to {', '.join(new_names)}")
+    if faults and not is_optional:
+        raise DataError(f"{table.file}: {faults[0]}.")
+    for fault in faults:
+        say(f"note: {table.file}: {fault}, to get an attribute")
     if renamed:
-        say(f"note: {file}: taking the attributes {few(renamed, 3)}")
+        say(f"note: {table.file}: taking the attributes {few(renamed, 3)}")
     return positions
 
 
-def _parse_json_lines(file: str, content: str, say: Say) -> TableFile:
-    rows: dict[int, dict[str, Any]] = {}
-    for line, row in text.split_rows(content):
-        with suppress(ValueError, RecursionError):
-            rows[line] = json.loads(row)
-        if not isinstance(rows.get(line), dict):
-            raise DataError(
-                f'{file}, line {line}: expected one JSON object in each line, such as {{"video": '
-                '"cat.mp4", "label": 3}. Correct it.'
-            )
-    lines = list(rows)
-    titles = list(dict.fromkeys(title for row in rows.values() for title in row))
-    first_cells = [str(rows[lines[0]].get(title, "")) for title in titles]
-    video = segment_columns.find_video_column(file, titles, first_cells)
-    if video is None:
-        raise _make_no_video_error(file, titles)
-
-    def read_values(title: str) -> list[Any]:
-        values = []
-        for line, row in rows.items():
-            try:
-                values.append(cells.convert_object(cells.flatten_json(row.get(title))))
-            except ValueError as error:
-                raise DataError(f"{file}, line {line}: {title} {error}.") from error
-        return values
-
+def _convert_objects(
+    table: VideoTable, objects: Mapping[int, Mapping[str, Any]], video: int, say: Say
+) -> dict[str, Column]:
+    """Return the columns of a table in JSON, whose values have their own types."""
     columns = {}
-    for name, position in _name_columns(file, titles, {video}, say, is_optional=False).items():
-        title = titles[position]
-        column = cells.unify_values(read_values(title), is_text=title.endswith(TEXT_SUFFIX))
+    for name, position in _name_columns(table, [video], say, is_optional=False).items():
+        title = table.titles[position]
+        values = []
+        for number, entry in objects.items():
+            try:
+                values.append(cells.convert_object(cells.flatten_json(entry.get(title))))
+            except ValueError as error:
+                raise DataError(f"{table.file}, {table.unit} {number}: {title} {error}.") from error
+        column = cells.unify_values(values, is_text=title.endswith(TEXT_SUFFIX))
         if isinstance(column, int):
             raise DataError(
-                f"{file}, line {lines[column]}: {title} has another type than in the lines before. "
-                "Give all its values one type, and write null for none."
+                f"{table.file}, {table.unit} {table.rows[column].number}: {title} has another type "
+                "than before. Give all its values one type, and write null for none."
             )
-        is_nested = any(isinstance(row.get(title), list | dict) for row in rows.values())
-        columns[name] = column._replace(remark="is kept as text in JSON" * is_nested)
-    videos = ["" if value is None else str(value) for value in read_values(titles[video])]
-    return TableFile(file, lines, videos, columns)
-
-
-def _make_no_video_error(file: str, titles: Sequence[str]) -> DataError:
-    found = f", but has {counted(len(titles), 'column')} ({few(list(map(text.shown, titles)), 4)})"
-    return DataError(
-        f"{file}: expected a header such as video,label{found * bool(titles)}. Give the column "
-        "that names the videos the title video or file_name."
-    )
+        if any(isinstance(entry.get(title), list | dict) for entry in objects.values()):
+            column = column._replace(remark="is kept as text in JSON")
+        columns[name] = column
+    return columns

@@ -1,24 +1,24 @@
 """Read text files and tables that list video files, one path or URL in each row, for `pack`.
 
 `is_video_list` tells such a file from a list of frames, and `read_videos` returns its videos.
-Header rows and further columns, such as a class, are ignored.
+Header rows, comments and further columns, such as a class, are ignored.
 """
 
 import os
 import re
 from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
-from itertools import pairwise
+from contextlib import suppress
+from itertools import pairwise, takewhile
 from pathlib import Path
 
 from vsodpipe.datasets.discovery.locations import is_video_file, to_path
 from vsodpipe.datasets.lists.paths import list_start_folders
 from vsodpipe.errors import DataError, UsageError, few, shell
-from vsodpipe.io import remote, text
+from vsodpipe.io import remote, table_rows, text
+from vsodpipe.io.table_rows import Row, Say, TableText
 from vsodpipe.runtime.progress import Reporter
 
-_QUOTED_CELL = re.compile(r'(?:^|(?<=[,;\t])) *"[^"]*+(?:""[^"]*+)*+"(?=[,;\t]|$)', re.MULTILINE)
-"""A whole CSV cell in double quotes, which may contain line breaks and doubled quotes."""
 _TIME_COLUMN = re.compile(
     r"(time|clip|segment|frame|t)?(start|begin|end|stop)(time(stamp)?|sec(ond)?s?|m?s|frame)?"
     r"|timestamps?"
@@ -35,14 +35,14 @@ def is_video_list(list_file: str) -> bool:
     if not is_list or not ("://" in list_file or Path(list_file).is_file()):
         return False
     try:
-        rows = read_rows(list_file)
+        rows = read_rows(list_file, only_first=True)
     except DataError:  # reported when it is read as a manifest
         return False
     if not rows:
         raise UsageError(
             f"{list_file}: the list is empty. Write the path or URL of a video on each line."
         )
-    return any(_find_video(row) for _, row in rows[: text.MAX_HEADER_ROWS + 1])
+    return any(map(_find_video, rows[: table_rows.MAX_HEADER_ROWS + 1]))
 
 
 def read_videos(
@@ -56,86 +56,105 @@ def read_videos(
     `check_count` is called with the number of rows before they are parsed, and raises an error if
     there are too many.
     """
-    rows = read_rows(list_file)
+    rows = read_rows(list_file, reporter.say)
     check_count(len(rows))
     entries = list(_parse_list(list_file, rows, reporter))
     start = _choose_start(list_file, entries)
     urls = [locate_entry(list_file, entry, start) for entry in entries]
     if not has_segments:
-        _warn_of_segments(list_file, [row for _, row in rows], urls, reporter)
+        _warn_of_segments(list_file, [row.text for row in rows], urls, reporter)
     return urls
 
 
-def read_rows(list_file: str) -> list[tuple[int, str]]:
-    """Return (line number, text) for each row. Line breaks inside quoted cells become spaces."""
-    rows = split_table(text.read_text(list_file, file_names=True))
-    return [(line, row.replace("\n", " ").strip()) for line, row in rows]
-
-
-def split_table(content: str, *, keeps_comments: bool = False) -> list[tuple[int, str]]:
-    """Return (line number, text) for each row, which may begin with tabs and have line breaks."""
-    # a text has no NUL, so it can stand for the line breaks inside cells
-    content = _QUOTED_CELL.sub(_hide_line_breaks, content)
-    rows = []
-    breaks = 0
-    lines = content.split("\n")
-    for number, _ in text.split_rows(content, keeps_comments=keeps_comments):
-        row = lines[number - 1].strip(" \r")
-        rows.append((number + breaks, row.replace("\0", "\n")))
-        breaks += row.count("\0")
-    return rows
-
-
-def _hide_line_breaks(cell: re.Match[str]) -> str:
-    """Return a quoted cell with NUL for its line breaks, unless it is no cell, but several rows.
-
-    Tab-separated tables often quote nothing, so a quotation may close in a later row.
-    """
-    neighbours = (
-        cell.string[cell.start() - 1 : cell.start()],
-        cell.string[cell.end() : cell.end() + 1],
+def read_rows(list_file: str, say: Say = lambda _: None, *, only_first: bool = False) -> list[Row]:
+    """Return the rows that are no comments. Line breaks inside quoted cells become spaces."""
+    table_text = TableText(list_file, text.read_text(list_file, file_names=True))
+    samples = {s: table_text.read_first_rows(s) for s in table_rows.SEPARATORS}
+    separator = max(samples, key=lambda separator: _count_split_rows(samples[separator]))
+    sample = samples[separator]
+    widths = {len(row.cells) for row in sample if _find_video(row)}
+    all_rows: Iterator[Row] = map(_join_lines, table_text.read_rows(separator))
+    if only_first and len(sample) > table_rows.MAX_HEADER_ROWS and not sample[-1].has_hash:
+        all_rows = takewhile(lambda row: row.number <= sample[-1].number, all_rows)
+    return table_rows.drop_comments(
+        list_file,
+        list(all_rows),
+        is_full=lambda row: len(row.cells) in widths and bool(_find_video(row)),
+        say=say,
+        get_name=_get_entry,
+        find_known=lambda entries: {entry for entry in entries if _is_present(list_file, entry)},
     )
-    spans_rows = "\t" in neighbours and "\t" in cell[0]
-    return cell[0] if spans_rows else cell[0].replace("\n", "\0")
 
 
-def _find_video(row: str) -> str | None:
-    """Return the video in a row of a list, which may have other columns, such as a class."""
+def _join_lines(row: Row) -> Row:
+    cells = [cell.replace("\n", " ") for cell in row.cells]
+    return Row(row.number, row.text.replace("\n", " ").strip(), cells)
+
+
+def _count_split_rows(rows: Sequence[Row]) -> int:
+    """Return how many rows have a video in one cell, beside other cells."""
+    return sum(
+        any(is_video_file(cell) and '"' not in cell for cell in row.cells)
+        for row in rows
+        if len(row.cells) > 1
+    )
+
+
+def _get_entry(row: Row) -> str:
+    """Return the path in a row with `#`. Only in a list with columns can it stand further on."""
+    video = _find_video(row)
+    return video if video.startswith("#") or len(row.cells) > 1 else row.text
+
+
+def _is_present(list_file: str, entry: str) -> bool:
+    """Return whether an entry is the path of a file. One that is a URL gets no request."""
+    if "://" in entry:
+        return False
+    if "://" not in list_file:
+        folders = list_start_folders(Path(list_file))
+        return any(os.path.isfile(locate_entry(list_file, entry, folder)) for folder in folders)
+    with suppress(DataError):
+        url = locate_entry(list_file, entry)
+        return is_video_file(url) and remote.is_file(url)
+    return False
+
+
+def _find_video(row: Row) -> str:
+    """Return the video in a row, which may have other columns, such as a class; else nothing."""
     # a web server's URL may have any of the separators in its query
-    if is_video_file(row) and row.startswith(("http://", "https://")):
-        return re.split(r"\s", row)[0] if "?" in row else row
-    for separator in "\t,;":
-        if separator in row or row.startswith(("'", '"')):
-            cells = text.split_cells(row, separator)
-            if videos := [cell for cell in cells if is_video_file(cell)]:
-                return videos[0]
+    if is_video_file(row.text) and row.text.startswith(("http://", "https://")):
+        return re.split(r"\s", row.text)[0] if "?" in row.text else row.text
+    if len(row.cells) > 1 and (video := next(filter(is_video_file, row.cells), "")):
+        return video
+    for separator in table_rows.SEPARATORS:  # lists that were joined may differ in them
+        if separator in row.text or row.text.startswith(("'", '"')):
+            if video := next(filter(is_video_file, table_rows.split_line(row.text, separator)), ""):
+                return video
     # A path may contain spaces, so take the longest start of the row that names a video file.
-    words = row.split(" ")
+    words = row.text.split(" ")
     prefixes = (" ".join(words[:count]) for count in range(len(words), 0, -1))
-    return next(filter(is_video_file, prefixes), None)
+    return next(filter(is_video_file, prefixes), "")
 
 
-def _parse_list(
-    list_file: str, rows: Sequence[tuple[int, str]], reporter: Reporter
-) -> Iterator[str]:
+def _parse_list(list_file: str, rows: Sequence[Row], reporter: Reporter) -> Iterator[str]:
     """Yield the videos of a list as they are written."""
-    header_count = next(position for position, (_, row) in enumerate(rows) if _find_video(row))
+    header_count = next(position for position, row in enumerate(rows) if _find_video(row))
     if header_count > 1:
-        first_line, _ = rows[header_count]
         reporter.say(
-            f"note: {list_file}: the {header_count} rows above line {first_line} are read as "
-            "headers"
+            f"note: {list_file}: the {header_count} rows above line {rows[header_count].number} "
+            "are read as headers"
         )
-    for line_number, row in rows[header_count:]:
+    for row in rows[header_count:]:
         video = _find_video(row)
-        is_ambiguous = video != row and is_video_file(row)  # `Surf, day 1.mp4`, or `surfing,a.mp4`
-        if video is None and re.search(r"[\s,;]", row):
+        if not video and re.search(r"[\s,;]", row.text):
             raise DataError(
-                f"{list_file}: line {line_number} names no video file. Write the path or URL of "
+                f"{list_file}: line {row.number} names no video file. Write the path or URL of "
                 "one video on each line; other columns are ignored."
             )
-        if video is None or (is_ambiguous and _is_one_name(list_file, row)):
-            video = row
+        # `Surf, day 1.mp4`, or `surfing,a.mp4`
+        is_ambiguous = video != row.text and is_video_file(row.text)
+        if not video or (is_ambiguous and _is_one_name(list_file, row.text)):
+            video = row.text
         yield video
 
 

@@ -87,12 +87,14 @@ class AttributeImport:
         kept = [t for t in earlier.values() if not self._force or has_moves or t.held]
         tables = self._reader.read_tables(str(shorten_path(folder)), kept, listed, read_hash)
         old = dataset_file.read_folder(folder, videos)
+        file = folder / record_files.ATTRIBUTES
+        dataset_file.warn_of_lost_zeros(file, old.list_videos(), videos, self._reporter)
         new = old.select_columns(None)
         new.erase(old.kinds, {place.name for place in listed.left_out}.difference(videos))
         misled_videos = {video for table in tables for video in table.misled_videos}
         for table in tables:
             new.erase(table.earlier_columns, table.misled_videos)
-        starts_anew = self._force or not (folder / record_files.ATTRIBUTES).is_file()
+        starts_anew = self._force or not file.is_file()
         records = []
         for table in tables:
             cells = _drop_videos(given.get(table.record.file, {}), misled_videos)

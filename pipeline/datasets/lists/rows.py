@@ -3,9 +3,9 @@
     JPEGImages/bear/00000.jpg Annotations/bear/00000.png -
 
 Cells are separated by blanks, tabs, commas or semicolons and may be in quotes; `-` means no file.
-Empty rows, rows starting with `#` and titles are ignored. A header may name the columns. Paths may
-be of Windows or of another computer, if their last parts fit the files here. The entry point is
-`read_rows`. A title is any row above the first row with an image, and the header is one of these.
+Empty rows, comments and titles are ignored. A header may name the columns. Paths may be of Windows
+or of another computer, if their last parts fit the files here. The entry point is `read_rows`. A
+title is any row above the first row with an image, and the header is one of these.
 """
 
 import os
@@ -14,10 +14,12 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import NamedTuple
 
+from vsodpipe.datasets.discovery.locations import is_image_file
 from vsodpipe.datasets.lists import columns as list_columns
 from vsodpipe.datasets.lists.paths import PathResolver
 from vsodpipe.errors import DataError, counted, few, shell
-from vsodpipe.io import images, text
+from vsodpipe.io import images, table_rows, text
+from vsodpipe.io.table_rows import Row as TextRow
 from vsodpipe.io.text import shown
 from vsodpipe.runtime.progress import Reporter
 
@@ -46,17 +48,6 @@ class Row(NamedTuple):
         return {kind: path for kind, path in paths if path}
 
 
-class _Line(NamedTuple):
-    """A row of the file: its line number, its text, and that text split into cells."""
-
-    number: int
-    content: str
-    cells: list[str]
-
-    def get_cell(self, column: int) -> str:
-        return self.cells[column] if column < len(self.cells) else ""
-
-
 def read_rows(file: Path, roots: Sequence[Path], reporter: Reporter) -> list[Row]:
     """Parse a list of frames. Raises DataError for invalid rows and missing files.
 
@@ -65,7 +56,7 @@ def read_rows(file: Path, roots: Sequence[Path], reporter: Reporter) -> list[Row
         roots: Folders from which relative paths may start. The one with the first frame is used.
         reporter: Receives notes on what was assumed or ignored.
     """
-    titles, lines = _read_titles_and_data(file)
+    titles, lines = _read_titles_and_data(file, roots, reporter)
     header, columns = _find_header(titles, lines[-1])
     _report_titles(file, titles, header, columns, lines[0].number, reporter)
 
@@ -96,8 +87,8 @@ def read_rows(file: Path, roots: Sequence[Path], reporter: Reporter) -> list[Row
 
 def _report_titles(
     file: Path,
-    titles: Sequence[_Line],
-    header: _Line | None,
+    titles: Sequence[TextRow],
+    header: TextRow | None,
     columns: dict[str, int],
     first_data_row: int,
     reporter: Reporter,
@@ -116,26 +107,52 @@ def _report_titles(
         )
 
 
-def _read_titles_and_data(file: Path) -> tuple[list[_Line], list[_Line]]:
+def _read_titles_and_data(
+    file: Path, roots: Sequence[Path], reporter: Reporter
+) -> tuple[list[TextRow], list[TextRow]]:
     """Return the titles and headers of a list, and its other rows."""
-    rows = list(text.split_rows(text.read_text(file, MAX_BYTES, file_names=True)))
-    if not rows:
+    lines = _read_lines(file, roots, reporter)
+    if not lines:
         raise DataError(f"{file}: has no rows. Write it with vsodpipe manifest.")
-    _, last_row = rows[-1]  # the first row may be a title
-    separator = _detect_separator(last_row)
-    lines = [_Line(number, row, _split_cells(row, separator)) for number, row in rows]
     title_count = _count_titles(file, lines)
     titles = lines[:title_count]
     # lists that were joined repeat their header
-    title_texts = {title.content for title in titles}
-    data_lines = [line for line in lines[title_count:] if line.content not in title_texts]
+    title_texts = {title.text for title in titles}
+    data_lines = [line for line in lines[title_count:] if line.text not in title_texts]
     return titles, data_lines or lines
 
 
-def _count_titles(file: Path, lines: Sequence[_Line]) -> int:
+def _read_lines(file: Path, roots: Sequence[Path], reporter: Reporter) -> list[TextRow]:
+    """Return the rows that are no comments."""
+    rows = list(table_rows.split_lines(text.read_text(file, MAX_BYTES, file_names=True)))
+    if not rows:
+        return []
+    # The first row may be a title.
+    last_row = next((row for _, row in reversed(rows) if not row.startswith("#")), rows[-1][1])
+    separator = _detect_separator(last_row)
+    width = len(_split_cells(last_row, separator))
+
+    def is_full(line: TextRow) -> bool:
+        cells = _split_cells(line.text.lstrip("# "), separator)
+        return len(cells) == width and any(map(is_image_file, cells))
+
+    def find_files(paths: set[str]) -> set[str]:
+        return {path for path in paths if any(os.path.isfile(root / path) for root in roots)}
+
+    return table_rows.drop_comments(
+        file,
+        [TextRow(number, row, _split_cells(row, separator)) for number, row in rows],
+        is_full=is_full,
+        say=reporter.say,
+        get_name=lambda line: line.cells[0],
+        find_known=find_files,
+    )
+
+
+def _count_titles(file: Path, lines: Sequence[TextRow]) -> int:
     """Count the rows above the first image. Raises DataError for videos, or only a header."""
-    first_lines = lines[: text.MAX_HEADER_ROWS + 1]
-    suffixes = [set(re.findall(r"\.\w+", line.content.lower())) for line in first_lines]
+    first_lines = lines[: table_rows.MAX_HEADER_ROWS + 1]
+    suffixes = [set(re.findall(r"\.\w+", line.text.lower())) for line in first_lines]
     for position, line_suffixes in enumerate(suffixes):
         if line_suffixes & images.IMAGE_SUFFIXES:
             return position
@@ -148,7 +165,7 @@ def _count_titles(file: Path, lines: Sequence[_Line]) -> int:
     if len(lines) == 1 and not suffixes[0]:
         raise DataError(
             f"{file}: row {lines[0].number}: expected `img gt flow` or a video file, got only the "
-            f"header {shown(lines[0].content)}. Add a row for each."
+            f"header {shown(lines[0].text)}. Add a row for each."
         )
     # The images have a rare format. The first row is a title if it names no file.
     return 0 if suffixes[0] else 1
@@ -158,17 +175,19 @@ def _detect_separator(line: str) -> str:
     """Return the separator that splits `line` into the most file names, and then numbers."""
 
     def count_cells(separator: str) -> list[int]:
-        cells = text.split_cells(line, separator)
+        cells = table_rows.split_line(line, separator)
         return [sum(bool(form.fullmatch(c)) for c in cells) for form in (_FILE_CELL, _NUMBER_CELL)]
 
     return max("\t;, ", key=count_cells)
 
 
 def _split_cells(line: str, separator: str) -> list[str]:
-    return ["" if cell == "-" else cell for cell in text.split_cells(line, separator)]
+    return ["" if cell == "-" else cell for cell in table_rows.split_line(line, separator)]
 
 
-def _find_header(titles: Sequence[_Line], sample: _Line) -> tuple[_Line | None, dict[str, int]]:
+def _find_header(
+    titles: Sequence[TextRow], sample: TextRow
+) -> tuple[TextRow | None, dict[str, int]]:
     """Find the header: the title that names the most columns, among them the images.
 
     Args:
@@ -188,9 +207,7 @@ def _find_header(titles: Sequence[_Line], sample: _Line) -> tuple[_Line | None, 
             if kind and _FILE_CELL.fullmatch(sample.get_cell(column) or "-")
         }
         # a sentence such as `Frames of pets` names only one of several columns
-        is_sentence = (
-            len(columns) == 1 and " ".join(title.cells) == title.content and file_count > 1
-        )
+        is_sentence = len(columns) == 1 and " ".join(title.cells) == title.text and file_count > 1
         is_too_short = len(title.cells) < len(sample.cells)
         if (
             "img" in columns
@@ -202,7 +219,9 @@ def _find_header(titles: Sequence[_Line], sample: _Line) -> tuple[_Line | None, 
     return header, best_columns
 
 
-def _list_file_columns(file: Path, line: _Line, column_count: int, reporter: Reporter) -> list[int]:
+def _list_file_columns(
+    file: Path, line: TextRow, column_count: int, reporter: Reporter
+) -> list[int]:
     """Return the indices of the columns with files: all in which `line` has no plain number."""
     numbers = {column for column, cell in enumerate(line.cells) if _NUMBER_CELL.fullmatch(cell)}
     if not 0 < column_count - len(numbers) <= list_columns.MAX_COLUMNS:
@@ -212,12 +231,12 @@ def _list_file_columns(file: Path, line: _Line, column_count: int, reporter: Rep
     return [column for column in range(column_count) if column not in numbers]
 
 
-def _check_line(file: Path, line: _Line, file_columns: Sequence[int], column_count: int) -> None:
+def _check_line(file: Path, line: TextRow, file_columns: Sequence[int], column_count: int) -> None:
     """Raise DataError for a URL, a path without a suffix, or a wrong number of cells."""
     paths = [path for column in file_columns if (path := line.get_cell(column))]
     if any("://" in path for path in paths):
         raise DataError(
-            f"{file}: row {line.number}: expected file paths, got {shown(line.content)}. "
+            f"{file}: row {line.number}: expected file paths, got {shown(line.text)}. "
             "Download the files, or use a JSON manifest whose root is a URL."
         )
     has_files = all(os.path.splitext(path)[1] for path in paths)
@@ -225,14 +244,14 @@ def _check_line(file: Path, line: _Line, file_columns: Sequence[int], column_cou
         raise _make_row_error(file, line)
 
 
-def _make_row_error(file: Path, line: _Line) -> DataError:
+def _make_row_error(file: Path, line: TextRow) -> DataError:
     return DataError(
-        f"{file}: row {line.number}: expected `img gt [flow]`, got {shown(line.content)}. "
+        f"{file}: row {line.number}: expected `img gt [flow]`, got {shown(line.text)}. "
         "Separate paths that contain spaces with tabs, and name other columns in a first row."
     )
 
 
-def _sample_files(lines: Sequence[_Line], column: int, resolver: PathResolver) -> list[str]:
+def _sample_files(lines: Sequence[TextRow], column: int, resolver: PathResolver) -> list[str]:
     """Return the absolute paths of a few evenly spaced files of a column."""
     sampled_lines = images.sample_evenly(
         [line for line in lines if line.get_cell(column)], SAMPLED_FILES

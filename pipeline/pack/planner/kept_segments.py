@@ -60,9 +60,12 @@ class ChosenTables(NamedTuple):
         opened = []
         for file, table in self.tables.items():
             content = "" if "://" in file else hash_file(file)
-            rows = segments.read_table(file, self.command.reporter.say)
+            source = segments.open_table(file, self.command.reporter.say)
             record = table.model_copy(update={"content": content})
-            opened.append(OpenTable(file, record, rows, is_edited=content != table.content))
+            opened_table = OpenTable(file, record, source, is_edited=content != table.content)
+            if not source.needs_videos:  # its errors need not wait for the search
+                opened_table = opened_table.parse_rows((), self.command.reporter.say)
+            opened.append(opened_table)
         return opened
 
 
@@ -71,7 +74,7 @@ def is_available(name: str) -> bool:
 
 
 def lacks_video_column(file: str) -> bool:
-    return segments.is_for_one_recording(segments.read_table(file))
+    return segments.open_table(file).video is None
 
 
 def choose_tables(

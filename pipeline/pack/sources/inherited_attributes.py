@@ -4,7 +4,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import replace
 
 from vsodpipe.attribute_table import AttributeRows, AttributeTable
-from vsodpipe.datasets.attributes import kept_tables
+from vsodpipe.datasets.attributes import dataset_file, kept_tables
 from vsodpipe.errors import DataError
 from vsodpipe.pack.source import SourceAttributes
 from vsodpipe.runtime.progress import Reporter
@@ -23,12 +23,15 @@ def inherit_attributes(
     the command, since the folder may have had a file of this name for another purpose.
     """
     try:
-        table = read().select_videos(videos)
+        table = read()
     except DataError as error:
         if not files:
             raise
         reporter.warn(f"{error} Until then, the store gets no attributes from that file.")
         return given
+    if files:
+        dataset_file.warn_of_lost_zeros(files[0], table.list_videos(), videos, reporter)
+    table = table.select_videos(videos)
     inherited = [AttributeRows(table, videos)] if table else []
     records = [kept_tables.record_table(file, table.kinds) for file in files]
     return replace(given, inherited=inherited, files=records)

@@ -11,7 +11,7 @@ import numpy as np
 import pytest
 
 import vsodpipe as vp
-from vsodpipe.datasets.segments import Segment, read_table
+from vsodpipe.datasets.segments import Segment, open_table, parse_rows
 from vsodpipe.io import video as video_files
 from vsodpipe.io.video import recording, video_index
 from vsodpipe.pack.sources.decoded import decode
@@ -237,7 +237,7 @@ def test_a_wrong_row_is_named_before_any_flow(run):
 )
 def test_tables_as_spreadsheets_save_them(tmp_path, text, encoding):
     (tmp_path / "parts.csv").write_bytes(text.encode(encoding))
-    ((_, name, segment, _),) = read_table(str(tmp_path / "parts.csv"))
+    ((_, name, segment, _),) = parse_rows(open_table(str(tmp_path / "parts.csv")).fit())
     assert (name, segment) == ("é", Segment("walk.mp4", 12.5, 63, is_timed=True))
 
 

@@ -175,6 +175,7 @@ def test_two_splits_do_not_meet_unnoticed(pack):
         ("list.txt", "x/a.mp4 1\nx/b c.mp4 2\n", ["x/a.mp4", "x/b c.mp4"]),
         ("list.txt", "# mine\nSurf, day 1.mp4\n", ["Surf, day 1.mp4"]),
         ("list.csv", 'label,file\nsurf,a.mp4\ndive,"b, c.mp4"\n', ["a.mp4", "b, c.mp4"]),
+        ("list.csv", '"Surf, day 1";a.mp4\n', ["a.mp4"]),
         ("list.tsv", "é.mp4\t3\n", ["é.mp4"]),
     ],
 )
@@ -185,6 +186,25 @@ def test_lists_may_have_other_columns(tmp_path, name, text, expected):
         [str(tmp_path / name)], tmp_path, Reporter(quiet=True)
     ).videos
     assert [video.url for video in videos] == [str(tmp_path / file) for file in expected]
+
+
+@pytest.mark.parametrize(
+    ("text", "expected", "note"),
+    [
+        ("#2.mp4 1\n# mine\n#a.mp4 1\n# b.mp4 0\nb.mp4 2\n", ["#2", "b"], "line 3, line 4"),
+        ("#2.mp4\n# gone, a.mp4\nb.mp4\n", ["#2", "b"], "as comments: line 2"),
+        ('tag,file\n#fun,a.mp4\n"one\n#two",b.mp4\n', ["a", "b"], "in spite of a #: line 2."),
+    ],
+)
+def test_a_line_with_a_hash_is_a_row_if_its_video_exists(tmp_path, capsys, text, expected, note):
+    for name in ("#2.mp4", "a.mp4", "b.mp4"):
+        (tmp_path / name).touch()
+    (tmp_path / "list.txt").write_text(text)
+    videos = video_search.discover_sources(
+        [str(tmp_path / "list.txt")], tmp_path, Reporter()
+    ).videos
+    assert [Path(video.url).stem for video in videos] == expected
+    assert note in capsys.readouterr().err
 
 
 @pytest.mark.parametrize(

@@ -18,7 +18,7 @@ from typing import Any, NamedTuple
 from vsodpipe import record_files
 from vsodpipe.arrays import get_array
 from vsodpipe.attribute_table import AttributeTable
-from vsodpipe.datasets.attributes import matching, table_file
+from vsodpipe.datasets.attributes import dataset_file, matching, table_file
 from vsodpipe.datasets.discovery import locations
 from vsodpipe.datasets.discovery.found import FoundVideo, warn_of_conversion
 from vsodpipe.datasets.left_out import report_losses
@@ -440,7 +440,9 @@ class DecodedSource:
 
         def read() -> AttributeTable:
             listed = matching.VideoList(given.locate_videos(), given.list_segments())
-            return matching.match_table(table_file.read_table(file), listed).rows.table
+            table = table_file.read_table(file, listed.list_places())
+            dataset_file.warn_of_lost_zeros(file, set(table.videos), listed.places, reporter)
+            return matching.match_table(table, listed).rows.table
 
         names = [video.name for video in videos if video.url in self._by_url]
         return inherit_attributes(given, names, [file], read, reporter)

@@ -9,16 +9,18 @@ from collections import Counter, defaultdict
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import cached_property
-from typing import NamedTuple
+from typing import NamedTuple, Self
 
 from vsodpipe.datasets import owners
 from vsodpipe.datasets.discovery import locations
 from vsodpipe.datasets.discovery.found import FoundVideo
 from vsodpipe.datasets.discovery.recognition import clean_name
 from vsodpipe.datasets.owners import Owner, VideoPlace
-from vsodpipe.datasets.segments import Segment, SegmentRow, is_for_one_recording
+from vsodpipe.datasets.segments import Segment, SegmentRow, parse_rows
+from vsodpipe.datasets.video_table import VideoTable
 from vsodpipe.errors import DataError, counted, few, shell, similar
 from vsodpipe.io.files import shorten_location
+from vsodpipe.io.table_rows import Say
 from vsodpipe.pack.source import BadVideo
 from vsodpipe.pack.sources.decoded.naming import name_recordings
 from vsodpipe.provenance.records.removed_videos import RemovedVideo
@@ -35,9 +37,20 @@ class OpenTable(NamedTuple):
 
     file: str
     record: SegmentTable
-    rows: Sequence[SegmentRow]
+    source: VideoTable
     is_edited: bool
     """Whether the store remembers this file with another content."""
+    rows: Sequence[SegmentRow] = ()
+    """Empty until `parse_rows`."""
+
+    @property
+    def is_for_one_recording(self) -> bool:
+        return self.source.video is None
+
+    def parse_rows(self, recordings: Sequence[VideoPlace], say: Say) -> Self:
+        """Return the table with its rows. Raises DataError."""
+        source = self.source.fit(recordings, say)
+        return self._replace(source=source, rows=parse_rows(source, say))
 
 
 class AssignedRow(NamedTuple):
@@ -67,8 +80,13 @@ class RowAssigner:
     bad_rows: list[BadVideo] = field(default_factory=list)
     """What `--skip-bad` has left out."""
 
+    def parse_tables(self, tables: Sequence[OpenTable], say: Say) -> list[OpenTable]:
+        """Return the tables, also those whose rows depend on the recordings, with their rows."""
+        recordings = list(self._places.values())
+        return [table if table.rows else table.parse_rows(recordings, say) for table in tables]
+
     def assign_rows(self, tables: Sequence[OpenTable]) -> list[AssignedRow]:
-        """Return the rows that count."""
+        """Return the rows that count, of the result of `parse_tables`."""
         table_by_url = {} if self.is_table_named else dict(self.table_by_url)
         entries = []
         for table in tables:
@@ -150,7 +168,7 @@ class RowAssigner:
             )
         row_counts = Counter(row.segment.recording for row in table.rows)
         own_urls = {u for u in self._names if self.table_by_url.get(redact(u)) == table.record.file}
-        if is_for_one_recording(table.rows):
+        if table.is_for_one_recording:
             url = self._choose_only_recording(table, own_urls)
             found = {"": Owner([self._places[url]], is_assumed=True)}
         else:

@@ -16,7 +16,7 @@ import numpy as np
 from vsodpipe.datasets import segments
 from vsodpipe.datasets.attributes import table_file
 from vsodpipe.datasets.discovery import locations
-from vsodpipe.datasets.segments import SegmentRow, is_for_one_recording
+from vsodpipe.datasets.segments import SegmentRow
 from vsodpipe.errors import DataError, counted, few
 from vsodpipe.io import video as video_files
 from vsodpipe.io.files import shorten_location
@@ -59,6 +59,7 @@ class SegmentedSource(WatchedSource):
     """Returns whether the user has named the recording at a URL, rather than a remembered table."""
     _new_tables: list[SegmentTable] = field(default_factory=list, init=False, compare=False)
     """What `describe` records in place of `tables`."""
+    _parsed: list[OpenTable] = field(default_factory=list, init=False, compare=False)
     _assigned: list[AssignedRow] = field(default_factory=list, init=False, compare=False)
 
     def list_videos(self, context: ListContext[ScannedVideo]) -> Listing[ScannedVideo]:
@@ -73,8 +74,10 @@ class SegmentedSource(WatchedSource):
         stored = {(video.name, video.segment) for video in videos}
         rows = [e.row for e in self._assigned if (e.row.name, e.row.segment) in stored]
         parts = []
-        for table in self.opened:
-            columns, positions, conflict = segments.read_further_columns(table.file, reporter.say)
+        for table in self._parsed:
+            columns, positions, conflict = segments.parse_further_columns(
+                table.source, reporter.say
+            )
             if conflict:
                 reporter.warn(conflict)
             by_video = {row.name: positions[row.place] for row in rows if row.place in positions}
@@ -88,11 +91,12 @@ class SegmentedSource(WatchedSource):
         context, tables = self._follow_recordings(context)
         table_by_url = {url: table.file for table in tables for url in table.recordings or ()}
         assigner = self._make_assigner(table_by_url, context.stored, context.removed_earlier)
-        assigned = assigner.assign_rows(self.opened)
+        self._parsed[:] = assigner.parse_tables(self.opened, context.reporter.say)
+        assigned = assigner.assign_rows(self._parsed)
         self._assigned[:] = assigned
         for note in assigner.notes:
             context.reporter.say(f"note: {note}")
-        single_files = {t.record.file for t in self.opened if is_for_one_recording(t.rows)}
+        single_files = {t.record.file for t in self.opened if t.is_for_one_recording}
         assigned_urls = {redact(entry.url) for entry in assigned}
         table_by_url = {
             url: file
@@ -358,7 +362,7 @@ class SegmentedSource(WatchedSource):
 
     def _bound_new_frames(self, stored: Sequence[ScannedVideo]) -> int:
         longest = max(map(outlines.bound_frames, self.videos), default=0)
-        return longest * sum(len(table.rows) for table in self.opened)
+        return longest * sum(len(table.rows or table.source.rows) for table in self.opened)
 
     def outline_videos(self, stored: Sequence[ScannedVideo]) -> list[VideoOutline]:
         """Return the segments that the store is to have, by the headers of their recordings."""
@@ -382,7 +386,8 @@ class SegmentedSource(WatchedSource):
         """Return the rows of the opened tables by the URL of their recording."""
         rows_by_url: dict[str, list[SegmentRow]] = {}
         table_by_url = {url: t.file for t in self.tables for url in t.recordings or ()}
-        for url, row, _ in self._make_assigner(table_by_url, stored).assign_rows(self.opened):
+        assigner = self._make_assigner(table_by_url, stored)
+        for url, row, _ in assigner.assign_rows(assigner.parse_tables(self.opened, lambda _: None)):
             rows_by_url.setdefault(url, []).append(row)
         return rows_by_url
 
