@@ -94,12 +94,10 @@ class AttributeTable:
             )
         seen: list[str] = []
         for name in self.kinds:
-            is_map = name.removeprefix(attribute_names.FLAG_PREFIX) in map_keys
-            if (
-                conflict := "is the key of a map"
-                if is_map
-                else attribute_names.find_conflict(name, seen)
-            ):
+            conflict = attribute_names.find_conflict(name, seen)
+            if name.removeprefix(attribute_names.FLAG_PREFIX) in map_keys:
+                conflict = "is the key of a map"
+            if conflict:
                 raise DataError(
                     f"{place}: the attribute {name} {conflict}. Rename it, as to "
                     f"{attribute_names.propose_name(name)}."

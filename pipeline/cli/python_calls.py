@@ -53,14 +53,18 @@ def translate_message(text: str, command: str) -> str:
 def _format_keywords(options: str, following: str, command: str) -> str:
     """Translate consecutive options, each with the word after it, which may be its value."""
     pairs = re.findall(rf"--([a-z-]+)(?: (?!--)({_WORD}))?", options)
-    text, last_name = "", None
+    text = ""
+    last_name = None
     values: list[Any] = []
     for number, (flag, word) in enumerate(pairs, 1):
         parameter = _find_parameter(flag.replace("-", "_"), command)
         name = to_identifier(flag)
         is_cut_off = number < len(pairs) or following != " "
         is_value = word and word not in _PROSE and (is_cut_off or _is_value(parameter, word))
-        text += ", " if last_name else " " * bool(text)
+        if last_name:
+            text += ", "
+        elif text:
+            text += " "
         if is_value and not parameter.is_flag:
             if name == last_name:  # a repeated option is a list
                 text = text[: text.rindex(f"{name}=")]
@@ -70,9 +74,14 @@ def _format_keywords(options: str, following: str, command: str) -> str:
             text += f"{name}={values if len(values) > 1 else values[0]!r}"
             last_name = name
             continue
-        is_label = not word and following == ":"
-        text += name if is_label else f"{name}=True" if parameter.is_flag else f"`{name}`"
-        text += f" {word}" * bool(word)
+        if not word and following == ":":  # the option begins a message
+            text += name
+        elif parameter.is_flag:
+            text += f"{name}=True"
+        else:
+            text += f"`{name}`"
+        if word:
+            text += f" {word}"
         last_name = None if word else name
     return text
 

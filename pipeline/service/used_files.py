@@ -187,7 +187,8 @@ class _FileSearch:
             for kind, file in frame.files().items():
                 if with_masks or kind != "gt":
                     self._add(_KIND_OF_ARRAY.get(kind, Kind.MAP), [file])
-        for folder in list_time_folders(str(frames[0].img)) if frames else ():
+        time_folders = list_time_folders(str(frames[0].img)) if frames else []
+        for folder in time_folders:
             self._add(Kind.METADATA, [Path(folder, record_files.INHERITED)])
 
     # flow

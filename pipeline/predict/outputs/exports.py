@@ -136,7 +136,8 @@ class Export:
             display_size = height, round(width * source.pixel_aspect_ratio)
             if self.form == "overlay":
                 if canvas is None:
-                    titles = ["frame", *(["flow"] if frame.flow is not None else []), *self.labels]
+                    inputs = ["frame"] if frame.flow is None else ["frame", "flow"]
+                    titles = [*inputs, *self.labels]
                     canvas = overlay.Canvas(overlay.make_grid(titles, display_size))
                 image = canvas.draw_comparison(
                     frame.img, frame.flow, maps, source.frame_name(frame.number)
@@ -199,7 +200,9 @@ def _open_coco_writer(draft: Path, source: VideoSource, signature: str) -> Itera
         for region in find_regions(maps[0]):
             count += 1
             row: dict[str, Any] = {"id": count, "image_id": frames}
-            file.write(",\n " * (count > 1) + json.dumps({**row, **region.to_coco()}))
+            if count > 1:
+                file.write(",\n ")
+            file.write(json.dumps({**row, **region.to_coco()}))
 
     with open(draft, "w", encoding="utf-8") as file:
         file.write(f'{{"info": {json.dumps({"description": signature})}, "annotations": [\n ')

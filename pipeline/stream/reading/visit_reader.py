@@ -154,7 +154,8 @@ class VisitReader:
             data = replace(data, sample="clip")
         if vectors:
             inputs = tuple(VECTOR_KEYS[key] for key in spec.vector_keys)
-            inputs += ("occlusion",) * ("occlusion" in spec.keys)  # which follows the vectors
+            if "occlusion" in spec.keys:  # which follows the vectors
+                inputs += ("occlusion",)
             data = replace(data, inputs=inputs, labels=False, flow="vectors")
         return BatchBuilder(
             spec.fastest_readers,

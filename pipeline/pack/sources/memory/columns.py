@@ -149,7 +149,7 @@ class Column:
             except Exception as error:  # the user's reader may raise anything
                 raise DataError(f"{prefix}: cannot be read ({summarise_error(error)}).") from error
         if times.shape != (length,) or times.dtype.kind not in "iuf":
-            remedy = f" For a map, name its role, as in '{TIME}:float'." * (times.ndim > 2)
+            remedy = f" For a map, name its role, as in '{TIME}:float'." if times.ndim > 2 else ""
             raise DataError(
                 f"{prefix}: expected the seconds of each frame, as numbers of shape ({length},), "
                 f"got {times.dtype} {times.shape}.{remedy}"
@@ -200,7 +200,9 @@ class Column:
                 if not 0 <= number < length:
                     raise DataError(f"{self.describe(number)}: expected a frame 0 to {length - 1}.")
             return numbers
-        count = self._count_frames(value) + self.lacks_end
+        count = self._count_frames(value)
+        if self.lacks_end:
+            count += 1
         if length is not None and count != length:
             raise self.make_length_error(length, count)
         return range(count)
@@ -283,19 +285,24 @@ class Column:
     def _read_from_block(self, value: Any, number: int, length: int) -> Any:
         """Return a frame of a chunked array, without decompressing its chunks for each frame."""
         start = number - number % length
-        if self.blocks.get(self.key, ())[:2] != (self.video, start):
+        if not self._has_block(start):
             self.blocks.pop(self.key, None)  # frees its memory first
             self.blocks[self.key] = Block(
                 self.video, start, np.asarray(value[start : start + length])
             )
         return self.blocks[self.key].frames[number - start]
 
+    def _has_block(self, start: int) -> bool:
+        block = self.blocks.get(self.key)
+        return block is not None and block.video == self.video and block.start == start
+
     def select_present(self, numbers: Sequence[int]) -> dict[int, None]:
         """Return those of the frames `numbers` that the column has, as an ordered set."""
         value = self._look_up()
         if not is_mapping(value):
             return dict.fromkeys(numbers)
-        return dict.fromkeys(filter(self._index_sparse_frames(value).__contains__, numbers))
+        present = self._index_sparse_frames(value)
+        return dict.fromkeys(number for number in numbers if number in present)
 
     def select_frames(self, numbers: Sequence[int]) -> Self:
         """Return a small copy of the column, to send to a worker.
@@ -307,7 +314,7 @@ class Column:
         if _is_in_memory(value):
             value = dict(zip(numbers, self.read_frames(numbers, None), strict=True))
             lacks_end = False
-        void = self.void and self.void.select_frames([*self.void.select_present(numbers)])
+        void = self.void.select_frames([*self.void.select_present(numbers)]) if self.void else None
         videos = {self.video: {self.key: value}}
         return replace(self, videos=videos, blocks={}, void=void, lacks_end=lacks_end)
 
@@ -334,7 +341,8 @@ class Column:
                 return len(value)
             if shape:  # a zarr array has no len()
                 return int(shape[0])
-        remedy = " For a file, pass vp.read_frames(path)." * isinstance(value, str | os.PathLike)
+        is_path = isinstance(value, str | os.PathLike)
+        remedy = " For a file, pass vp.read_frames(path)." if is_path else ""
         raise DataError(
             f"{self.describe()}: expected all frames in an array, a list, an iterator, or anything "
             f"with a length and an index, got {type(value).__name__}.{remedy}"
@@ -406,7 +414,8 @@ class Column:
 
 def _choose_block_length(value: Any) -> int:
     """Return how many frames to read at once: a chunk of zarr, HDF5 or dask, or an equal part."""
-    chunks, shape = getattr(value, "chunks", None), getattr(value, "shape", ())
+    chunks = getattr(value, "chunks", None)
+    shape = getattr(value, "shape", ())
     dtype = getattr(value, "dtype", None)
     if not (isinstance(chunks, tuple) and isinstance(dtype, np.dtype) and len(shape) > 1):
         return 1

@@ -128,7 +128,7 @@ class Recorder:
         ):
 
             def advance(name: str, key: str, count: int) -> None:
-                counter.advance(key == "img", f"{key} {count} of {name}")
+                counter.advance(1 if key == "img" else 0, f"{key} {count} of {name}")
 
             for name, video in self.given:
                 columns = list_columns(name, video)
@@ -161,7 +161,8 @@ class Recorder:
     def _encode_video(
         self, source: MemorySource, video: Any, encoder: VideoEncoder, old: MemoryVideo | None
     ) -> MemoryVideo | BadVideo:
-        name, start = encoder.name, self._file.size
+        name = encoder.name
+        start = self._file.size
         values = {key: video[key] for key in video.keys()}
         if is_read_once(values.get("ignore")):
             values["ignore"] = iterators.KeptMasks(name, values["ignore"], self._file)
@@ -204,17 +205,22 @@ class Recorder:
             return ""
         with ignore_ctrl_c():
             self._return_to_start()
-            with suppress(VsodpipeError, OSError):  # then no video counts as stored
-                for old in () if is_rebuilt else load_memory_videos(Store(self._url)):
-                    new = videos.get(old.name)
-                    if new and new.hashes.items() <= old.hashes.items() and new.facts == old.facts:
-                        del videos[old.name]
+            if not is_rebuilt:
+                self._drop_stored(videos)
             if not videos:
                 return ""
             self._reporter.say(f"keeping {counted(len(videos), 'finished video')}; please wait")
             message = self._set_aside(videos, keywords, is_rebuilt)
             self._reporter.warn(message)
         return message
+
+    def _drop_stored(self, videos: dict[str, MemoryVideo]) -> None:
+        """Delete from `videos` those that the store has."""
+        with suppress(VsodpipeError, OSError):  # then no video counts as stored
+            for old in load_memory_videos(Store(self._url)):
+                new = videos.get(old.name)
+                if new and new.hashes.items() <= old.hashes.items() and new.facts == old.facts:
+                    del videos[old.name]
 
     def _set_aside(self, videos: dict[str, MemoryVideo], keywords: str, is_rebuilt: bool) -> str:
         """Write `videos` to a store, and return what the user has to know."""
@@ -243,8 +249,10 @@ class Recorder:
                     remove(get_partial_path(Path(url)))
                 continue
             place = shorten_location(url)
-            purpose = "replace the store with them" if is_rebuilt else "add them"
-            keywords += ", force=True" * is_rebuilt
+            purpose = "add them"
+            if is_rebuilt:
+                purpose = "replace the store with them"
+                keywords += ", force=True"
             return (
                 f"{place} ({filesize.decimal(result.bytes)}) keeps {subject}. To {purpose}: "
                 f"vp.write_store({self._url!r}, vp.Store({place!r}){keywords})"
