@@ -63,8 +63,8 @@ def import_(
         remove: With own: remove a video, which needs no SOURCE; or a list, * is any text.
         unlabelled: empty: in videos with masks, frames without one show no object, and get an empty
             mask (default: skip).
-        attributes: Labels, captions or subjects: a CSV, TSV or JSON Lines file with a row for each
-            video, and a column video.
+        attributes: Labels, captions or subjects: a CSV, TSV or JSON file with a row for each video
+            and a column video, or a list of PATH LABEL.
         quiet: Print warnings and errors only.
 
     Returns what `vsodpipe import --json` prints. Raises VsodpipeError.
@@ -486,8 +486,8 @@ def pack(
             only with --own.
         segments: Pack parts of long recordings: a CSV file with the columns video, start, end and
             optionally name. Each row becomes a video, and further columns its attributes.
-        attributes: Labels, captions or subjects: a CSV, TSV or JSON Lines file with a row for each
-            video, and a column video.
+        attributes: Labels, captions or subjects: a CSV, TSV or JSON file with a row for each video
+            and a column video, or a list of PATH LABEL.
         stride: Store every Nth frame of a video.
         fps: Store at most this many frames per second.
         skip_bad: List unreadable videos, those on which the engine fails, and rows without frames,
