@@ -119,7 +119,7 @@ def find_owners(
 
     If a cell may mean several videos, those that have a row under their present path drop out.
     Among the others, a row stays with its video while it is unchanged. Else the present paths
-    decide, and last the former ones.
+    decide, and last the former ones. If that leaves several, those with another row drop out.
 
     Args:
         table: The path or URL of the table.
@@ -158,9 +158,11 @@ def find_owners(
         if len(chosen) == 1 and chosen[0].is_current and chosen[0].video not in cell_by_video:
             cell_by_video[chosen[0].video] = cell
             pending += open_cells[chosen[0].video]
+    with_row = {owner.videos[0] for owner in owners.values() if len(owner.videos) == 1}
     for cell, owner in owners.items():
-        if all(video in successors for video in owner.videos):
-            owners[cell] = owner._replace(videos=[])
+        candidates = [video for video in owner.videos if video not in with_row] or owner.videos
+        is_absent = all(video in successors for video in candidates)
+        owners[cell] = owner._replace(videos=[] if is_absent else candidates)
     return owners
 
 

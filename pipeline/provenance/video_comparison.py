@@ -10,6 +10,7 @@ from functools import cached_property
 from itertools import chain
 from typing import NamedTuple
 
+from vsodpipe.datasets import owners
 from vsodpipe.datasets.discovery import locations, mask_folders
 from vsodpipe.datasets.discovery.found import FoundVideo
 from vsodpipe.datasets.masks.mask_decoding import MaskEncoding
@@ -71,7 +72,7 @@ class VideoSources:
         if "://" in folder:
             return None
         name = self.video.segment.recording if self.video.segment else self.video.name
-        video_names = (name, os.path.splitext(os.path.basename(self.url))[0])
+        video_names = {name, *map(owners.get_stem, (self.url, *self.video.former_urls))}
         for path in (folder, os.path.dirname(folder)):
             if os.path.basename(path) in video_names:
                 return os.path.dirname(path)

@@ -84,6 +84,7 @@ def find(table, cells, videos, earlier=""):
         # Renamed and deleted files
         ("t.csv", "clips/b.mp4", "a=clips/c.mp4<clips/a.mp4<clips/b.mp4", "a"),
         ("t.csv", "clips/a.mp4", "a=clips/renamed_by_0.9.0.mp4", "a"),
+        ("t.csv", "a b", "a=clips/c.mp4<clips/b.mp4 clips-a=clips/a.mp4", "clips-a a"),
         ("t.csv", "a.mp4 b.mp4", "a=clips/b.mp4<clips/a.mp4", "- a"),
         ("t.csv", "a.mp4", "a=clips/a.mp4!", "a"),
         ("t.csv", "a.mp4", "a=clips/b.mp4<clips/a.mp4 x=clips/a.mp4", "x"),

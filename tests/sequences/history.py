@@ -192,6 +192,9 @@ class User:
             return None
         image = image or self.chance.choice(images)
         (code,) = world.read_files([image])
+        stored = read_store(STORE).get(image.parts[-3])
+        if not stored or code not in stored.codes:  # the link leads to another video by now
+            return None
         self._painted.add(code)
         self.world.given_up.update((code, version) for version in range(PAINTED))
         world.save_image(image.parents[1] / f"GT/{image.stem}.png", world.draw_mask(code, PAINTED))

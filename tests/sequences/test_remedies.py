@@ -163,3 +163,13 @@ def test_trace_names_no_video_file_that_is_gone():
     paint("dog", 1, 9)
     status = succeed("trace").value
     assert "masks/dog" in str(status) and not status["commands"]
+
+
+def test_trace_knows_the_masks_under_an_earlier_name_of_a_video():
+    succeed(PACK)
+    Path("clips/dog.mp4").rename("clips/fox.mp4"), Path("masks/dog").rename("masks/fox")
+    succeed(PACK)
+    Path("clips/fox.mp4").rename("clips/owl.mp4")
+    succeed(PACK)
+    paint("fox", 1, 9)
+    assert follow_trace() == ["vsodpipe pack clips/owl.mp4 --out lab.zarr --masks masks"]

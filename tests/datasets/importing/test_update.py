@@ -103,8 +103,8 @@ def test_settings_are_kept(update: Callable[..., str]) -> None:
     said = update("new", "--stride", 1, "--force")
     assert "have --stride 1, and ant, bee, cat, dog another" in said
     shutil.rmtree("painted")
-    said = update("clips", "--stride", 2)
-    assert "8 of 12 frames have a mask" in said and "whose frame or source is gone" in said
+    assert "painted: is gone or empty" in update("clips", "--stride", 2, code=2)
+    assert "whose frame or source is gone" in update("clips", "--stride", 2, "--force")
 
 
 def test_a_removal_that_cannot_be_meant_is_refused(update: Callable[..., str]) -> None:

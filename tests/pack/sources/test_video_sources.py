@@ -127,8 +127,6 @@ def test_new_masks_of_a_moved_video_do_not_displace_stored_ones(pack):
     write_masks("second/a", [2], SIZE)
     pack("clips", "--masks", "first")
     os.rename("clips", "moved")
-    assert "would lose 1 stored mask" in pack("moved", "--masks", "second", code=2)
-    pack("moved", "--masks", "none")
     pack("moved", "--masks", "second")
     assert read_masks() == {"a": {0: 0, 2: 2}}
 
@@ -162,7 +160,7 @@ def test_two_splits_do_not_meet_unnoticed(pack):
     for seed, split in enumerate(("train", "val", "test")):
         write_video(f"{split}/videos/{split}.mp4", seed)
         pack(f"{split}/videos", out=f"{split}/s.zarr")
-    roots = {json.loads(file.read_text())["root"] for file in Path("manifests").iterdir()}
+    roots = {json.loads(file.read_text())["root"] for file in Path("manifests").glob("*.json")}
     assert len(roots) == 3
     pack("train/videos", out=None)
     assert "Name another store with --out" in pack("val/videos", out=None, code=2)
