@@ -67,10 +67,24 @@ def test_both_ways_give_the_same_answer(running, data, get, monkeypatch):
     assert get("1-2", token="wrong")[0] == 401
 
 
+@pytest.mark.parametrize("host_count", [0, 1, 2])
+def test_only_a_request_with_one_host_takes_the_short_way(running, data, monkeypatch, host_count):
+    sent_files = []
+    sendfile = os.sendfile
+    monkeypatch.setattr(os, "sendfile", lambda *a: sent_files.append(a) or sendfile(*a))
+    head = "Host: a\r\n" * host_count + f"Authorization: Bearer {TOKEN}\r\nRange: bytes=0-9\r\n"
+    with socket.create_connection(running[0].split(":")) as connection:
+        request = f"GET /data/a%20b.zarr/c/0 HTTP/1.1\r\n{head}Connection: close\r\n\r\n"
+        connection.sendall(request.encode())
+        with connection.makefile("rb") as stream:
+            assert stream.read().startswith(b"HTTP/1.1")
+    assert bool(sent_files) == (host_count == 1)
+
+
 def test_metrics_count_the_ranges(running, data, get):
     def read_counts():
         with socket.create_connection(running[0].split(":")) as connection:
-            head = f"Authorization: Bearer {TOKEN}\r\nRange: bytes=0-9\r\n\r\n"
+            head = f"Host: a\r\nAuthorization: Bearer {TOKEN}\r\nRange: bytes=0-9\r\n\r\n"
             connection.sendall(f"GET /data/a%20b.zarr/c/0 HTTP/1.0\r\n{head}".encode())
             with connection.makefile("rb") as stream:  # it is closed once the range is counted
                 assert stream.read().endswith(b"\r\n\r\n" + BODY[:10])

@@ -116,6 +116,9 @@ class RangeServer:
             if header is None or header[1].lower().startswith(_SPECIAL_HEADERS):
                 return None
             headers.append((header[1].lower(), header[2]))
+        # HTTP/1.1 demands one Host, and the version of uvicorn decides whether that is enforced.
+        if [name for name, _ in headers].count(b"host") != 1:
+            return None
         if not self._guard.admits_reader(headers):
             return None
         closes = any(name == b"connection" and b"close" in value.lower() for name, value in headers)
