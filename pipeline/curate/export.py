@@ -66,6 +66,7 @@ def run(
     if Path(os.path.realpath(root)) in (real_out, *real_out.parents):
         raise UsageError(f"{out} is inside the data root. Choose another folder.")
     plan = plan_export(names, layout, root, reporter)
+    _require_sources(plan)
     existing = _list_reusable_files(out, plan)
     # The records are written first, so that no frame is ever without its record.
     for path, text in plan.folder_records.items():
@@ -89,6 +90,13 @@ def run(
         kept=len(existing),
         notes=tuple(plan.notes),
     )
+
+
+def _require_sources(plan: ExportPlan) -> None:
+    """Raise DataError for a missing file, since half an export would block the next attempt."""
+    for source, _, _ in plan.files.values():
+        if isinstance(source, Path) and not source.is_file():
+            raise DataError(f"{source}: no such file. Write its manifest again.")
 
 
 def _list_reusable_files(out: Path, plan: ExportPlan) -> set[str]:
@@ -120,8 +128,6 @@ def _write_files(
     with reporter.task(f"export to {out}", len(todo), "file") as counter:
         for path in todo:
             source, _, reading = plan.files[path]
-            if isinstance(source, Path) and not source.is_file():
-                raise DataError(f"{source}: no such file. Rewrite the manifest: vsodpipe manifest")
             data = _render_content(plan.files[path])
             if data is not None:
                 (out / path).unlink(missing_ok=True)  # it may be a link to the user's own mask

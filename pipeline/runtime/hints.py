@@ -37,3 +37,8 @@ def has_nvidia_driver() -> bool:
 def suggest_options(command: str) -> tuple[str, ...]:
     """Return the options to propose for `command`, such as `--engine dis` without a GPU."""
     return () if has_gpu() else _CPU_OPTIONS.get(command, ())
+
+
+def suggest_engine() -> tuple[str, ...]:
+    """Return the options to propose for a `pack` that shall compute flow."""
+    return suggest_options("flow") or ("--engine", "raft_large")

@@ -29,6 +29,7 @@ from vsodpipe.io import archive, images
 from vsodpipe.io.files import shorten_path
 from vsodpipe.io.text import LIST_SUFFIXES, make_name_key
 from vsodpipe.redaction import redact
+from vsodpipe.runtime import hints
 from vsodpipe.runtime.progress import Reporter
 
 
@@ -93,7 +94,7 @@ def _expand_video_list(name: str, reporter: Reporter) -> list[str]:
     if url := next((url for url in urls if "://" in url), None):
         raise UsageError(
             f"{name}: lists {redact(url)}, but only pack reads videos at URLs. Download them, or "
-            f"run: {shell('vsodpipe', 'pack', name, '--engine', 'raft_large')}"
+            f"run: {shell('vsodpipe', 'pack', name, *hints.suggest_engine())}"
         )
     return [str(shorten_path(Path(url))) for url in urls]
 

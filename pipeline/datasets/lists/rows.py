@@ -21,6 +21,7 @@ from vsodpipe.errors import DataError, counted, few, shell
 from vsodpipe.io import images, table_rows, text
 from vsodpipe.io.table_rows import Row as TextRow
 from vsodpipe.io.text import shown
+from vsodpipe.runtime import hints
 from vsodpipe.runtime.progress import Reporter
 
 MAX_BYTES = 2**29
@@ -160,7 +161,7 @@ def _count_titles(file: Path, lines: Sequence[TextRow]) -> int:
     if any(line_suffixes & video_suffixes for line_suffixes in suffixes):
         raise DataError(
             f"{file}: lists video files, not frames. Pack them, and then name the store: "
-            f"{shell('vsodpipe', 'pack', file, '--engine', 'raft_large')}"
+            f"{shell('vsodpipe', 'pack', file, *hints.suggest_engine())}"
         )
     if len(lines) == 1 and not suffixes[0]:
         raise DataError(

@@ -15,7 +15,7 @@ from vsodpipe.datasets.engine_options import (
     read_engine,
 )
 from vsodpipe.datasets.hints import flow_hints
-from vsodpipe.errors import UsageError, WeightsError, few, shell
+from vsodpipe.errors import UsageError, WeightsError, few
 from vsodpipe.flows.compute.engine_creation import create_engine
 from vsodpipe.flows.flow_options import FLOW_FORMATS, FlowOptions
 from vsodpipe.flows.records import record as flow_record
@@ -150,8 +150,8 @@ def choose_options(saved: Checkpoint, colour: str | None, tail: str | None) -> F
     direction = trained.get("direction", default.direction)
     if direction != default.direction:
         raise UsageError(
-            f"{saved.file}: was trained on {direction} flow, which predict cannot compute. Use "
-            f"{shell('vsodpipe', 'flow', '--direction', direction)}, then manifest and test."
+            f"{saved.file}: was trained on {direction} flow, which predict cannot compute. Import "
+            f"the videos, compute their flow with --direction {direction}, and use vsodpipe test."
         )
     if tail == "none":
         raise UsageError("--tail none: every frame needs flow. Use backward, repeat or zero.")
