@@ -13,7 +13,9 @@ from vsodpipe.errors import DataError, UsageError
 from vsodpipe.provenance.origin_changes import locate_origin
 from vsodpipe.provenance.records import source_list
 from vsodpipe.provenance.records.relocation import Relocator
+from vsodpipe.provenance.records.removed_videos import read_removed
 from vsodpipe.provenance.records.scanned import ScannedVideo
+from vsodpipe.redaction import redact
 from vsodpipe.resolve import names
 from vsodpipe.resolve.dataset import Dataset
 from vsodpipe.resolve.store_inputs import hash_stored_frames
@@ -49,8 +51,7 @@ def trace_store(store: Store, depth: int = 0) -> dict[str, VideoPlace]:
     """Do the same for a store. The result has the further videos of the store's origin too."""
     with suppress(DataError, UsageError):  # sources may be deleted once they are packed
         if source_list.is_from_videos(store):
-            videos = source_list.load_videos(store.url)
-            return describe_places(Relocator(store.url).locate_videos(videos))
+            return _trace_decoded(store)
         if (origin := locate_origin(store)) is None:
             return _trace_import([root / store.dataset for root in list_data_roots(store)])
         if depth < MAX_COPIES:
@@ -66,6 +67,19 @@ def list_data_roots(store: Store) -> list[Path]:
     """Return the folders that may have the dataset of a store."""
     roots = [] if "://" in store.url else [Path(store.url).parent]
     return [*roots, catalogue.data_root(None)]
+
+
+def _trace_decoded(store: Store) -> dict[str, VideoPlace]:
+    """Return the places of the videos of a store, and of the files that it has removed."""
+    relocator = Relocator(store.url)
+    places = describe_places(relocator.locate_videos(source_list.load_videos(store.url)))
+    urls = {redact(place.url) for place in places.values()}
+    for video in read_removed(store.metadata):
+        place = video.relocate(relocator.locate).place
+        if place.url and place.url not in urls:
+            places[f"{video.name}/removed"] = place
+            urls.add(place.url)
+    return places
 
 
 def _trace_import(folders: Sequence[Path]) -> dict[str, VideoPlace]:

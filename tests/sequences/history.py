@@ -348,7 +348,8 @@ class User:
 
     def _is_excused(self) -> bool:
         """Return whether the last error is about the user's files, and not about the command."""
-        return any(words in self.log[-1] for words in ("--skip-bad", "already exists, with other"))
+        causes = ("--skip-bad", "already exists, with other", "was made with other settings")
+        return any(words in self.log[-1] for words in causes)
 
     def _follow_advice(self, line: str, advice: str, stored: dict[str, StoredVideo]) -> None:
         if "To restore them" not in line:

@@ -338,3 +338,42 @@ def test_a_row_for_the_original_follows_its_copy():
     write_table("clips/a.mp4,5")
     succeed(PACK.replace("clips", "backup"))
     assert read_labels() == {1: 5}
+
+
+def test_a_copy_gives_no_newcomer_the_row_of_a_renamed_and_removed_video():
+    record("a", 1), record("b", 2)
+    write_table("/laptop/a.mp4,1", "/laptop/b.mp4,2")
+    copy = "pack lab.zarr --attributes t.csv --out copy.zarr"
+    succeed(PACK), succeed(copy)
+    move("a", "c"), record("a", 3)
+    succeed(f"{PACK} --remove a")
+    for _ in range(2):
+        succeed(copy)
+        assert read_labels("copy.zarr") == {2: 2, 3: None}
+
+
+def test_a_newcomer_gets_no_segment_of_a_renamed_and_removed_recording():
+    record("a", 1), record("b", 2)
+    write_table(
+        "clips/a.mp4,1,0,2", "clips/b.mp4,2,0,2", header="video,label,start_frame,end_frame"
+    )
+    command = PACK.replace("--out", "--segments t.csv --out")
+    succeed(command)
+    move("a", "c"), record("a", 3)
+    succeed(command), succeed(f"{command} --remove a_0-2")
+    for _ in range(2):
+        succeed(command)
+        assert read_labels() == {2: 2}
+
+
+@ROADS
+def test_a_row_without_a_video_does_not_fall_to_one_that_once_had_its_path(command):
+    start(command)
+    move("a", "c"), write_table("a.mp4,9", "b.mp4,2", "c.mp4,1")
+    succeed(command)
+    write_table("a.mp4,9", "b.mp4,2")
+    succeed(command)
+    assert read_labels(command) == {1: 1, 2: 2}
+    record("a", 9)
+    succeed(command)
+    assert read_labels(command) == {1: 1, 2: 2, 9: 9}

@@ -173,3 +173,10 @@ def test_trace_knows_the_masks_under_an_earlier_name_of_a_video():
     succeed(PACK)
     paint("fox", 1, 9)
     assert follow_trace() == ["vsodpipe pack clips/owl.mp4 --out lab.zarr --masks masks"]
+
+
+def test_the_only_video_of_a_subfolder_does_not_count_as_added_once_it_is_removed():
+    shutil.rmtree("clips"), shutil.rmtree("masks")
+    record("day1/cow", 3), record("day2/cat", 1)
+    succeed(PACK), succeed(f"{PACK} --remove cow"), succeed(PACK)
+    assert succeed("trace").value["fits"]

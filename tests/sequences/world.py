@@ -323,11 +323,19 @@ class World:
 
     def delete_file(self) -> str | None:
         """Delete a video, but not its masks or its row."""
-        if recording := self._pick_spare():
+        recording = self._pick_spare()
+        if recording and not self._would_leave_misleading_row(recording):
             erase(self.locate(recording.place))
             place, recording.place = recording.place, ""
             return place
         return None
+
+    def _would_leave_misleading_row(self, recording: Recording) -> bool:
+        """Return whether a row without this file would look just like that of another video."""
+        others = (places for n, places in self.known_places.items() if n != recording.number)
+        was_taken = any(recording.row_place in places for places in others)
+        is_taken = any(r.place == recording.row_place for r in self.recordings if r != recording)
+        return (was_taken or is_taken) and not self._is_known(recording)
 
     def replace_all(self) -> str | None:
         """Record over a video, with new masks and a new row."""

@@ -20,6 +20,8 @@ from vsodpipe.errors import DataError, counted, few
 
 EMPTY_CELL = "-"
 """The hash of an empty cell."""
+NOBODY = "/"
+"""The holder of a row that is at a former path of a video, but was written for none of them."""
 HeldRows = dict[str, tuple[str, str]]
 """Cell -> its video, and a hash of its row. A video whose file is gone is named by its content."""
 
@@ -111,6 +113,7 @@ def match_table(
         cell
         for cell in held
         if found[cell].is_former
+        and held[cell][0] != NOBODY
         and any(rival in lone_places and not rival.is_gone for rival in found[cell].rivals)
     ]
     return TableMatch(
@@ -169,6 +172,8 @@ class _History:
         found = find(cells)
         orphans = {}
         for cell in self._holders.keys() & found.keys():
+            if self._holders[cell] == NOBODY and not found[cell].is_former:
+                continue  # its file has arrived
             candidates = [*found[cell].videos, *found[cell].rivals]
             if not any(self._is_written_for(cell, video) for video in candidates):
                 orphans[cell] = Owner([], is_former=True, rivals=candidates)
@@ -182,7 +187,9 @@ class _History:
         has_files = not all(place.is_gone for place in self._videos.names_by_place)
         held = {}
         for cell, owner in found.items():
-            holder = None if owner.videos else self._holders.get(cell)
+            holder = None
+            if not owner.videos:
+                holder = self._holders.get(cell, NOBODY if owner.rivals else None)
             for video in owner.videos:
                 is_left_out = video not in self._videos.names_by_place
                 if video.contents and (is_left_out or (video.is_gone and has_files)):

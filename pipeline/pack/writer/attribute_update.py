@@ -76,10 +76,7 @@ class Turnover:
         names = {video.name for video in self.listing.videos}
         leaving = (video for video in self.stored if video.name not in names)
         places = [place for video in leaving if (place := get_place(video))]
-        places += (
-            VideoPlace(video.name, video.url, contents=tuple(filter(None, [video.content])))
-            for video in sorted(self.listing.removed)
-        )
+        places += (video.place for video in sorted(self.listing.removed))
         places += (VideoPlace(derive_video_name(bad.url), bad.url) for bad in self.listing.skipped)
         by_path = {redact(place.url) or place.name: place for place in reversed(places)}
         return [place for path, place in by_path.items() if path not in used_urls]

@@ -280,7 +280,7 @@ class _StoreUpdate(Generic[V]):
         """Return the videos that earlier commands have removed, with their current paths."""
         locate = Relocator(self._target.name).locate
         videos = removed_videos.read_removed(self.metadata)
-        return {replace(video, url=video.url and locate(video.url)) for video in videos}
+        return {video.relocate(locate) for video in videos}
 
     def find_damage(self, stored: StoredState[V], compare_sizes: bool) -> StoredState[V]:
         """Return `stored` with its damaged shards marked, and tell the user about them.

@@ -1,9 +1,10 @@
 """What a store remembers of `pack --remove`: the videos that stay out of later updates."""
 
-from collections.abc import Mapping
-from dataclasses import dataclass, field
-from typing import Any
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass, field, replace
+from typing import Any, Self
 
+from vsodpipe.datasets.owners import VideoPlace
 from vsodpipe.store import pack_record
 
 RECORD_KEY = "removed"
@@ -19,6 +20,20 @@ class RemovedVideo:
     """The stamp of that file or folder when it was last scanned; empty if unknown."""
     content: str = field(default="", compare=False)
     """The hash of its frames at that time."""
+    former_urls: tuple[str, ...] = field(default=(), compare=False)
+    """Its earlier paths, under which a table may still have its row."""
+    recording: str = field(default="", compare=False)
+    """The name of a segment's recording."""
+
+    @property
+    def place(self) -> VideoPlace:
+        contents = (self.content,) if self.content else ()
+        return VideoPlace(self.name, self.url, self.former_urls, contents=contents)
+
+    def relocate(self, locate: Callable[[str], str]) -> Self:
+        """Return the video with the paths that `locate` gives, as in a copied project."""
+        former_urls = tuple(map(locate, self.former_urls))
+        return replace(self, url=self.url and locate(self.url), former_urls=former_urls)
 
 
 def read_removed(metadata: Mapping[str, Any]) -> list[RemovedVideo]:

@@ -37,7 +37,15 @@ def has_unchanged_source(video: ScannedVideo) -> bool:
 
 def describe_removed(video: ScannedVideo) -> RemovedVideo:
     """Return what a store remembers of a video that `--remove` takes out."""
-    return RemovedVideo(video.name, redact(video.url), video.stamp, video.frames.content)
+    recording = video.segment.recording if video.segment else ""
+    return RemovedVideo(
+        video.name,
+        redact(video.url),
+        video.stamp,
+        video.frames.content,
+        video.former_urls,
+        recording,
+    )
 
 
 def has_other_content(source: FoundVideo, removed: RemovedVideo) -> bool:

@@ -119,17 +119,24 @@ class RowAssigner:
     @cached_property
     def _names(self) -> dict[str, str]:
         """URL -> name of each recording, also of those that were deleted after packing."""
-        kept = {video.url: video.segment.recording for video in self.stored if video.segment}
+        kept = {v.url: v.recording for v in self._removed_segments if v.url in self.videos}
+        kept |= {video.url: video.segment.recording for video in self.stored if video.segment}
         return name_recordings(list(self.videos.values()), kept)
 
     @cached_property
     def _places(self) -> dict[str, VideoPlace]:
         """The same recordings. Those that the command has not found count as gone."""
-        former_urls = {video.url: video.former_urls for video in self.stored if video.segment}
+        former_urls = {video.url: video.former_urls for video in self._removed_segments}
+        former_urls |= {video.url: video.former_urls for video in self.stored if video.segment}
         return {
             url: VideoPlace(name, url, former_urls.get(url, ()), is_gone=url not in self.videos)
             for url, name in self._names.items()
         }
+
+    @cached_property
+    def _removed_segments(self) -> list[RemovedVideo]:
+        """Those of renamed recordings, whose rows a newcomer at the former path must not get."""
+        return sorted(video for video in self.removed if video.recording and video.former_urls)
 
     @cached_property
     def _stored_segments(self) -> dict[str, set[Segment]]:
@@ -228,20 +235,26 @@ class RowAssigner:
         return None
 
     def _find_owners(self, table: OpenTable, own_urls: set[str]) -> dict[str, Owner]:
-        segments_by_cell = defaultdict(set)
+        rows_by_cell = defaultdict(list)
         for row in table.rows:
-            segments_by_cell[row.segment.recording].add(replace(row.segment, recording=""))
+            rows_by_cell[row.segment.recording].append(row)
+
+        def is_stored_or_removed(row: SegmentRow, recording: VideoPlace) -> bool:
+            if replace(row.segment, recording="") in self._stored_segments[recording.url]:
+                return True
+            name = row.name or replace(row.segment, recording=recording.name).default_name
+            return RemovedVideo(clean_name(name), redact(recording.url)) in self.removed
 
         def is_written_for(cell: str, recording: VideoPlace) -> bool:
             # A command that names only a namesake does not speak of the earlier recording.
             is_passed_over = self.is_table_named and recording.url not in self.named_urls
             if recording.url not in own_urls or (is_passed_over and table.is_edited):
                 return False
-            return not segments_by_cell[cell].isdisjoint(self._stored_segments[recording.url])
+            return any(is_stored_or_removed(row, recording) for row in rows_by_cell[cell])
 
         places = list(self._places.values())
-        found = owners.find_owners(table.file, segments_by_cell, places, is_written_for)
-        return found | ({"": Owner(places)} if "" in segments_by_cell else {})
+        found = owners.find_owners(table.file, rows_by_cell, places, is_written_for)
+        return found | ({"": Owner(places)} if "" in rows_by_cell else {})
 
 
 def _is_moved(owner: Owner) -> bool:
