@@ -228,3 +228,18 @@ def test_stats_warns_of_options_for_masks_that_it_lacks(project):
         mask.unlink()
     code, _, err = project("stats", "more_test", "--class", "2")
     assert code == 0 and "--class 2: has no effect" in err
+
+
+def test_a_quiet_comparison_in_csv_is_not_lost_in_silence(project):
+    words = ("eval", "first", "second", "--manifest", "lab_test", "--workers", 1, "--compare")
+    assert "--quiet hides the result of --compare" in project(*words, "--format", "csv", "-q")[2]
+
+
+def test_each_method_has_its_own_means_by_attribute(project):
+    def read_rows(*methods):
+        options = ("--manifest", "lab_test", "--workers", 1, "--attributes", "site")
+        out = project("eval", *methods, *options, "--format", "markdown")[1]
+        return [line for line in out.splitlines() if "north" in line]
+
+    first, second = read_rows("first", "second")
+    assert first != second and [second] == read_rows("second")

@@ -377,3 +377,10 @@ def test_a_row_without_a_video_does_not_fall_to_one_that_once_had_its_path(comma
     record("a", 9)
     succeed(command)
     assert read_labels(command) == {1: 1, 2: 2, 9: 9}
+
+
+def test_a_key_that_only_a_later_json_object_has_is_read():
+    record("a", 1), record("b", 2)
+    Path("t.json").write_text(json.dumps([{"video": "a", "site": "x"}, {"video": "b", "label": 2}]))
+    succeed(f"{PACK} --attributes t.json")
+    assert read_labels() == {1: None, 2: 2}

@@ -389,8 +389,22 @@ def _subsample_frames(value: tv_tensors.TVTensor, num_samples: int) -> Tensor:
     return tv_tensors.wrap(frames, like=value)
 
 
+def _crop_five(value: AuxiliaryImage, size: list[int]) -> tuple[Tensor, ...]:
+    crops = F.five_crop(value.as_subclass(Tensor), size)
+    return tuple(tv_tensors.wrap(crop, like=value) for crop in crops)
+
+
+def _crop_ten(
+    value: AuxiliaryImage, size: list[int], vertical_flip: bool = False
+) -> tuple[Tensor, ...]:
+    flip = F.vertical_flip if vertical_flip else F.horizontal_flip
+    return (*_crop_five(value, size), *_crop_five(flip(value), size))
+
+
 for _name, _adapt in ADAPTERS.items():
     _register_kernel(_name, _adapt)
+F.register_kernel(F.five_crop, AuxiliaryImage)(_crop_five)
+F.register_kernel(F.ten_crop, AuxiliaryImage)(_crop_ten)
 F.register_kernel(F.normalize, Flow)(_normalize_flow)
 F.register_kernel(F.uniform_temporal_subsample, AuxiliaryImage)(_subsample_frames)
 # A transform may create torchvision's own `Mask`, for which only a private function can register a

@@ -82,10 +82,19 @@ def call_with_types(
             f"transform: expected it to return a dict, got {type(result).__name__}. "
             "Return the modified input; for tuples, pass VideoDataset(as_tuple=...)."
         )
+    if key := next((key for key in sample if _is_several_images(result.get(key))), None):
+        raise UsageError(
+            f"transform: returns several tensors for {key!r}, as FiveCrop and TenCrop do. Apply "
+            "such a step to the batch instead."
+        )
     state.attributes = {
         key: _remove_type(result.get(key, value)) for key, value in state.attributes.items()
     }
     return {k: torch.as_tensor(value) for k, value in result.items() if k not in state.attributes}
+
+
+def _is_several_images(value: object) -> bool:
+    return isinstance(value, tuple) and any(getattr(item, "ndim", 0) >= 2 for item in value)
 
 
 class _FramelessSample(dict[str, Any]):

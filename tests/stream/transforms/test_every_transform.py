@@ -280,3 +280,21 @@ def test_flow_alone_equals_flow_beside_frames(open_dataset, flow):
 def test_a_step_that_needs_frames_says_so(open_dataset, transform):
     with pytest.raises(UsageError, match="Add 'img' to"):
         open_dataset(("flow",), "vectors", transform=transform)[0]
+
+
+@pytest.mark.parametrize("keys", [("flow",), ("img", "flow", "depth")])
+@pytest.mark.parametrize("crop", [v2.FiveCrop(8), v2.TenCrop(8), v2.TenCrop(8, vertical_flip=True)])
+def test_five_and_ten_crops_take_flow_along(open_dataset, crop, keys):
+    batch = default_collate([open_dataset(keys, "vectors")[0]])
+    cropped = crop(batch)
+    for key in keys:
+        expected = torch.stack(crop(batch[key]))
+        if key == "flow" and len(expected) == 10:
+            expected[5:, :, int(crop.vertical_flip)] *= -1
+        assert torch.stack(cropped[key]).equal(expected), key
+
+
+@pytest.mark.parametrize("keys", [("flow",), ("img", "flow")])
+def test_a_dataset_refuses_several_crops_of_one_frame(open_dataset, keys):
+    with pytest.raises(UsageError, match="TenCrop.*to the batch"):
+        open_dataset(keys, "vectors", transform=v2.TenCrop(8))[0]
