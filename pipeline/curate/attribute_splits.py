@@ -130,8 +130,8 @@ def warn_of_subjects(source: Source, name: str, reporter: Reporter) -> None:
     splits = source.manifest.datasets
     if leaks := [" ".join(leak) for leak in find_parted_subjects(splits, name, attributes)]:
         reporter.warn(
-            f"{few(leaks, 3)}. Leave one of them out, or split all of them with --hold-out and "
-            f"--by {name}."
+            f"{few(leaks, 3)}. Leave one of them out. Or join the data before it is split, by "
+            f"naming its stores or datasets together with --hold-out and --by {name}."
         )
     values = _list_values(splits, name, attributes)
     if lacking := [video for (_, video), value in values.items() if value is None]:

@@ -19,8 +19,10 @@ from vsodpipe.datasets import catalogue
 from vsodpipe.datasets.hints import manifest_commands
 from vsodpipe.datasets.masks.mask_options import ReadingUpdate
 from vsodpipe.errors import DataError, shell
+from vsodpipe.io.text import make_name_key
 from vsodpipe.manifest import freshness, subset
-from vsodpipe.manifest.arguments import parse_old_command
+from vsodpipe.manifest.arguments import parse_old_command, read_arguments
+from vsodpipe.manifest.schema import Manifest
 from vsodpipe.manifest.source import Source, read_outline
 from vsodpipe.resolve.dataset import list_datasets
 from vsodpipe.resolve.names import (
@@ -75,7 +77,7 @@ def build_mixture(
     if options.split is not None:
         manifest = subset.select_split(manifest, options.split)
     if options.video:
-        manifest = subset.select_videos(manifest, options.video)
+        manifest = _select_videos(manifest, options.video, options.out / f"{name}.json", reporter)
     subset.check_name_is_not_reserved(manifest, root)
     if options.cuts == "none":
         manifest = subset.drop_cuts(manifest)
@@ -110,6 +112,21 @@ def build_mixture(
     for subject_name in checked_names:
         attribute_splits.warn_of_subjects(source, subject_name, reporter)
     return source
+
+
+def _select_videos(
+    manifest: Manifest, patterns: Sequence[str], file: Path, reporter: Reporter
+) -> Manifest:
+    """Apply `--video`. The command of an existing `file` still works once a video is removed."""
+    earlier = read_arguments(file)
+
+    def skip_if_removed(pattern: str) -> bool:
+        was_used = earlier is not None and pattern in map(make_name_key, earlier.video)
+        if was_used:
+            reporter.warn(f"{file}: --video {pattern} matches no video any more.")
+        return was_used
+
+    return subset.select_videos(manifest, patterns, skip_if_removed)
 
 
 def _split_source(

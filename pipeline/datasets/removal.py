@@ -3,11 +3,16 @@
 Call `Removal.is_removed` for each video, and then `check_used` to catch misspelt patterns.
 """
 
+import os
 from collections.abc import Iterable, Sequence
+from contextlib import suppress
 from fnmatch import fnmatchcase
+from pathlib import Path
 
-from vsodpipe.errors import UsageError, few, similar
+from vsodpipe.errors import DataError, UsageError, few, similar
+from vsodpipe.io.fingerprints import compute_fingerprints
 from vsodpipe.io.text import make_name_key
+from vsodpipe.runtime.progress import Reporter
 
 
 class Removal:
@@ -51,3 +56,27 @@ def describe_changed(result: str, names: Sequence[str], remedy: str) -> str:
         f"--remove, and may be another recording. To add it, {remedy}. To leave it out without "
         "this warning, add --remove."
     )
+
+
+def sample_masks(files: Iterable[Path | str]) -> str:
+    """Return a fingerprint by which the masks of a removed video are known again; or empty.
+
+    It is that of the largest local file, since many videos have the same empty mask.
+    """
+    with suppress(DataError, OSError, ValueError):
+        return compute_fingerprints([{"0": max(files, key=os.path.getsize)}])[0]
+    return ""
+
+
+def has_mask(files: Iterable[Path | str], sample: str) -> bool:
+    """Return whether one of `files` has the fingerprint of `sample_masks`."""
+    return sample in compute_fingerprints({"0": file} for file in filter(os.path.isfile, files))
+
+
+def warn_of_inherited_masks(names: Sequence[str], reporter: Reporter) -> None:
+    """Only warn, since a video that was removed for a fault often returns as a new export."""
+    if names:
+        reporter.warn(
+            f"the masks of {few(names)} are those of a removed video of that name. If this is "
+            "another video, replace or delete these masks, and repeat the command."
+        )

@@ -115,10 +115,11 @@ def add_fingerprints(source: Source) -> Manifest:
 def is_data_available(source: Source, split: Split) -> bool:
     """Return False if the local files of a dataset are gone, as when deleted after packing.
 
-    Only the first image is looked for. Data in a store or at a URL is assumed to exist.
+    Only the first image of a video is looked for. Data in a store or at a URL is assumed to exist.
     """
     source = source.of(split)
-    return "://" in source.root or Path(source.path(split.videos[0].frames[0].img)).is_file()
+    first_images = (source.path(video.frames[0].img) for video in split.videos)
+    return "://" in source.root or any(Path(file).is_file() for file in first_images)
 
 
 def _enumerate_paths(video: Video, kind: str) -> Iterator[tuple[str, str]]:

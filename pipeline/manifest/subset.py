@@ -9,7 +9,7 @@ import hashlib
 import math
 import posixpath
 import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from fnmatch import fnmatchcase
 from pathlib import Path
@@ -33,11 +33,14 @@ def select_split(manifest: Manifest, name: str) -> Manifest:
     return _replace_splits(manifest, splits)
 
 
-def select_videos(manifest: Manifest, patterns: Sequence[str]) -> Manifest:
+def select_videos(
+    manifest: Manifest, patterns: Sequence[str], may_skip: Callable[[str], bool] = lambda _: False
+) -> Manifest:
     """Return the videos that match any of the `patterns`; drops datasets without a match.
 
     A pattern is a name or glob for videos (`bear`, `car-*`), or for dataset and video
-    (`DAVIS_train/*`). Raises UsageError for a pattern without a match.
+    (`DAVIS_train/*`). Raises UsageError for a pattern without a match, unless others match and
+    `may_skip` allows it.
     """
     patterns = [make_name_key(pattern) for pattern in patterns]
     used_patterns: set[str] = set()
@@ -56,7 +59,7 @@ def select_videos(manifest: Manifest, patterns: Sequence[str]) -> Manifest:
         videos = [video for video in split.videos if is_selected(split, video)]
         videos_by_split.append((split, videos))
     for pattern in patterns:
-        if pattern not in used_patterns:
+        if pattern not in used_patterns and not (used_patterns and may_skip(pattern)):
             names = {video.name for split in manifest.datasets for video in split.videos}
             raise unknown("video", pattern, names)
     option = f"--video {few([shell(pattern) for pattern in patterns])}"

@@ -275,9 +275,12 @@ def _find_changed_sources(
         commands = [format_pack_command(use_slashes(location))]
     # Shortening is slow, and the message shows only the first paths.
     changed_paths[:MAX_NAMED_VIDEOS] = map(shorten_location, changed_paths[:MAX_NAMED_VIDEOS])
-    return Change(
-        location, f"its sources have changed since packing: {few(changed_paths)}", commands
-    )
+    reason = f"its sources have changed since packing: {few(changed_paths)}"
+    if not commands and (names := [video.name for video in video_comparison.changed if video.name]):
+        removal = format_pack_command(use_slashes(location), remove=names)
+        remedy = f"Restore the video of {few(names)} and pack again, or take it out: {removal}"
+        return Change(location, f"{reason}. {remedy}", [], has_remedy=True)
+    return Change(location, reason, commands)
 
 
 @contextmanager

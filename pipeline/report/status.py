@@ -284,7 +284,7 @@ def _add_store(status: Status, path: Path) -> None:
             ", older than its data; train packs what it needs" if fault else ", packed by train"
         )
         fault = None
-    elif fault and not commands:
+    elif fault and not commands and not (change and change.has_remedy):
         fault += ". Pack it again as you did before"
     status.add("store", path, summary, fault, commands)
 

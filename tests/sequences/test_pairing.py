@@ -16,6 +16,7 @@ from helpers.videos import write_file
 from sequences.shell import refuse, succeed
 
 PACK = "pack clips --masks masks --size native --out lab.zarr"
+SEGMENTS = PACK.replace("--out", "--segments t.csv --out")
 IMPORT = "import --own lab clips --masks masks"
 ROADS = pytest.mark.parametrize("command", [PACK, IMPORT], ids=["pack", "import"])
 
@@ -354,15 +355,12 @@ def test_a_copy_gives_no_newcomer_the_row_of_a_renamed_and_removed_video():
 
 def test_a_newcomer_gets_no_segment_of_a_renamed_and_removed_recording():
     record("a", 1), record("b", 2)
-    write_table(
-        "clips/a.mp4,1,0,2", "clips/b.mp4,2,0,2", header="video,label,start_frame,end_frame"
-    )
-    command = PACK.replace("--out", "--segments t.csv --out")
-    succeed(command)
+    write_segments("clips/a.mp4,1,0,2", "clips/b.mp4,2,0,2")
+    succeed(SEGMENTS)
     move("a", "c"), record("a", 3)
-    succeed(command), succeed(f"{command} --remove a_0-2")
+    succeed(SEGMENTS), succeed(f"{SEGMENTS} --remove a_0-2")
     for _ in range(2):
-        succeed(command)
+        succeed(SEGMENTS)
         assert read_labels() == {2: 2}
 
 
@@ -384,3 +382,121 @@ def test_a_key_that_only_a_later_json_object_has_is_read():
     Path("t.json").write_text(json.dumps([{"video": "a", "site": "x"}, {"video": "b", "label": 2}]))
     succeed(f"{PACK} --attributes t.json")
     assert read_labels() == {1: None, 2: 2}
+
+
+@ROADS
+def test_a_renamed_video_gets_no_masks_of_a_removed_one(command):
+    start(command)
+    succeed(f"{command} --remove a")
+    Path("clips/a.mp4").unlink(), move("b", "a", "clips")
+    assert "ename the masks as you have renamed the videos" in refuse(command).error
+    shutil.rmtree("masks/a"), move("b", "a", "masks")
+    succeed(command)
+    assert read_widths(command) == {2: [4] * 3}
+
+
+@ROADS
+def test_a_newcomer_with_the_masks_of_a_removed_namesake_is_named(command):
+    start(command)
+    succeed(f"{command} --remove a")
+    write_file("day2/a.mp4", [np.full((32, 48, 3), 60, np.uint8)] * 3)
+    assert "those of a removed video" in succeed(command.replace("clips", "day2")).text
+
+
+@ROADS
+def test_a_removed_video_stays_out_under_a_new_name(command):
+    start(command)
+    succeed(f"{command} --remove a")
+    move("a", "c", "clips")
+    for _ in range(2):
+        succeed(command)
+        assert read_labels(command) == {2: 2}
+
+
+@ROADS
+def test_a_single_new_video_gets_no_masks_of_a_stored_one(command):
+    record("a", 1)
+    succeed(command)
+    write_file("day2/b.mp4", [np.full((32, 48, 3), 40, np.uint8)] * 3)
+    assert "no masks found" in refuse(command.replace("clips", "day2")).error
+
+
+def write_segments(*rows):
+    write_table(*rows, header="video,label,start_frame,end_frame")
+
+
+@pytest.mark.parametrize("edit", ["swap", "take", "add"])
+def test_a_segment_gets_no_masks_of_the_recording_that_had_its_name(edit):
+    record("a", 1, length=6), record("b", 2, length=6)
+    write_segments("a.mp4,1,0,2", "b.mp4,2,3,5")
+    succeed(SEGMENTS)
+    move("a", "c", "clips")
+    if edit == "add":
+        write_file("clips/a.mp4", [np.full((32, 48, 3), 60, np.uint8)] * 6)
+        write_segments("c.mp4,1,0,2", "b.mp4,2,3,5", "a.mp4,3,3,5")
+    else:
+        move("b", "a", "clips")
+        move("c", "b", "clips") if edit == "swap" else Path("clips/c.mp4").unlink()
+    assert "ename the masks as you have renamed the videos" in refuse(SEGMENTS).error
+
+
+def test_a_new_segment_under_a_reused_name_is_not_guessed():
+    record("a", 1, length=6), record("b", 2)
+    write_segments("a.mp4,1,0,2", "b.mp4,2,0,2")
+    succeed(SEGMENTS)
+    move("a", "c"), record("a", 3, length=6)
+    write_segments("a.mp4,1,0,2", "b.mp4,2,0,2", "a.mp4,3,3,5")
+    assert refuse(SEGMENTS).error.endswith("clips/c.mp4 or clips/a.mp4")
+    write_segments("clips/c.mp4,1,0,2", "b.mp4,2,0,2", "clips/a.mp4,3,3,5")
+    succeed(SEGMENTS)
+    assert read_labels() == {1: 1, 2: 2, 3: 3}
+
+
+@ROADS
+def test_an_edited_row_displaces_no_unedited_one(command):
+    start(command)
+    delete("a"), move("b", "a")
+    succeed(command)
+    write_table("a.mp4,11", "b.mp4,2")
+    assert "which also names b" in refuse(command).error
+
+
+@ROADS
+@pytest.mark.parametrize("edit", ["rename", "widen"])
+def test_a_row_stays_with_its_video_when_the_table_changes(command, edit):
+    start(command)
+    move("a", "c"), record("a", 3)
+    succeed(command)
+    write_table("a.mp4,1", "b.mp4,2.5" if edit == "widen" else "b.mp4,2")
+    table = Path("t.csv").rename("u.csv" if edit == "rename" else "t.csv")
+    succeed(f"{command} --attributes {table}")
+    assert {number: label for number, label in read_labels(command).items() if number != 2} == {
+        1: 1,
+        3: None,
+    }
+
+
+@ROADS
+def test_a_video_that_was_renamed_twice_gets_the_corrections_under_its_latest_name(command):
+    start(command)
+    move("a", "c", "clips"), shutil.copytree("masks/a", "masks/c")
+    write_table("c.mp4,1", "b.mp4,2")
+    succeed(command)
+    move("c", "d", "clips")
+    succeed(command)
+    paint("c", 1, 9), write_table("c.mp4,7", "b.mp4,2")
+    succeed(command)
+    assert (read_widths(command)[1], read_labels(command)[1]) == ([2, 9, 2], 7)
+
+
+def test_a_path_that_another_video_has_had_is_never_free_again():
+    for number, name in enumerate("ab", 1):
+        record(name, number)
+        for frame in range(3):  # so that the import converts the masks
+            paint(name, frame, 2 * number, level=1)
+    succeed(IMPORT)
+    move("a", "c"), record("a", 3)
+    succeed(IMPORT)
+    Path("clips/a.mp4").unlink(), shutil.rmtree("masks/c")
+    succeed(IMPORT)
+    assert read_widths(IMPORT)[1] == [2] * 3

@@ -1,5 +1,6 @@
 """After a source is deleted or edited, the commands go on, or their remedy ends the error."""
 
+import json
 import re
 import shutil
 import subprocess
@@ -180,3 +181,64 @@ def test_the_only_video_of_a_subfolder_does_not_count_as_added_once_it_is_remove
     record("day1/cow", 3), record("day2/cat", 1)
     succeed(PACK), succeed(f"{PACK} --remove cow"), succeed(PACK)
     assert succeed("trace").value["fits"]
+
+
+def import_another_folder():
+    record("ant", 3, is_folder=True)
+    Path("more").mkdir(), Path("drawn").mkdir()
+    Path("clips/ant").rename("more/ant"), Path("masks/ant").rename("drawn/ant")
+    succeed("import --own lab more --masks drawn")
+
+
+def test_trace_removes_the_last_clip_of_a_source():
+    succeed(IMPORT), import_another_folder(), succeed(FLOW), succeed("manifest lab")
+    shutil.rmtree("more/ant"), shutil.rmtree("drawn/ant")
+    assert follow_trace()[0].endswith("--remove ant")
+
+
+def test_an_import_of_one_folder_keeps_the_masks_of_an_unmounted_other_one():
+    succeed(IMPORT), import_another_folder()
+    Path("drawn").rename("away")
+    succeed(IMPORT)
+    Path("away").rename("drawn")
+    assert sum(file.exists() for file in Path("datasets/lab/ant/GT").glob("*.png")) == 3
+
+
+def test_a_selection_by_name_is_written_again_without_its_deleted_linked_frames():
+    succeed(IMPORT), succeed(FLOW)
+    succeed("manifest lab --video cat --video dog --name some")
+    shutil.rmtree("clips/cat"), shutil.rmtree("masks/cat")
+    succeed("import --own lab --remove cat")
+    assert "--video cat" in follow_trace()[-1]
+    assert succeed("stats manifests/some.json").value["frames"] == 3
+    refuse("manifest lab --video cow --video dog --name some")
+
+
+def test_trace_names_the_removal_of_a_gone_video_whose_masks_have_changed():
+    succeed(PACK)
+    Path("clips/dog.mp4").unlink()
+    paint("dog", 1, 9)
+    succeed(re.search("take it out: vsodpipe ([^']*)", str(succeed("trace").value))[1])
+    follow_trace()
+    assert Store("lab.zarr").videos == ["cat"]
+
+
+def test_trace_names_the_folder_above_those_of_namesakes():
+    shutil.rmtree("clips"), shutil.rmtree("masks")
+    record("day1/cat", 1), record("day2/cat", 2)
+    succeed(PACK)
+    record("day1/dog", 3), record("day2/dog", 4), paint("day1/cat", 1, 9)
+    follow_trace()
+    assert Store("lab.zarr").has("gt").tolist() == [True] * 12
+
+
+def test_the_mask_of_deleted_linked_frames_is_named_by_its_label_file():
+    images = [
+        {"id": n, "file_name": f"cat/{n:05d}.png", "height": 32, "width": 48} for n in range(3)
+    ]
+    shape = {"category_id": 1, "segmentation": [[5, 5, 30, 5, 30, 30]]}
+    shapes = [{"id": n, "image_id": n, **shape} for n in range(3)]
+    export = {"images": images, "annotations": shapes, "categories": [{"id": 1, "name": "a"}]}
+    Path("coco.json").write_text(json.dumps(export))
+    Path("clips/cat/00001.png").unlink()
+    assert "(first: 00001 in coco.json)" in refuse("import --own lab clips --masks coco.json").error

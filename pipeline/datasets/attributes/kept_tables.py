@@ -125,7 +125,7 @@ class TableReader:
             for file, t in records.items()
             if file not in unread
         }
-        matches = self._match_files(earlier, videos)
+        matches = self._match_files(earlier | self._inherit_rows(kept, read_hash), videos)
         tables = [
             ReadTable(unread[file], None)
             if file in unread
@@ -145,6 +145,21 @@ class TableReader:
                 f"note: {place} reads {new} in place of {old}, whose other values stay"
             )
         return [*staying, named]
+
+    def _inherit_rows(
+        self, kept: Sequence[KeptTable], read_hash: ReadHash
+    ) -> dict[str, EarlierRows]:
+        """Return whose rows a new table has, if it may be a version of a kept one."""
+        if not self._named or any(table.file == self._named for table in kept):
+            return {}
+        for table in reversed(kept):
+            is_beside = os.path.dirname(table.file) == os.path.dirname(self._named)
+            is_moved = table.content == self._hashes[self._named] and not os.path.exists(table.file)
+            if table.held is not None and (is_beside or is_moved):
+                return {
+                    self._named: EarlierRows(table.columns, table.held, partial(read_hash, table))
+                }
+        return {}
 
     def _can_read(self, place: str, table: KeptTable) -> bool:
         """Return whether a remembered table is read again, and say so."""

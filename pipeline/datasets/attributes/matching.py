@@ -179,7 +179,21 @@ class _History:
                 orphans[cell] = Owner([], is_former=True, rivals=candidates)
         if orphans:
             found |= find([cell for cell in cells if cell not in orphans])
-        return found | orphans
+        return self._keep_unedited_rows(found | orphans)
+
+    def _keep_unedited_rows(self, found: dict[str, Owner]) -> dict[str, Owner]:
+        """Let no row lose its video to an edited row that another video has had so far.
+
+        That video then has two rows, which is an error if they differ.
+        """
+        takers = {
+            video for cell in self._edited_cells & found.keys() for video in found[cell].videos
+        }
+        for cell, owner in found.items():
+            rivals = [video for video in owner.rivals if video in takers]
+            if not owner.videos and (own := [v for v in rivals if self._is_written_for(cell, v)]):
+                found[cell] = owner._replace(videos=own[:1])
+        return found
 
     def hold_rows(self, found: Mapping[str, Owner]) -> HeldRows:
         """Return the rows that the next update has to remember."""

@@ -21,7 +21,7 @@ class Footage:
     """Answers which of the `videos` a mask file or folder belongs to.
 
     Pass `has_neighbours=False` if the searched masks cannot include masks of other videos.
-    `absent_paths` are those of deleted videos, which count as neighbours.
+    `absent_paths` are those of deleted or unlisted videos, which count as neighbours.
     """
 
     def __init__(

@@ -180,6 +180,14 @@ class Matcher:
             )
         return match
 
+    def _name_label_file(self, error: DataError) -> DataError:
+        """Return an `error` that names the labels in place of a mask that was drawn from them."""
+        message = str(error)
+        for path, url in self._urls.items():
+            if (origin := self.file_set.origins.get(url)) and f"{path})" in message:
+                message = message.replace(str(path), f"{path.stem} in {shorten_location(origin)}")
+        return type(error)(message)
+
     def _match_names(self, names: Sequence[str], offset: int = 0) -> FrameMatch:
         """Match the files by `name_rules`. If that fails, add suggested patterns to the error.
 
@@ -190,6 +198,8 @@ class Matcher:
         try:
             paths_by_frame, notes = match_to_frames(self.location, names, [*self._urls], self._noun)
         except DataError as error:
+            if isinstance(error, name_rules.SurplusFilesError) and self._template is None:
+                raise self._name_label_file(error) from error
             if self._template is None:
                 raise
             columns = self._list_frame_columns(names)

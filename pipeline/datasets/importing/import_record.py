@@ -136,6 +136,8 @@ class RemovedContent:
     """The digest of its video file, or of one of its images."""
     frames: str = ""
     """The fingerprint of its frames in the dataset."""
+    mask: str = ""
+    """The `removal.sample_masks` of the sources of its masks."""
 
 
 class ImportedTable(KeptTable):

@@ -19,10 +19,10 @@ from vsodpipe.datasets.discovery.found import FoundVideo
 from vsodpipe.datasets.discovery.recognition import Identity
 from vsodpipe.datasets.discovery.search import Discovery
 from vsodpipe.datasets.importing import import_record, source_record, update
-from vsodpipe.datasets.importing.video_content import list_source_files
+from vsodpipe.datasets.importing.video_content import lacks_digest, list_source_files
 from vsodpipe.datasets.naming import folders
 from vsodpipe.datasets.owners import VideoPlace
-from vsodpipe.datasets.removal import Removal
+from vsodpipe.datasets.removal import Removal, has_mask, warn_of_inherited_masks
 from vsodpipe.errors import DataError, counted
 from vsodpipe.io import derived
 from vsodpipe.io.files import shorten_location, write_bytes
@@ -45,7 +45,9 @@ class Recognition(NamedTuple):
         """Return a `discovery` that knows under which paths the dataset has had its videos."""
         places = {url: self.places[name] for url, name in self.names.items() if name in self.places}
         old_paths = {url: owners.list_free_paths(place) for url, place in places.items()}
-        absent_paths = [recognition.undo_vacating(p.url) for p in self.places.values() if p.is_gone]
+        listed = set(self.names.values())
+        absent = (p for name, p in self.places.items() if p.is_gone or name not in listed)
+        absent_paths = [recognition.undo_vacating(place.url) for place in absent]
         return replace(discovery, old_paths=old_paths, absent_paths=absent_paths)
 
     def rename(self, videos: Sequence[FoundVideo]) -> list[FoundVideo]:
@@ -221,6 +223,7 @@ def follow_moves(
         gt_dir = dataset / video.name / "GT"
         if _has_masks_of(gt_dir, namesake) and not _has_masks_of(gt_dir, video):
             raise recognition.refuse_masks_of_namesake(str(namesake.path), str(video.path))
+    _check_masks_of_removed(dataset, videos, reporter)
     displaced = [
         place
         for name, place in locate_videos(dataset).items()
@@ -247,6 +250,30 @@ def follow_moves(
         _vacate_source(dataset, places[place.name], place.url, reporter)
     renamed = [v.name for v in moved if Path(old_paths[v.name]).name != v.path.name]
     recognition.note_moved_videos(renamed, reporter)
+
+
+def _check_masks_of_removed(
+    dataset: Path, videos: Sequence[FoundVideo], reporter: Reporter
+) -> None:
+    """Raise DataError if an imported video would get the masks of a removed one. Else warn."""
+    imported_names = set(update.list_videos(dataset))
+    removed = import_record.read_removed_contents(dataset)
+    heirs = []
+    for video in videos:
+        stem = _name_source(video)
+        old = None if stem in imported_names else removed.get(stem)
+        if not (old and old.mask and has_mask(_list_masks(video), old.mask)):
+            continue
+        if video.name in imported_names:
+            if not _has_masks_of(dataset / video.name / "GT", video):
+                raise recognition.refuse_masks_of_namesake(str(video.path), None)
+        elif lacks_digest(video, old.source):
+            heirs.append(video.name)
+    warn_of_inherited_masks(heirs, reporter)
+
+
+def _list_masks(video: FoundVideo) -> Sequence[Path | str]:
+    return video.masks.list_files() if video.masks else [f.gt for f in video.frames if f.gt]
 
 
 def _record_source(video_dir: Path, path: str) -> bool:
@@ -303,7 +330,7 @@ def _has_masks_of(gt_dir: Path, video: FoundVideo) -> bool:
     record = derived.read_record(gt_dir / record_files.CONVERTED_MASKS)
     if record is None:
         return False
-    files = video.masks.list_files() if video.masks else [f.gt for f in video.frames if f.gt]
+    files = _list_masks(video)
     imported = {value for name, value in record.inputs.items() if name != import_record.MASK_RULE}
     shared = imported.intersection(compute_fingerprints({"0": file} for file in files))
     return 2 * len(shared) > len(imported)

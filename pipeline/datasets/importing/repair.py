@@ -207,7 +207,13 @@ def _drop_missing_paths(call: ImportCall) -> ImportCall:
     """Return the call without those videos, masks and maps whose paths no longer exist."""
     return replace(
         call,
-        sources=tuple(filter(source_record.has_match, call.sources)),
+        sources=tuple(filter(_has_any_file, call.sources)),
         masks=call.masks if call.masks and source_record.has_match(call.masks) else None,
         maps=tuple(text for text in call.maps if source_record.has_match(text.partition("=")[2])),
     )
+
+
+def _has_any_file(source: str) -> bool:
+    """Return False also for a folder whose last video was deleted, which `import` refuses."""
+    files = source_record.list_files(source)
+    return os.path.isfile(source) or any(os.path.basename(file)[0] != "." for file in files)

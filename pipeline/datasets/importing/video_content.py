@@ -1,5 +1,6 @@
 """Recognise the videos of an imported dataset by their content, whatever their names."""
 
+import os
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
@@ -64,3 +65,12 @@ def find_copies(
         for old in old_by_digest[digest_source(dataset / new)]:
             if fingerprint_frames(dataset / old) == fingerprint_frames(dataset / new):
                 yield old, new
+
+
+def sample_masks(video_dir: Path) -> str:
+    """Return `removal.sample_masks` as the import has recorded it; empty if it has not."""
+    with suppress(DataError, OSError, ValueError):
+        if record := derived.read_record(video_dir / "GT" / record_files.CONVERTED_MASKS):
+            largest = max(folders.list_images(video_dir / "GT"), key=os.path.getsize)
+            return record.inputs.get(largest.name, "")
+    return ""

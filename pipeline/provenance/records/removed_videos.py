@@ -24,6 +24,8 @@ class RemovedVideo:
     """Its earlier paths, under which a table may still have its row."""
     recording: str = field(default="", compare=False)
     """The name of a segment's recording."""
+    mask: str = field(default="", compare=False)
+    """The `removal.sample_masks` of a whole video."""
 
     @property
     def place(self) -> VideoPlace:

@@ -81,7 +81,7 @@ def run(options: LabelOptions, reporter: Reporter) -> Outcome:
         partial(_hash_inputs, source, names),
         force=options.force,
         resume=True,
-        is_whole=lambda _: manifest_file.is_file(),
+        is_whole=lambda _: manifest_file.is_file() and _has_all_labels(options.out),
         say=reporter.say,
     ) as draft:
         if draft is None:
@@ -222,14 +222,20 @@ def _link_label(label: Path, link: Path) -> None:
         link.write_bytes(read_bytes(label))
 
 
+def _has_all_labels(out: Path) -> bool:
+    return all(link.exists() for link in out.glob("*/*/GT/*.png"))
+
+
 def _warn_of_unused_corrections(out: Path, names: list[str], reporter: Reporter) -> None:
-    """Warn of labels that are newer than a copy in their dataset, as earlier releases made them."""
+    """Warn of edited labels whose dataset has a copy, as earlier releases made them."""
+    finished = (out / record_files.PSEUDO_LABELS).stat().st_mtime_ns
     unused = []
     for name in names:
         dataset = out / a2s_tasks.name_pseudo_dataset(name, names)
         for label in sorted((out / LABELS / name).glob("*/*.png")):
             mask = dataset / label.parent.name / "GT" / label.name
-            is_newer = mask.exists() and label.stat().st_mtime_ns > mask.stat().st_mtime_ns
+            modified = label.stat().st_mtime_ns
+            is_newer = mask.exists() and modified > max(mask.stat().st_mtime_ns, finished)
             if is_newer and read_bytes(label) != read_bytes(mask):
                 unused.append(f"{label} to {mask}")
     if unused:

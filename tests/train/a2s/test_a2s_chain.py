@@ -4,6 +4,7 @@ import filecmp
 import json
 import os
 import shlex
+import time
 from collections.abc import Callable
 from dataclasses import replace
 from pathlib import Path
@@ -515,7 +516,13 @@ def test_pseudo_labels_pair_each_image_with_its_prediction(
     assert vsodpipe(*again)[0] == 0 and predict.call_count == 1
     copy = Path(pseudo.path(video.frames[0].gt))  # as 0.9.0 wrote it, before a correction
     copy.unlink(), copy.write_bytes(b"uncorrected"), os.utime(copy, (0, 0))
+    assert "Copy" not in vsodpipe(*again)[2]  # the copy may be the correction
+    os.utime(expected["gt"], (time.time() + 9,) * 2)
     assert f"Copy {expected['gt']} to" in vsodpipe(*again)[2]
+    deleted = Path(pseudo.path(pseudo.split("VT5000_pseudo").videos[0].frames[0].gt))
+    deleted.resolve().unlink()
+    assert vsodpipe(*again)[0] == 0 and deleted.exists()
+    predict.reset_mock()
     checkpoint.save(Path("a2s.pt"), "a2s", stage, models.create("a2s"), {}, {})
     assert vsodpipe(*again)[0] == 2
-    assert vsodpipe(*again, "--force")[0] == 0 and predict.call_count == 2
+    assert vsodpipe(*again, "--force")[0] == 0 and predict.call_count == 1

@@ -18,6 +18,7 @@ from typing import Any, NamedTuple
 from vsodpipe import record_files
 from vsodpipe.arrays import get_array
 from vsodpipe.attribute_table import AttributeTable
+from vsodpipe.datasets import owners
 from vsodpipe.datasets.attributes import dataset_file, matching, table_file
 from vsodpipe.datasets.discovery import locations
 from vsodpipe.datasets.discovery.found import FoundVideo, warn_of_conversion
@@ -52,6 +53,7 @@ from vsodpipe.pack.sources.decoded import (
     naming,
     outlines,
     scan,
+    taken_masks,
 )
 from vsodpipe.pack.sources.decoded.credentials import Credentials, redact_video
 from vsodpipe.pack.sources.decoded.label_reading import MaskSettings
@@ -60,7 +62,6 @@ from vsodpipe.pack.sources.decoded.recordings import (
     has_other_content,
     locate_recordings,
 )
-from vsodpipe.pack.sources.decoded.taken_masks import settle_taken_masks
 from vsodpipe.pack.sources.inherited_attributes import inherit_attributes
 from vsodpipe.pack.sources.kept_out import keep_out
 from vsodpipe.pack.writer.rows import ReadContext, RowReader
@@ -79,6 +80,9 @@ MAX_VIDEOS_PER_TASK = 64
 """Maximum videos that one task scans."""
 MEASURED_VIDEOS = 16
 """Videos whose headers an estimate reads."""
+
+
+_UNDO_REMOVAL = "pack that video alone into the store, or add --force"
 
 
 class CollectedVideos(NamedTuple):
@@ -177,7 +181,8 @@ class DecodedSource:
         report_losses(checks.count_arrays(videos, self._by_url), context.reporter)
         if videos and not is_stored:
             store_url = context.journal.output.url
-            videos = settle_taken_masks(videos, context.stored, self._by_url, store_url)
+            videos = taken_masks.settle_taken_masks(videos, context.stored, self._by_url, store_url)
+            taken_masks.check_renamed_videos(videos, context.stored, store_url)
             checks.check_masks(videos, context.stored, context.is_forced)
             checks.check_moved_masks(videos, context.stored)
             checks.check_reused_names(videos, context.stored, context.reporter)
@@ -187,6 +192,8 @@ class DecodedSource:
                 checks.report_uneven_steps(videos, context.stored, self.settings, context.reporter)
             stored_contents = {video.frames.content for video in context.stored}
             new_urls = {v.url for v in videos if v.frames.content not in stored_contents}
+            new_videos = [video for video in videos if video.url in new_urls]
+            taken_masks.warn_of_removed_masks(new_videos, context.removed_earlier, context.reporter)
             warn_of_conversion((v for v in self.videos if v.url in new_urls), context.reporter)
             context.journal.save_order([redact(video.url) for video in videos])
         listed_urls = {video.url for video in self.videos}
@@ -221,11 +228,15 @@ class DecodedSource:
         named_videos = [video for video in self.videos if redact(video.url) not in removed_urls]
         scanned_videos, skipped = self._scan_videos(named_videos, context, self.skip_bad)
         skipped += self.unreadable.values()
+        renamed = self._follow_removed(scanned_videos, context)
+        removed |= renamed
+        renamed_urls = {video.url for video in renamed}
+        scanned_videos = [v for v in scanned_videos if redact(v.url) not in renamed_urls]
         if self.default_url is not None:
             checks.check_related(self.default_url, scanned_videos, context.stored)
         videos = self._merge_with_stored(scanned_videos, skipped, context)
         # Only now do the new videos have their names.
-        removed |= {describe_removed(v) for v in videos if context.is_removed(v.name)}
+        removed |= {_describe_whole(v) for v in videos if context.is_removed(v.name)}
         videos = [video for video in videos if not context.is_removed(video.name)]
         if context.is_rebuilt:
             videos = self._rescan_unlisted(videos, context)
@@ -235,7 +246,7 @@ class DecodedSource:
 
     def _list_removed(self, context: ListContext[ScannedVideo]) -> set[RemovedVideo]:
         """Return the videos that this command removes from the store, and those that stay out."""
-        stored = map(describe_removed, context.stored)
+        stored = (_describe_whole(v) for v in context.stored if context.is_removed(v.name))
         # A stored video may have moved to the path of a removed one.
         whole_videos = (video for video in context.stored if not video.segment)
         kept_urls = {redact(v.url) for v in whole_videos if not context.is_removed(v.name)}
@@ -244,11 +255,25 @@ class DecodedSource:
         named_urls = {redact(video.url) for video in self.videos}
         named = {video for video in earlier if video.url in named_urls} - removed
         is_alone = named_urls <= {video.url for video in named}
-        remedy = "pack that video alone into the store, or add --force"
         staying_out = keep_out(
-            named, context, remedy, is_alone=is_alone, has_changed=self._has_changed
+            named, context, _UNDO_REMOVAL, is_alone=is_alone, has_changed=self._has_changed
         )
         return removed | staying_out | (earlier - named)
+
+    def _follow_removed(
+        self, videos: Sequence[ScannedVideo], context: ListContext[ScannedVideo]
+    ) -> set[RemovedVideo]:
+        """Return those of the scanned `videos` that stay out, as they are renamed removed ones."""
+        lost = {v.content: v for v in sorted(context.removed_earlier) if _is_deleted(v.url)}
+        for video in context.stored:  # a copy may have been removed
+            lost.pop(video.frames.content, None)
+        renamed = []
+        for video in videos:
+            if old := lost.get(video.frames.content):
+                former_urls = owners.move_place(old.place, video.url).former_urls
+                url = redact(video.url)
+                renamed.append(replace(old, url=url, stamp=video.stamp, former_urls=former_urls))
+        return keep_out(renamed, context, _UNDO_REMOVAL, is_alone=len(renamed) == len(self.videos))
 
     def _has_changed(self, removed: RemovedVideo) -> bool:
         source = self._by_url.get(self._credentials.restore_url(removed.url))
@@ -568,6 +593,11 @@ def _describe_selection(
 
 # The tasks of a video follow each other, so one cached video is enough.
 _list_sources = lru_cache(maxsize=1)(label_arrays.collect_source_files)
+
+
+def _describe_whole(video: ScannedVideo) -> RemovedVideo:
+    mask = "" if video.segment else taken_masks.sample_masks(video)
+    return replace(describe_removed(video), mask=mask)
 
 
 def _is_deleted(url: str) -> bool:

@@ -90,14 +90,16 @@ def follow_store(
             numbers.add(number)
         elif path in stamps and owners.is_renamed(recording_names.get(name, name), path):
             numbers.add(number)
+    unlisted = [path for path in entries.urls if path not in stamps]
     if not numbers:
-        return discovery
+        return replace(discovery, absent_paths=unlisted)
     in_place = {entries.urls[n] for n in range(len(entries.urls)) if n not in numbers}
     stored = Relocator(url).locate_videos(list(map(entries.load_video, sorted(numbers))))
     located = recordings.locate_recordings(stored, [v for v in listed if v.url not in in_place])
     places = [video.place for video in located]
     old_paths = {place.url: owners.list_free_paths(place) for place in places}
     absent_paths = [undo_vacating(place.url) for place in places if place.is_gone]
+    absent_paths += (path for path in unlisted if path in in_place)
     return replace(discovery, old_paths=old_paths, absent_paths=absent_paths)
 
 

@@ -14,7 +14,7 @@ from typing import NamedTuple, Self
 from vsodpipe.datasets import owners
 from vsodpipe.datasets.discovery import locations
 from vsodpipe.datasets.discovery.found import FoundVideo
-from vsodpipe.datasets.discovery.recognition import clean_name
+from vsodpipe.datasets.discovery.recognition import clean_name, undo_vacating
 from vsodpipe.datasets.owners import Owner, VideoPlace
 from vsodpipe.datasets.segments import Segment, SegmentRow, parse_rows
 from vsodpipe.datasets.video_table import VideoTable
@@ -181,7 +181,7 @@ class RowAssigner:
         else:
             found = self._find_owners(table, own_urls)
         if pairs := [
-            f"{redact(shorten_location(owner.videos[0].url))} for {cell or 'all rows'}"
+            f"{_show_url(owner.videos[0].url)} for {cell or 'all rows'}"
             for cell, owner in found.items()
             if owner.videos and (owner.is_assumed or owner.rivals or _is_moved(owner))
         ]:
@@ -254,8 +254,19 @@ class RowAssigner:
 
         places = list(self._places.values())
         found = owners.find_owners(table.file, rows_by_cell, places, is_written_for)
+        for cell, owner in found.items():
+            newcomers = [rival for rival in owner.rivals if not rival.is_gone]
+            if owner.is_former and len(owner.videos) == 1 and newcomers:
+                rows = rows_by_cell[cell]
+                is_known = [is_stored_or_removed(row, owner.videos[0]) for row in rows]
+                if any(is_known) and not all(is_known):  # a new row may mean either recording
+                    found[cell] = Owner([*owner.videos, *newcomers])
         return found | ({"": Owner(places)} if "" in rows_by_cell else {})
 
 
 def _is_moved(owner: Owner) -> bool:
     return owner.is_former and not owner.videos[0].is_gone
+
+
+def _show_url(url: str) -> str:
+    return redact(shorten_location(undo_vacating(url)))

@@ -5,15 +5,20 @@ them, the old video keeps its stored masks, and forgets the files.
 """
 
 import os
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import replace
 from typing import Any
 
+from vsodpipe.datasets import removal
 from vsodpipe.datasets.discovery import locations, recognition
 from vsodpipe.datasets.discovery.found import FoundVideo, derive_video_name
+from vsodpipe.errors import DataError
 from vsodpipe.pack.sources.decoded.label_arrays import to_file_list
+from vsodpipe.provenance.records.removed_videos import RemovedVideo
 from vsodpipe.provenance.records.scanned import ScannedVideo, compress
 from vsodpipe.provenance.source_checksums import VectorFiles, compute_source_crc
+from vsodpipe.runtime.progress import Reporter
 from vsodpipe.store.reader import Store
 
 
@@ -41,17 +46,74 @@ def settle_taken_masks(
         reader = next(filter(None, map(readers.get, sorted(_list_paths(keeper)))), None)
         if reader is None or reader.frames.content == keeper.frames.content:
             continue
-        if _has_masks_of(reader, keeper.name, Store(store_url, allow_damage=True)):
+        # Two segments may have different frames of the same folder.
+        owner = keeper if keeper.segment else reader
+        if _has_masks_of(owner, keeper.name, Store(store_url, allow_damage=True)):
             renamed_url = keeper.url if keeper.url in discovered_by_url else None
             raise recognition.refuse_masks_of_namesake(reader.url, renamed_url)
         released.add(keeper.name)
     return [_forget_files(video) if video.name in released else video for video in videos]
 
 
+def check_renamed_videos(
+    videos: Sequence[ScannedVideo], stored_videos: Sequence[ScannedVideo], store_url: str
+) -> None:
+    """Raise DataError if a renamed video would give up its masks for those under its new name."""
+    stored_by_name = {video.name: video for video in stored_videos if video.labels.files}
+    for video in videos:
+        old = stored_by_name.get(video.name)
+        if old is None or not video.labels.files or old.labels == video.labels:
+            continue
+        old_stem, stem = map(derive_video_name, (old.url, video.url))
+        if (
+            old_stem == stem
+            or "://" in video.url
+            or not _list_files(old).isdisjoint(_list_files(video))
+        ):
+            continue
+        store = Store(store_url, allow_damage=True)
+        if _has_masks_of(old, old.name, store) and not _has_masks_of(video, old.name, store):
+            raise DataError(
+                f"{video.url}: was called {old_stem}, and would get other masks under its new "
+                "name. Rename the masks as you have renamed the videos, or delete those of "
+                f"{old_stem} if the new ones replace them."
+            )
+
+
+def sample_masks(video: ScannedVideo) -> str:
+    """Return `removal.sample_masks` of a video."""
+    return removal.sample_masks(_list_masks(video))
+
+
+def warn_of_removed_masks(
+    videos: Sequence[ScannedVideo], removed: Iterable[RemovedVideo], reporter: Reporter
+) -> None:
+    """Warn of new `videos` that have the name and the masks of a `removed` one."""
+    by_stem = {derive_video_name(video.url): video for video in sorted(removed) if video.mask}
+    names = [
+        video.name
+        for video in videos
+        if (old := by_stem.get(derive_video_name(video.url)))
+        and old.url != video.url
+        and old.content != video.frames.content
+        and removal.has_mask(_list_masks(video), old.mask)
+    ]
+    removal.warn_of_inherited_masks(names, reporter)
+
+
+def _list_masks(video: ScannedVideo) -> list[str]:
+    entries = filter(None, video.labels.list_files().get("gt", ()))
+    return [file for entry in entries for file in to_file_list(entry)]
+
+
+def _list_files(video: ScannedVideo) -> set[str]:
+    entries = (entry for files in video.labels.list_files().values() for entry in files if entry)
+    return {file for entry in entries for file in to_file_list(entry)}
+
+
 def _list_paths(video: ScannedVideo) -> set[str]:
     """Return the masks and maps of a video, and those of their folders that have its name."""
-    entries = (entry for files in video.labels.list_files().values() for entry in files if entry)
-    files = {file for entry in entries for file in to_file_list(entry)}
+    files = _list_files(video)
     urls = map(recognition.undo_vacating, (video.url, *video.former_urls))
     names = {video.name, *map(derive_video_name, urls)}
     folders = set(map(locations.get_folder, files))
@@ -69,8 +131,11 @@ def _has_masks_of(video: ScannedVideo, name: str, store: Store) -> bool:
     rows = slice(store.offsets[number], store.offsets[number + 1])
     stored = set(store.source_crc32c[rows, store.arrays.index("gt")].tolist()) - {0}
     masks = filter(None, video.labels.list_files().get("gt", ()))
-    shared = stored.intersection(compute_source_crc("gt", m, "", VectorFiles(())) for m in masks)
-    return 2 * len(shared) > len(stored)
+    found = set()
+    for mask in masks:
+        with suppress(DataError):  # it was deleted
+            found.add(compute_source_crc("gt", mask, "", VectorFiles(())))
+    return 2 * len(stored & found) > len(stored)
 
 
 def _forget_files(video: ScannedVideo) -> ScannedVideo:
