@@ -17,8 +17,8 @@ import numpy as np
 
 import vsodpipe as vp
 from vsodpipe import record_files
-from vsodpipe.pack.transaction import store_metadata
 from vsodpipe.store import schema, zarr_format
+from vsodpipe.store.content_hash import hash_content
 from vsodpipe.store.fetch import Files
 
 SIDE = 8
@@ -70,8 +70,7 @@ def enlarge_store(seed: Path, out: Path, videos: int, length: int) -> None:
     names = [f"video{number:07d}" for number in range(videos)]
     metadata = json.loads((seed / zarr_format.METADATA_FILE).read_bytes())["attributes"]
     metadata |= {"videos": names, "groups": [{**group.model_dump(mode="json"), "bytes": sizes}]}
-    content = {k: v for k, v in metadata.items() if k not in ("fingerprint", "skipped")}
-    metadata["fingerprint"] = store_metadata.hash_content(content, tables)
+    metadata["fingerprint"] = hash_content(metadata, tables)
     files = dict(zarr_format.encode_metadata_files(metadata, tables, {}, {}))
     files[record_files.SOURCE_LIST] = _repeat_sources(
         json.loads((seed / record_files.SOURCE_LIST).read_bytes()), names

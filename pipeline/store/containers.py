@@ -11,6 +11,7 @@ from vsodpipe.attribute_table import AttributeTable
 from vsodpipe.errors import DataError, RefusedError
 from vsodpipe.io import remote
 from vsodpipe.store import (
+    content_hash,
     hdf5_format,
     schema,
     spare_metadata,
@@ -120,6 +121,9 @@ def _open_revision(
         try:
             files = (ZipFiles if container == "zip" else Files)(url, cache, cache_bytes, revision)
             parts = _load_parts(files, container, allow_damage)
+            if container == "zarr" and not content_hash.fits_tables(parts):
+                # xarray may have written back the metadata that it read before an update.
+                spare_metadata.check_metadata(url)
         except DataError:
             if (revision := updates.read_revision(url, root)) != before:
                 continue

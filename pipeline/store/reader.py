@@ -30,7 +30,7 @@ from vsodpipe.io import remote
 from vsodpipe.io.files import summarise_error
 from vsodpipe.io.text import make_name_key
 from vsodpipe.runtime.python_call import name_keywords, spell_options
-from vsodpipe.store import containers, schema, sequential_reads, shards, updates
+from vsodpipe.store import containers, schema, sequential_reads, shards, spare_metadata, updates
 from vsodpipe.store.features import FeatureArray, FeatureLayout
 from vsodpipe.store.fetch import Files, ReplacedError
 from vsodpipe.store.tables import StoreTables
@@ -208,6 +208,7 @@ class Store(StoreTables):
         super().__init__(self.url, parts.about, parts.tables)
         self._pixels = parts.pixels
         self._successor: Successor | None = None
+        self._foreign_stamp: str | None = None
         self.is_newer_than_manifest = False
         """Whether it was opened for a manifest, and has been updated since that was written."""
         self._checked = {array: np.zeros(len(self), bool) for array in self.arrays}
@@ -504,8 +505,21 @@ class Store(StoreTables):
             stamp = files.revision.root
             if not files.is_local or updates.has_stamp(files.location, self._root, stamp):
                 return result
+            if latest.store._has_only_other_root():
+                return result
             self._successor = Successor(self.reopen())
         raise updates.make_restless_error(self.url)
+
+    def _has_only_other_root(self) -> bool:
+        """Return whether another program, such as xarray, has replaced the metadata alone."""
+        location = self._files.location
+        if self.container != "zarr" or (stamp := updates.read_stamp(location, self._root)) is None:
+            return False
+        if stamp != self._foreign_stamp:
+            if spare_metadata.read_replaced_fingerprint(location) != self.fingerprint:
+                return False
+            self._foreign_stamp = stamp
+        return True
 
     def _forget_shard_indices(self) -> None:
         """Read the indices again, which may be those of other versions of the shards."""

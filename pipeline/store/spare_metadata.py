@@ -54,6 +54,14 @@ def check_metadata(url: str) -> None:
         raise DamagedMetadataError(url, file)
 
 
+def read_replaced_fingerprint(url: str) -> str | None:
+    """Return the fingerprint of a store of which only the root needs a repair; else None."""
+    repairs = find_repairs(url)
+    if repairs.keys() != {METADATA_FILE}:
+        return None
+    return _get_metadata(json.loads(repairs[METADATA_FILE])).get("fingerprint")
+
+
 def find_repairs(url: str) -> dict[str, bytes]:
     """Return the right content of each missing or damaged file of a store.
 

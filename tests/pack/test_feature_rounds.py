@@ -256,3 +256,101 @@ def test_an_array_of_another_encoder_stays():
     cache_features(DISK, factor=3)
     root = json.loads(Path(DISK, "zarr.json").read_text())
     assert other in root["consolidated_metadata"]["metadata"] and Path(DISK, other, "c").is_dir()
+
+
+class PixelEncoder(torch.nn.Module):
+    """Gives the first pixels of a frame, times a factor that stands for its code."""
+
+    def __init__(self, factor=1.0):
+        super().__init__()
+        self.factor = factor
+
+    def forward(self, img):
+        return img[:, :, :2, :3] * self.factor
+
+
+def make_noise(*seeds):
+    """Return videos of random frames, of which three have a mask."""
+    masks = dict.fromkeys((0, 2, 3), np.eye(8, 16, dtype=bool))
+    images = {
+        f"v{s}": np.random.default_rng(s).integers(0, 256, (4, 8, 16, 3), "u1") for s in seeds
+    }
+    return {name: {"img": img, "gt": masks} for name, img in images.items()}
+
+
+def write(videos, **options):
+    vp.write_store(DISK, videos, size="native", cuts="none", quiet=True, **options)
+
+
+def cache_pixels(factor=1.0, std=1.0, fallback=None):
+    store = Store(DISK)
+    data = Data(mean=(0, 0, 0), std=(std,) * 3)
+    add_features(
+        store, PixelEncoder(factor), data, ComputeResources(), Reporter(quiet=True), fallback
+    )
+    return store
+
+
+def assert_pixels(store, videos, factor=1.0):
+    for number, name in enumerate(store.videos):
+        if name in videos:
+            values = np.empty((3, 3, 2, 3), np.float16)
+            store.features.read_into([4 * number + frame for frame in (0, 2, 3)], values)
+            pixels = videos[name]["img"][[0, 2, 3], :2, :3].transpose(0, 3, 1, 2)
+            np.testing.assert_allclose(values, pixels / 255 * factor, atol=0.005)
+
+
+@pytest.mark.parametrize("has_new_video", [False, True])
+def test_a_small_change_of_code_is_seen_after_a_black_frame(has_new_video):
+    videos = make_noise(1, 2)
+    videos["v1"]["img"][0] = 0
+    write({"v1": videos["v1"]} if has_new_video else videos)
+    cache_pixels()
+    write(videos)
+    assert_pixels(cache_pixels(factor=1.05), videos, 1.05)
+
+
+def test_each_normalisation_keeps_its_features(computed):
+    write(videos := make_noise(1))
+    for std in (1.0, 0.5, 1.0):
+        assert_pixels(cache_pixels(std=std), videos, 1 / std)
+    assert len(computed) == 6
+
+
+@pytest.mark.parametrize("fallback", [None, "derived"])
+def test_a_later_frame_that_was_edited_gets_new_features(monkeypatch, fallback):
+    write(videos := make_noise(1, 2))
+    monkeypatch.setattr(OutputFolder, "is_writable", lambda _: fallback is None)
+    cache_pixels(fallback=fallback)
+    videos["v2"]["img"][2] //= 2
+    write(videos)
+    assert_pixels(cache_pixels(fallback=fallback), videos)
+
+
+def test_features_follow_their_frames_through_two_updates():
+    write(videos := make_noise(1, 2, 3))
+    cache_pixels()
+    videos["v2"]["img"] //= 2
+    write(videos), write(videos := videos | make_noise(4))
+    assert_pixels(cache_pixels(), videos)
+
+
+def test_a_training_finds_its_features_after_an_earlier_video_is_removed():
+    write(videos := make_noise(1, 2, 3))
+    store = cache_pixels()
+    vp.commands.pack(DISK, remove=["v1"], quiet=True)
+    cache_pixels()
+    assert_pixels(store, {"v2": videos["v2"]})
+
+
+def test_an_open_store_checks_the_flow_of_each_video():
+    videos = {
+        name: v | {"flow": np.ones((4, 8, 16, 2), "f4")} for name, v in make_noise(1, 2).items()
+    }
+    write(videos, flow="vectors")
+    store = Store(DISK)
+    videos["v2"]["flow"] *= -1
+    write(videos)
+    store.read("v1", 0, "flow_picture")
+    with pytest.raises(DataError, match="v2 has changed"):
+        store.read("v2", 0, "flow_picture")

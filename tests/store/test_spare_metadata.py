@@ -75,3 +75,32 @@ def test_the_root_of_an_earlier_version_is_not_replaced(vsodpipe):
     root["attributes"] |= {"videos": ["v9"], "fingerprint": "9", "created_with": "vsodpipe 0.1.0"}
     output.write("zarr.json", json.dumps(root).encode())
     assert spare_metadata.find_repairs(DISK) == {}
+
+
+@pytest.mark.parametrize("url", PLACES)
+def test_metadata_of_other_videos_of_the_same_shapes_is_refused(vsodpipe, url):
+    add_videos(url, 1, 6)
+    outdated = dict(zarr.open_group(url, mode="r").attrs)
+    vsodpipe("pack", url, "--remove", "v1"), add_videos(url, 11)
+    append_scores(url, outdated)
+    with pytest.raises(DataError, match="--check$"):
+        vp.Store(url)
+    assert vsodpipe("store", url, "--check")[0] == 0 and vp.Store(url).videos == ["v6", "v11"]
+
+
+def test_an_open_store_goes_on_until_an_array_changes():
+    add_videos(DISK, 1)
+    store = vp.Store(DISK)
+    check_video(store, "v1")
+    append_scores(DISK, {})
+    check_video(store, "v1"), check_video(store, "v1")
+    vp.write_store(DISK, {"v1": make_video(2)}, force=True)
+    append_scores(DISK, {})
+    with pytest.raises(DataError):
+        check_video(store, "v1")
+
+
+def test_an_intact_store_opens_without_its_spare_copy(monkeypatch):
+    vp.write_store(DISK, {"v1": make_video(1) | {"attributes": {"label": 3}}}, size="native")
+    monkeypatch.setattr(spare_metadata, "find_repairs", None)
+    check_video(vp.Store(DISK), "v1")

@@ -40,6 +40,8 @@ from vsodpipe.store.zarr_format import METADATA_FILE
 TOLERANCE = 0.02
 """Relative difference up to which stored features count as those of an encoder. Devices differ by
 less, also with TF32."""
+MIN_CONTRAST = 8
+"""Standard deviation of the grey levels below which a frame counts as blank, as in a fade-in."""
 _OTHER_FEATURES = "{url}: the encoder gives other features than it did before."
 
 _RENEWING = threading.Lock()
@@ -85,7 +87,9 @@ def add_features(
             "mean": list(data.mean),
             "std": list(data.std),
         }
-        layouts = EncoderLayouts(store, description, probe.encode_frame(frames[0]).shape)
+        layouts = EncoderLayouts(
+            store, description, probe.encode_frame(probe.choose_frame(frames)).shape
+        )
         all_frames = range(len(store))
         if layouts.lay_out(all_frames).name in read_layouts(OutputFolder(store.url)):
             frames = all_frames  # that array serves every stage
@@ -122,13 +126,23 @@ class _EncoderProbe:
             self._encoded[frame] = values.astype(np.float32)
         return self._encoded[frame]
 
+    def choose_frame(self, frames: Sequence[int]) -> int:
+        """Return a frame that is not blank, since other code may give the same for a black one."""
+        candidates = dict.fromkeys((frames[0], frames[len(frames) // 2], frames[-1]))
+        return next((frame for frame in candidates if not self._is_blank(frame)), frames[0])
+
+    def _is_blank(self, frame: int) -> bool:
+        images = np.empty((1, *self.store.stored_size(frame), 3), np.uint8)
+        self.store.read_into([frame], "img", images)
+        return bool(images.std(axis=(0, 1, 2)).max() < MIN_CONTRAST)
+
     def is_reproduced(self, frame: int, stored: NDArray[np.float16]) -> bool:
         fresh = self.encode_frame(frame).ravel()
         return bool(np.linalg.norm(fresh - stored.ravel()) <= TOLERANCE * np.linalg.norm(fresh))
 
     def check_shard(self, folder: str, plan: ShardPlan, number: int) -> bool:
-        """Return whether the first frame of a shard is reproduced."""
-        frame = plan.frames[number][0]
+        """Return whether one frame of a shard is reproduced."""
+        frame = self.choose_frame(plan.frames[number])
         stored = np.empty((1, *plan.layout.shape), np.float16)
         _open_array(folder, plan).read_into([frame], stored)
         return self.is_reproduced(frame, stored)
@@ -154,7 +168,7 @@ def _complete_array(
         outgrown_features.mark_unfinished(output, layout)
 
     adoption = Adoption(output, plan, layouts)
-    if adoption.find_features(missing, probe.is_reproduced):
+    if adoption.find_features(missing, probe.choose_frame, probe.is_reproduced):
         reporter.say(_OTHER_FEATURES.format(url=store.url))
     if is_in_store:
         unregister_arrays(output, adoption.superseded_names)
@@ -262,7 +276,7 @@ def _prune_and_list_missing(
 ) -> set[int]:
     """Delete damaged and outdated shards, and return the numbers of the missing shards.
 
-    All shards count as outdated if the encoder does not reproduce the first stored frame.
+    All shards count as outdated if the encoder does not reproduce a frame of the first one.
     """
     layout = plan.layout
     files = set(output.list_files(layout.name))

@@ -7,7 +7,7 @@ shard never changes under its name, and a reader never finds another frame in th
 The description of an array is deleted last, so an interrupted adoption can be repeated.
 """
 
-from collections.abc import Callable, Collection
+from collections.abc import Callable, Collection, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 
@@ -92,11 +92,14 @@ class Adoption:
         return [array.layout.name for array in self._arrays if array.is_superseded]
 
     def find_features(
-        self, missing: Collection[int], is_reproduced: Callable[[int, NDArray[np.float16]], bool]
+        self,
+        missing: Collection[int],
+        choose_frame: Callable[[Sequence[int]], int],
+        is_reproduced: Callable[[int, NDArray[np.float16]], bool],
     ) -> bool:
         """Find the features that the other arrays have for the `missing` shards.
 
-        An array is not used if the encoder no longer gives the first of them. Returns whether there
+        An array is not used if the encoder no longer gives a chosen one. Returns whether there
         is such an array.
         """
         wanted = [frame for number in sorted(missing) for frame in self._plan.frames[number]]
@@ -104,7 +107,8 @@ class Adoption:
         for array in self._arrays:
             if wanted or array.is_superseded:
                 array.read_places(self._output)
-            for frame in filter(array.places.__contains__, wanted):
+            available = [frame for frame in wanted if frame in array.places]
+            for frame in [choose_frame(available), *available] if available else ():
                 stored = read_features(self._output.url, {frame: array.places[frame]})
                 if not stored:  # it is damaged
                     continue

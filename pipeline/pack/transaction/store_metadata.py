@@ -4,8 +4,6 @@ The *metadata* is the JSON in the root of the store, which zarr calls attributes
 arrays with a row for each frame or video, such as names and checksums; see `store/tables.toml`.
 """
 
-import hashlib
-import json
 from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import asdict, replace
@@ -33,9 +31,7 @@ from vsodpipe.store import (
     schema,
     shards,
 )
-
-NOT_CONTENT = (pack_record.KEY, "created_with")
-"""The keys that the fingerprint leaves out: it covers the content, not where that came from."""
+from vsodpipe.store.content_hash import hash_content
 
 
 def describe_store(
@@ -146,16 +142,6 @@ def _build_metadata(
     if provenance.skipped is not None:
         metadata["skipped"] = [video.as_record() for video in provenance.skipped]
     return metadata
-
-
-def hash_content(metadata: Mapping[str, Any], tables: schema.Tables) -> str:
-    """Return the fingerprint of a store. The tables cover the pixels through their checksums."""
-    digest = hashlib.sha256()
-    content = {key: value for key, value in metadata.items() if key not in NOT_CONTENT}
-    digest.update(json.dumps(content, sort_keys=True).encode())
-    for name in sorted(set(tables) - {"source_crc32c", *schema.FACT_TABLES}):
-        digest.update(np.ascontiguousarray(tables[name]).tobytes())
-    return digest.hexdigest()[:16]
 
 
 def _number_frames(names: Sequence[str]) -> list[int]:
