@@ -242,3 +242,18 @@ def test_the_mask_of_deleted_linked_frames_is_named_by_its_label_file():
     Path("coco.json").write_text(json.dumps(export))
     Path("clips/cat/00001.png").unlink()
     assert "(first: 00001 in coco.json)" in refuse("import --own lab clips --masks coco.json").error
+
+
+@pytest.mark.parametrize("is_overwritten", [False, True])
+def test_no_mask_is_restored_onto_other_linked_frames_after_one_was_deleted(is_overwritten):
+    for frame in range(3):
+        paint("dog", frame, 4, level=1)
+    Path("masks/dog/00001.png").unlink()
+    succeed(IMPORT), succeed(FLOW)
+    if is_overwritten:
+        record("dog", 3, is_folder=True)
+    for frame in range(3):
+        paint("dog", frame, 6, level=1)
+    Path("clips/dog/00001.png").unlink(), Path("masks/dog/00001.png").unlink()
+    text = succeed(IMPORT).text
+    assert "previous versions" in text and ("To restore" in text) != is_overwritten

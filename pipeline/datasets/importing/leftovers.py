@@ -105,7 +105,10 @@ def _drop_flow(
 
 
 def list_overwritten_videos(dataset: Path, sources: Mapping[str, Sequence[Path]]) -> set[str]:
-    """Return the videos whose linked images have changed, by one recorded image of each folder."""
+    """Return the videos whose linked images have changed, by one recorded image of each folder.
+
+    If that image was deleted, the record of the video's flow decides.
+    """
     samples = source_record.read_samples(dataset)
     by_folder = {file.parent: file for file in samples if os.access(file, os.R_OK)}
     sample_by_video = {
@@ -116,7 +119,19 @@ def list_overwritten_videos(dataset: Path, sources: Mapping[str, Sequence[Path]]
     }
     digests = compute_digests(sample_by_video.values())
     pairs = zip(sample_by_video.items(), digests, strict=True)
-    return {name for (name, file), digest in pairs if samples[file] != digest}
+    overwritten = {name for (name, file), digest in pairs if samples[file] != digest}
+    unsampled = sources.keys() - sample_by_video.keys()
+    return overwritten | {n for n in unsampled if _has_flow_of_others(dataset / n, sources[n])}
+
+
+def _has_flow_of_others(video_dir: Path, images: Sequence[Path]) -> bool:
+    """Return whether a video links to its frames, and has flow that was made from none of them."""
+    record = None
+    with suppress(DataError):
+        record = derived.read_record(video_dir / "FLOW" / record_files.FLOW)
+    if not (record and record.inputs and any(map(Path.is_symlink, video_dir.glob("RGB/*")))):
+        return False
+    return set(record.inputs.values()).isdisjoint(compute_digests(images))
 
 
 def are_frames_renumbered(folder: Path, new_files: Mapping[str, Path]) -> bool:
