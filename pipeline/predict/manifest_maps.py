@@ -133,7 +133,7 @@ def predict(
         for name, missing in todo.items():
             split = source.split(name)
             files = readers[name]
-            _report_reuse(split, len(missing), reporter)
+            _report_reuse(split, len(missing), predictors[0].model, reporter)
             kept = sum(len(video.frames) for video in split.videos if video.name not in missing)
             title = f"test {saved.model} on {name}"
             with (
@@ -164,13 +164,16 @@ def _record_flops(
             record.made.update(cost)
 
 
-def _report_reuse(split: Split, new_videos: int, reporter: Reporter) -> None:
+def _report_reuse(split: Split, new_videos: int, model: str, reporter: Reporter) -> None:
     """Say if a dataset keeps maps, as not every edit that would change them can be noticed."""
     if kept := len(split.videos) - new_videos:
         videos = counted(len(split.videos), "image" if split.is_still else "video")
+        compared, other = "weights and data", "the code of a built-in network"
+        if models.is_own(model):
+            compared, other = "weights, data and Python code", "a configuration file"
         reporter.say(
-            f"{split.dataset}: reusing the maps of {kept} of {videos}, as weights, data and Python "
-            "code are unchanged. After other edits, such as to a configuration file, use --force."
+            f"{split.dataset}: reusing the maps of {kept} of {videos}, as {compared} are "
+            f"unchanged. After other edits, such as to {other}, use --force."
         )
 
 

@@ -99,14 +99,17 @@ class TrainOptions:
         return next((option for option, value in values.items() if value), "")
 
     def list_changes(self) -> list[str]:
-        """Return --set, --init and --run with their values, to repeat in a proposed command."""
+        """Return --set, --init and --run for the command that trains the small variant instead.
+
+        It gets another folder, since the full recipe has begun in this one.
+        """
         words = []
         for assignment in self.assignments:
             words += ["--set", assignment]
         for path in self.init:
             words += ["--init", str(path)]
         if self.run:
-            words += ["--run", str(self.run)]
+            words += ["--run", f"{self.run}-cpu"]
         return words
 
     @property
