@@ -30,8 +30,9 @@ def write_videos():
 
 def test_a_store_for_a_network_keeps_its_class():
     succeed("flow my/D_test --engine dis")
-    succeed(f"{FOR_NETWORK} --class 1 --out s.zarr"), succeed(f"{FOR_NETWORK} --out s.zarr")
-    assert vp.Store("s.zarr").read("a", 1, "gt").astype(bool).mean() == 0.25
+    succeed("pack my/D_test --size 16")
+    succeed(f"{FOR_NETWORK} --class 1"), succeed(FOR_NETWORK)
+    assert vp.Store("my/D_test.384x384.zarr").read("a", 1, "gt").astype(bool).mean() == 0.25
 
 
 def test_a_named_store_for_a_network_stays_without_a_removed_video():
@@ -71,7 +72,7 @@ def test_davis_skips_the_first_and_last_annotated_frame():
             save(f"maps/D_test/{video}/{frame:05d}.png", saliency)
     result = succeed("eval maps --manifest manifests/m.json --protocol davis16").value
     (method,) = result["methods"].values()
-    assert method["datasets"]["D_test"]["total"]["j"] == pytest.approx(23 / 24)
+    assert method["datasets"]["D_test"]["total"]["j_mean"] == pytest.approx(23 / 24)
 
 
 def test_a_run_stands_for_the_best_weights_of_its_last_stage():

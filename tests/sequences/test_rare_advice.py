@@ -177,3 +177,13 @@ def test_leaks_among_too_many_frames_are_searched_later(monkeypatch):
     succeed("flow A_train A_val --engine dis"), succeed("manifest")
     (check,) = re.findall("Run: vsodpipe (.*)", succeed(f"{TRAINING} {MANIFEST}").text)
     assert "leak: A_val/copy" in refuse(check).text
+
+
+def test_the_small_variant_gets_another_folder_than_the_full_recipe(monkeypatch):
+    def stop(*_, **__):
+        raise DataError("stopped")
+
+    succeed(FLOW), succeed("manifest")
+    monkeypatch.setattr("vsodpipe.models.choose.fit_stages", stop)
+    text = refuse(f"train dbsnet {MANIFEST} --device cpu --set batch=1 --run runs/first").text
+    assert "--stage cpu --set batch=1 --run runs/first-cpu " in text
