@@ -40,10 +40,13 @@ def propose_pack_commands(store: Store, videos: VideoComparison) -> list[str]:
         masks: sorted(arguments) for masks, arguments in videos.outdated_exports.items()
     }
     # Added files come first: one may be a renamed video, whose old path has another video now.
+    changed_masks = (video.masks for video in videos.changed if video.masks)
+    mask_archive = next((masks for masks in changed_masks if archive.find_packed(masks)), None)
     for file in videos.added:
-        # A new video gets the first known mask folder with a subfolder of its name, if any.
+        # A new video gets the first known mask folder with a subfolder of its name, if any. Else it
+        # joins the changed videos whose masks are in an archive, as it may be one of them.
         roots = (root for root in videos.mask_roots if Path(root, Path(file).stem).is_dir())
-        arguments_by_masks.setdefault(next(roots, None), []).append(file)
+        arguments_by_masks.setdefault(next(roots, mask_archive), []).append(file)
     for video in videos.changed:
         if "://" in video.argument or source_record.has_match(video.argument):
             arguments_by_masks.setdefault(video.masks, []).append(video.argument)

@@ -500,3 +500,10 @@ def test_a_path_that_another_video_has_had_is_never_free_again():
     Path("clips/a.mp4").unlink(), shutil.rmtree("masks/c")
     succeed(IMPORT)
     assert read_widths(IMPORT)[1] == [2] * 3
+
+
+def test_a_folder_that_is_renamed_and_shortened_is_not_stored_twice_in_silence():
+    start(PACK, is_folder=True)
+    move("a", "c")
+    Path("clips/c/00002.png").unlink(), Path("masks/c/00002.png").unlink()
+    assert "c begins like a, whose folder is gone" in succeed(PACK).text

@@ -257,3 +257,12 @@ def test_no_mask_is_restored_onto_other_linked_frames_after_one_was_deleted(is_o
     Path("clips/dog/00001.png").unlink(), Path("masks/dog/00001.png").unlink()
     text = succeed(IMPORT).text
     assert "previous versions" in text and ("To restore" in text) != is_overwritten
+
+
+def test_trace_packs_a_renamed_video_and_its_successor_with_their_archive_of_masks():
+    shutil.make_archive("drawn", "zip", "masks")
+    succeed(PACK.replace("--masks masks", "--masks drawn.zip"))
+    Path("clips/dog.mp4").rename("clips/fox.mp4"), Path("masks/dog").rename("masks/fox")
+    record("dog", 3)
+    shutil.make_archive("drawn", "zip", "masks")
+    assert len(follow_trace()) == 1 and Store("lab.zarr").has("gt").tolist() == [True] * 9

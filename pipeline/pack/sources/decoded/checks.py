@@ -10,7 +10,7 @@ its frames and masks, which stay the same when files are moved.
 
 import re
 from collections import Counter
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Container, Iterator, Mapping, Sequence
 
 import numpy as np
 
@@ -199,6 +199,26 @@ def report_changes(
         )
     if any(video.name not in stored_by_name for video in videos):
         _warn_of_splits(videos, reporter)
+        _warn_of_unrecognised_folders(videos, stored_by_name, reporter)
+
+
+def _warn_of_unrecognised_folders(
+    videos: Sequence[ScannedVideo], stored_names: Container[str], reporter: Reporter
+) -> None:
+    """Warn of a folder that was renamed and edited in one step, and so counts as a new video."""
+    in_folders = [video for video in videos if video.frames.first_image]
+    new_names = {v.frames.first_image: v.name for v in in_folders if v.name not in stored_names}
+    pairs = [
+        f"{new_names[video.frames.first_image]} begins like {video.name}"
+        for video in in_folders
+        if video.name in stored_names and video.frames.first_image in new_names
+        if video.place.is_gone
+    ]
+    if pairs:
+        reporter.warn(
+            f"{few(pairs)}, whose folder is gone. If both are one video, take the earlier one out "
+            "with --remove."
+        )
 
 
 def warn_of_gaps(
