@@ -6,15 +6,18 @@ import shlex
 import shutil
 from pathlib import Path
 
+import numpy as np
 import pytest
 from typer.testing import CliRunner
 
+from helpers.serving import serving
 from sequences import files, footage
-from sequences.model import LENGTH, Video
+from sequences.model import LENGTH, NATIVE, Video
 from sequences.shell import TRAIN, refuse, succeed
 from vsodpipe import VideoDataset
 from vsodpipe.cli.app import app
 from vsodpipe.errors import DataError
+from vsodpipe.flows.files import write_flo
 from vsodpipe.store.reader import Store
 
 FLOW = "flow A_train --engine dis"
@@ -187,3 +190,82 @@ def test_the_small_variant_gets_another_folder_than_the_full_recipe(monkeypatch)
     monkeypatch.setattr("vsodpipe.models.choose.fit_stages", stop)
     text = refuse(f"train dbsnet {MANIFEST} --device cpu --set batch=1 --run runs/first").text
     assert "--stage cpu --set batch=1 --run runs/first-cpu " in text
+
+
+def test_a_copied_manifest_leads_to_one_with_the_new_video():
+    files.add_clip("a", Video(7))
+    succeed("pack clips --size 16 --out s.zarr")
+    shutil.copy("manifests/s.json", "manifests/copy.json")
+    files.add_clip("b", Video(8))
+    succeed("pack clips --size 16 --out s.zarr")
+    Path("manifests/s.json").unlink()
+    follow(succeed("stats manifests/copy.json").text, "run: ")
+    assert succeed("stats manifests/s.json").value["frames"] == 2 * LENGTH
+
+
+def test_a_list_with_vectors_works_once_they_are_in_the_flow_folder():
+    images = sorted(Path("datasets/A_train/v0/RGB").glob("*.png"))
+    for image in images:
+        write_flo(Path("given", f"{image.stem}.flo"), np.ones((*NATIVE, 2), np.float32))
+    rows = (f"{i} {i.parents[1]}/GT/{i.name} given/{i.stem}.flo\n" for i in images)
+    Path("list.txt").write_text("".join(rows))
+    (folder,) = re.findall(r"put the files into (\S+),", refuse("manifest list.txt").error)
+    Path("given").rename(folder)
+    Path("list.txt").write_text("".join(f"{image}\n" for image in images))
+    succeed("manifest list.txt")
+    assert VideoDataset("manifests/list.json", keys=("flow",))[0]["flow"].min() < 0.9
+
+
+def test_a_damaged_store_is_packed_again_before_a_removal():
+    succeed(pack := "pack A_train --size 16 --out s.zarr")
+    shard = min(file for file in Path("s.zarr/img/c").rglob("*") if file.is_file())
+    content = bytearray(shard.read_bytes())
+    content[LENGTH * 16 * 16 * 3 + 99] ^= 1  # in the second video
+    shard.write_bytes(content)
+    refuse("store s.zarr --check")
+    assert "Run its vsodpipe pack command again" in refuse("pack s.zarr --remove v0").error
+    succeed(pack), succeed("pack s.zarr --remove v0")
+
+
+@pytest.mark.slow
+def test_a_training_that_needs_a_store_names_the_pack():
+    succeed(FLOW), succeed("manifest")
+    train = f"{TRAINING} {MANIFEST} --set data.source=store"
+    follow(refuse(train).error, "Run: ")
+    succeed(train)
+
+
+@pytest.mark.slow
+def test_a_run_is_sent_to_the_small_variant(monkeypatch):
+    def stop(*_, **__):
+        raise DataError("stopped")
+
+    files.add_video("datasets/A_test", "w", Video(20))
+    monkeypatch.setattr("vsodpipe.run.manifests.write_manifest", stop)
+    text = refuse("run a --network dbsnet --backbone-weights none --device cpu").text
+    (command,) = re.findall("stop it and run: vsodpipe (.*)", text)
+    assert "weeks" not in succeed(f"{command} --dry-run").text
+
+
+@pytest.mark.slow
+def test_flow_follows_an_import_on_a_server(tmp_path):
+    files.add_clip("a", Video(7))
+    (root := tmp_path / "server/datasets").mkdir(parents=True)
+    with serving(root, log=tmp_path / "log") as server:
+        (words,) = succeed(f"import --own lab clips --server {server.url}").list_next()
+        succeed(f"{shlex.join(words)} --engine dis")  # the default would be downloaded
+    assert len(list(root.glob("lab/a/FLOW/*.jpg"))) == LENGTH
+
+
+@pytest.mark.slow
+def test_a_store_gets_the_map_that_a_training_reads():
+    for video in ("v0", "v1"):
+        shutil.copytree(f"datasets/A_train/{video}/GT", f"edges/{video}")
+    Path("datasets/A_train").rename("own")
+    succeed(importing := "import --own lab_train own")
+    succeed("flow lab_train --engine dis"), succeed("pack lab_train --size 32")
+    succeed(f"{importing} --map edge=edges"), succeed("manifest lab_train")
+    settings = """--set data.source=store --set 'data.aux_inputs=["edge"]'"""
+    train = f"{TRAINING} --manifest manifests/lab.json {settings}"
+    follow(refuse(train).error, "Run: ")
+    succeed(train)

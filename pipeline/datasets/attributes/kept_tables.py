@@ -152,7 +152,8 @@ class TableReader:
         """Return whose rows a new table has, if it may be a version of a kept one."""
         if not self._named or any(table.file == self._named for table in kept):
             return {}
-        for table in reversed(kept):
+        # A table that is gone has most likely got the new name.
+        for table in sorted(reversed(kept), key=lambda table: os.path.exists(table.file)):
             is_beside = os.path.dirname(table.file) == os.path.dirname(self._named)
             is_moved = table.content == self._hashes[self._named] and not os.path.exists(table.file)
             if table.held is not None and (is_beside or is_moved):

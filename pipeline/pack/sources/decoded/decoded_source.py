@@ -264,7 +264,8 @@ class DecodedSource:
         self, videos: Sequence[ScannedVideo], context: ListContext[ScannedVideo]
     ) -> set[RemovedVideo]:
         """Return those of the scanned `videos` that stay out, as they are renamed removed ones."""
-        lost = {v.content: v for v in sorted(context.removed_earlier) if _is_deleted(v.url)}
+        whole_videos = (video for video in sorted(context.removed_earlier) if not video.recording)
+        lost = {video.content: video for video in whole_videos if _is_deleted(video.url)}
         for video in context.stored:  # a copy may have been removed
             lost.pop(video.frames.content, None)
         renamed = []
