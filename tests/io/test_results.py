@@ -17,6 +17,7 @@ import numpy as np
 import pytest
 
 from helpers import write_video
+from vsodpipe import commands
 from vsodpipe.datasets import catalogue
 from vsodpipe.errors import DataError
 from vsodpipe.flows import job as flow_job
@@ -145,9 +146,8 @@ def pack(root: Path, reporter: Reporter, setting: int, force: bool) -> None:
 
 
 def change_store(root: Path) -> None:
-    file = root / "TINY_train.zarr/zarr.json"
-    fingerprint = Store(str(file.parent)).fingerprint
-    write_bytes(file, file.read_bytes().replace(fingerprint.encode(), b"0" * 16))
+    url = str(root / "TINY_train.zarr")
+    commands.pack(url, remove=[Store(url).videos[-1]], quiet=True)
 
 
 KINDS = {
