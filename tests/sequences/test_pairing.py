@@ -507,3 +507,13 @@ def test_a_folder_that_is_renamed_and_shortened_is_not_stored_twice_in_silence()
     move("a", "c")
     Path("clips/c/00002.png").unlink(), Path("masks/c/00002.png").unlink()
     assert "c begins like a, whose folder is gone" in succeed(PACK).text
+
+
+@ROADS
+def test_a_deleted_video_gets_no_masks_of_a_newcomer_at_its_former_path(command):
+    start(command)
+    move("a", "c"), succeed(command)
+    move("c", "d", "clips"), succeed(command)
+    Path("clips/d.mp4").unlink(), record("c", 3), write_table("b.mp4,2")
+    succeed(command)
+    assert read_widths(command) == {1: [2 * (command == PACK)] * 3, 2: [4] * 3, 3: [6] * 3}

@@ -233,6 +233,7 @@ def follow_moves(
         heir = _index_by_path(videos).get(place.url)
         if heir and _has_masks_of(dataset / place.name / "GT", heir):
             raise recognition.refuse_masks_of_namesake(str(heir.path), None)
+    _release_labels_of_gone(dataset, videos, places, reporter)
     for video, _ in namesakes:
         count = _unlink_overwritten_labels(dataset / video.name)
         if count and not (video.masks or video.has_masks):
@@ -250,6 +251,24 @@ def follow_moves(
         _vacate_source(dataset, places[place.name], place.url, reporter)
     renamed = [v.name for v in moved if Path(old_paths[v.name]).name != v.path.name]
     recognition.note_moved_videos(renamed, reporter)
+
+
+def _release_labels_of_gone(
+    dataset: Path,
+    videos: Sequence[FoundVideo],
+    places: Mapping[str, VideoPlace],
+    reporter: Reporter,
+) -> None:
+    """Unlink the labels of deleted videos, if a video at one of their former paths has new ones."""
+    gone = [place for place in places.values() if place.is_gone and place.former_urls]
+    taken_paths = set(_index_by_path(videos) if gone else ())
+    listed_names = {video.name for video in videos}
+    for place in gone:
+        former_paths = map(recognition.undo_vacating, place.former_urls)
+        if place.name in listed_names or taken_paths.isdisjoint(former_paths):
+            continue
+        if count := _unlink_overwritten_labels(dataset / place.name):
+            reporter.say(f"{dataset / place.name}: loses {counted(count, 'link')} to deleted masks")
 
 
 def _check_masks_of_removed(
