@@ -13,10 +13,11 @@ from typer.testing import CliRunner
 from helpers.serving import serving
 from sequences import files, footage
 from sequences.model import LENGTH, NATIVE, Video
-from sequences.shell import TRAIN, refuse, succeed
-from vsodpipe import VideoDataset
+from sequences.shell import TRAIN, refuse, run_command, succeed
+from vsodpipe import VideoDataset, write_store
 from vsodpipe.cli.app import app
 from vsodpipe.errors import DataError
+from vsodpipe.flows.compute import compute_video
 from vsodpipe.flows.files import write_flo
 from vsodpipe.store.reader import Store
 
@@ -269,3 +270,53 @@ def test_a_store_gets_the_map_that_a_training_reads():
     train = f"{TRAINING} --manifest manifests/lab.json {settings}"
     follow(refuse(train).error, "Run: ")
     succeed(train)
+
+
+def test_a_manifest_without_its_command_leads_to_one_with_the_new_video(monkeypatch):
+    files.add_clip("a", Video(7))
+    succeed("pack clips --size 16 --out s.zarr"), succeed("manifest s.zarr --name mine")
+    files.add_clip("b", Video(8))
+    succeed("pack clips --size 16 --out s.zarr")
+    Path("manifests/s.json").unlink()
+    monkeypatch.setattr("vsodpipe.datasets.hints.manifest_commands.list_commands", lambda _: [])
+    follow(succeed("stats manifests/mine.json").text, "run: ")
+    assert succeed("stats manifests/s.json").value["frames"] == 2 * LENGTH
+
+
+def test_vectors_that_lack_a_frame_are_computed_again():
+    succeed(flow := f"{FLOW} --format vectors")
+    files.save_image(Path("datasets/A_train/v0/RGB/00008.png"), footage.render_image(Video(0), 1))
+    assert "vsodpipe flow" in refuse("pack A_train --flow vectors --size 16 --out s.zarr").error
+    succeed(flow), succeed("pack A_train --flow vectors --size 16 --out s.zarr")
+    assert Store("s.zarr").has("flow").sum() == 2 * LENGTH + 1
+
+
+def test_flow_that_was_not_written_whole_is_computed_again(monkeypatch):
+    finish = compute_video._finish_outputs
+    with monkeypatch.context() as patch:
+        patch.setattr(
+            compute_video,
+            "_finish_outputs",
+            lambda outputs, n, *rest: finish(outputs, n + 1, *rest),
+        )
+        assert "Run vsodpipe flow again" in run_command(shlex.split(FLOW), codes=(1,)).error
+    succeed(FLOW)
+    assert len(list(Path("datasets/A_train").glob("*/FLOW/*.jpg"))) == 2 * LENGTH
+
+
+def test_subjects_stay_apart_if_the_stores_are_split_together():
+    for store, numbers in (("a", range(4)), ("b_train", range(4, 8))):
+        videos = {
+            f"v{n}": {
+                "img": np.random.default_rng(n).integers(0, 256, (2, 8, 8, 3), np.uint8),
+                "attributes": {"patient": f"P{n % 4}"},
+            }
+            for n in numbers
+        }
+        write_store(f"{store}.zarr", videos, size="native", quiet=True)
+    split = "--hold-out 0.5 --by patient"
+    succeed(f"manifest a.zarr {split} --name part")
+    assert (
+        "join the data before" in succeed("manifest manifests/part.json b_train.zarr --name j").text
+    )
+    assert "has the patient" not in succeed(f"manifest a.zarr b_train.zarr {split} --name j").text
