@@ -64,7 +64,13 @@ def _import_and_summarize(options: ImportOptions, root: Path, reporter: Reporter
     """Import and verify the datasets; return their counts, a summary and the next command."""
     name = options.name
     card = None
-    attributes = AttributeImport(options.attributes, root / name, options.force, reporter)
+    attributes = AttributeImport(
+        options.attributes,
+        root / name,
+        reporter,
+        force=options.force,
+        has_sources=bool(options.source),
+    )
     is_first_import = not any(map(is_imported, folders.list_entries(root)))
     if options.own:
         if options.source:

@@ -77,6 +77,11 @@ def list_free_paths(video: VideoPlace) -> list[str]:
     return [path for path in reversed(_list_former_paths(video)) if undo_vacating(path) == path]
 
 
+def is_deleted(video: VideoPlace) -> bool:
+    """Return whether the file of a video is gone, but not its folder, as with an unmounted disk."""
+    return video.is_gone and os.path.isdir(os.path.dirname(undo_vacating(video.url)))
+
+
 def move_place(video: VideoPlace, url: str, is_gone: bool = False) -> VideoPlace:
     """Return the place of a video that is at `url` now."""
     paths = dict.fromkeys(map(redact, (*_list_former_paths(video), video.url)))

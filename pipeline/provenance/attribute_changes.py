@@ -56,9 +56,8 @@ def find_outdated_attributes(store: Store) -> Change | None:
     if any(table.file in edited for table in sources.dataset_files):
         root = Path(sources.dataset_files[0].file).parent.parent
         commands = dataset_changes.propose_update(store, (), shorten_path(root))
-    elif edited:
-        table = shorten_location(edited[0])  # the update reads the other tables too
-        commands = [shell("vsodpipe", "pack", location, "--attributes", table)]
+    elif edited:  # --attributes would also give deleted videos their changed rows
+        commands = [shell("vsodpipe", "pack", location)]
     elif sources.inherited and (origin := origin_changes.compare_with_origin(store)):
         dataset = Dataset.from_name(origin.source, store.metadata["dataset"])
         columns = set(sources.inherited).difference(*(table.columns for table in sources.tables))

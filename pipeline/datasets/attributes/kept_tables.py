@@ -52,6 +52,10 @@ class ReadTable(NamedTuple):
     named_segments: frozenset[str] = frozenset()
     misled_videos: frozenset[str] = frozenset()
     """The videos without a row whose earlier values from this table were another video's."""
+    is_alone: bool = False
+    """Whether the command names this table, and no videos."""
+    withheld_videos: frozenset[str] = frozenset()
+    """Those whose rows were left out of `rows`; see `deleted_videos`."""
 
 
 ReadHash = Callable[[KeptTable, str, str], str]
@@ -86,6 +90,8 @@ class TableReader:
         """Those whose rows depend on the videos, and are parsed for each store or dataset."""
         self.has_several_targets = False
         """Whether the command writes several stores, of which the table need not fit each."""
+        self.names_videos = True
+        """Whether the command has sources, and so does more than read tables or remove videos."""
         if named:
             self._open_file(named)
 
@@ -212,12 +218,15 @@ class TableReader:
             frozenset(match.unused_positions),
             frozenset(match.named_segments),
             frozenset(match.misled_videos),
+            is_alone=file == self._named and not self.names_videos,
         )
 
     def check_named_table(self, tables: Iterable[ReadTable], videos: Sequence[str]) -> None:
         """Raise DataError if the named table is new, and has a row for none of the videos."""
         named = [table for table in tables if table.record.file == self._named]
-        is_matched = any(t.earlier_columns or (t.rows and t.rows.videos) for t in named)
+        is_matched = any(
+            t.earlier_columns or t.withheld_videos or (t.rows and t.rows.videos) for t in named
+        )
         if self._named and not is_matched and not self.has_several_targets:
             raise matching.make_no_match_error(self._tables[self._named], videos)
 
@@ -253,7 +262,7 @@ def warn_of_unmatched(
         for table in tables:
             for name in table.record.columns:
                 given = table.rows.videos if table.rows else result.columns.get(name, ())
-                videos_by_column.setdefault(name, set()).update(given)
+                videos_by_column.setdefault(name, set()).update(given, table.withheld_videos)
         read_columns = {name for table in tables if table.rows for name in table.record.columns}
         for video in videos:
             if lacking := [name for name in read_columns if video not in videos_by_column[name]]:

@@ -14,6 +14,7 @@ from vsodpipe.arrays import get_file_array
 from vsodpipe.attribute_table import AttributeRows, AttributeTable
 from vsodpipe.datasets import catalogue
 from vsodpipe.datasets.attributes import dataset_file, kept_tables
+from vsodpipe.datasets.attributes.deleted_videos import withhold_changed_rows
 from vsodpipe.datasets.attributes.kept_tables import KeptTable, ReadTable, TableReader
 from vsodpipe.datasets.attributes.matching import EMPTY_CELL, VideoList, hash_value
 from vsodpipe.datasets.importing import import_record, renaming
@@ -41,8 +42,11 @@ class _Update(NamedTuple):
 class AttributeImport:
     """The attributes of one command. Create it before the videos change; that raises DataError."""
 
-    def __init__(self, named: str | None, folder: Path, force: bool, reporter: Reporter) -> None:
+    def __init__(
+        self, named: str | None, folder: Path, reporter: Reporter, *, force: bool, has_sources: bool
+    ) -> None:
         self._reader = TableReader(named, reporter)
+        self._reader.names_videos = has_sources
         self._force = force
         self._reporter = reporter
         self._earlier_places = renaming.locate_videos(folder) if self._is_needed(folder) else {}
@@ -87,6 +91,12 @@ class AttributeImport:
         kept = [t for t in earlier.values() if not self._force or has_moves or t.held]
         tables = self._reader.read_tables(str(shorten_path(folder)), kept, listed, read_hash)
         old = dataset_file.read_folder(folder, videos)
+        data_option = catalogue.data_option(folder.parent)
+        command = ("vsodpipe", "import", "--own", folder.name, *data_option)
+        tables = [
+            withhold_changed_rows(table, listed.places, old, read_hash, command, self._reporter)
+            for table in tables
+        ]
         file = folder / record_files.ATTRIBUTES
         dataset_file.warn_of_lost_zeros(file, old.list_videos(), videos, self._reporter)
         new = old.select_columns(None)

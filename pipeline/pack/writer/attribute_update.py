@@ -12,11 +12,13 @@ from typing import Any
 from vsodpipe.arrays import get_array
 from vsodpipe.attribute_table import AttributeTable
 from vsodpipe.datasets.attributes import kept_tables
+from vsodpipe.datasets.attributes.deleted_videos import withhold_changed_rows
 from vsodpipe.datasets.attributes.kept_tables import KeptTable, ReadTable, TableReader
 from vsodpipe.datasets.attributes.matching import VideoList, hash_value
 from vsodpipe.datasets.discovery.found import derive_video_name
 from vsodpipe.datasets.owners import VideoPlace
 from vsodpipe.errors import DataError
+from vsodpipe.io.files import shorten_location
 from vsodpipe.pack.source import Listing, PackVideo, SourceAttributes
 from vsodpipe.pack.sources.mapped_video import get_place
 from vsodpipe.pack.writer.request import PackRequest
@@ -109,7 +111,12 @@ def plan_attributes(
     tables = []
     if earlier.tables or reader.has_named_table:
         listed = _list_videos(given, turnover, replaced)
-        tables = reader.read_tables(url, earlier.tables, listed, read_hash)
+        of_tables = stored.select_columns(stored.kinds.keys() - {*earlier.of_segments})
+        command = ("vsodpipe", "pack", redact(shorten_location(url)))
+        tables = [
+            withhold_changed_rows(table, listed.places, of_tables, read_hash, command, reporter)
+            for table in reader.read_tables(url, earlier.tables, listed, read_hash)
+        ]
     reader.check_named_table(tables, videos)
     kept = stored.select_videos(videos)
     kept.erase(earlier.inherited, replaced)
