@@ -4,7 +4,7 @@
         keeper.set_aside([folder / "00001.png"], Reason.EDITED)
 
 The files keep their paths in `.set-aside/files-DATE_NAME` beside the result. `io.replacement`
-decides which files these are. Only the warning for masks has a command that restores them.
+decides which files these are. Only the warnings for masks have a command that restores them.
 """
 
 import os
@@ -38,6 +38,7 @@ class Reason(Enum):
     ONLY_COPY = "of maps whose source is gone"
     WITHOUT_FRAME = "of frames that the dataset no longer has"
     OLD_FRAME = "that you had painted for frames which are replaced now"
+    OF_DELETED_VIDEO = "that have replaced the masks or maps of deleted videos"
     FLOW = "of flow that was computed for another selection of frames"
 
 
@@ -135,9 +136,15 @@ class FileKeeper:
                 if command := self._propose_restoring(folder, names):
                     event += f" To restore them: {command}"
             else:
+                advice = "Delete that if you do not need them."
+                if reason is Reason.OF_DELETED_VIDEO:
+                    command = format_restoring_copy(folder, result) or "copy them back."
+                    advice = (
+                        f"They may be those of other videos. If they are corrections: {command}"
+                    )
                 event = (
                     f"sets aside {counted(len(names), 'file')} {reason.value} ({few(names, 3)}) "
-                    f"in {folder}. Delete that if you do not need them."
+                    f"in {folder}. {advice}"
                 )
             self.reporter.warn(f"{result}: {event}")
         if staying := [self._name_file(file) for file in self._staying_files if file.exists()]:

@@ -1,18 +1,23 @@
-"""The links of an imported dataset to masks and maps that the user has deleted.
+"""The links of an imported dataset to masks and maps that the user has deleted or replaced.
 
-An import drops such links, unless their whole source has vanished, as on an unmounted disk.
+An import drops broken links, unless their whole source has vanished, as on an unmounted disk.
 """
 
 import os
-from collections.abc import Collection, Iterator
+from collections.abc import Collection, Iterable, Iterator
 from functools import cache
 from pathlib import Path
 
+from vsodpipe import record_files
 from vsodpipe.datasets.discovery import patterns
 from vsodpipe.datasets.importing import import_record, source_record
 from vsodpipe.datasets.naming import folders
+from vsodpipe.datasets.owners import VideoPlace, is_deleted
 from vsodpipe.errors import DataError, counted, few
+from vsodpipe.io import derived
 from vsodpipe.io.files import remove_atomically, shorten_location
+from vsodpipe.io.fingerprints import compute_fingerprints
+from vsodpipe.io.set_aside import FileKeeper, Reason
 from vsodpipe.runtime.progress import Reporter
 
 
@@ -71,3 +76,53 @@ def drop_label_links(dataset: Path, reporter: Reporter) -> None:
 
 def _has_frames(video_dir: Path) -> bool:
     return any(map(Path.exists, folders.list_images(video_dir / "RGB")))
+
+
+def release_replaced_labels(
+    dataset: Path, videos: Iterable[VideoPlace], keeper: FileKeeper
+) -> None:
+    """Unlink the changed masks and maps of deleted `videos`, if most of a folder were replaced.
+
+    These may be the files of a later recording at that path, which no command has seen.
+    """
+    for video_dir in (dataset / video.name for video in videos if is_deleted(video)):
+        if not _has_frames(video_dir):
+            continue
+        changed_links = []
+        is_replaced = False
+        for recorded, present in _fingerprint_links(video_dir):
+            changed = [link for link in present if present[link] != recorded[link]]
+            imported = set(recorded.values()) - {None}
+            is_mostly_gone = 2 * len(imported.intersection(present.values())) <= len(imported)
+            is_replaced |= bool(changed and imported) and is_mostly_gone
+            changed_links += changed
+        if is_replaced:
+            keeper.set_aside(changed_links, Reason.OF_DELETED_VIDEO)
+            for link in changed_links:
+                link.unlink()
+
+
+def unlink_overwritten_labels(video_dir: Path) -> int:
+    """Delete and count the links to masks and maps that are those of another video now."""
+    links = [
+        link
+        for recorded, present in _fingerprint_links(video_dir)
+        for link in present
+        if present[link] != recorded[link]
+    ]
+    for link in links:
+        link.unlink()
+    return len(links)
+
+
+def _fingerprint_links(video_dir: Path) -> Iterator[tuple[dict[Path, str | None], dict[Path, str]]]:
+    """Yield for each folder of labels what its links showed at their import, and what they show."""
+    for record_file in video_dir.glob(f"*/{record_files.CONVERTED_MASKS}"):
+        record = derived.read_record(record_file)
+        links = list(filter(Path.is_symlink, folders.list_images(record_file.parent)))
+        whole_links = list(filter(Path.exists, links))
+        fingerprints = compute_fingerprints({"0": link} for link in whole_links)
+        yield (
+            {link: record.inputs.get(link.name) if record else None for link in links},
+            dict(zip(whole_links, fingerprints, strict=True)),
+        )

@@ -6,7 +6,7 @@ import. `read_calls` returns the calls, so that later commands can inherit or re
 
 import json
 import os
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import asdict, dataclass, replace
 from pathlib import Path
@@ -34,6 +34,8 @@ STILLS_READING = "mask_options"
 _REMOVED_KEY = "removed_contents"
 _TABLES_KEY = "attribute_tables"
 _FORMER_KEY = "former_paths"
+_UNPACKED_KEY = "unpacked_paths"
+_PATH_KEYS = (_FORMER_KEY, _UNPACKED_KEY)
 _FIXED_KEYS = (
     *("sources", "masks", "classes", "masks_as", "stride"),
     *("damaged", "maps", "videos", "removed", "unlabelled"),
@@ -229,8 +231,32 @@ def add_removed_contents(folder: Path, contents: Mapping[str, RemovedContent]) -
 
 def read_former_paths(folder: Path) -> dict[str, tuple[str, ...]]:
     """Return for each moved or renamed video where earlier imports have found it."""
+    return _read_paths(folder, _FORMER_KEY)
+
+
+def replace_former_paths(folder: Path, paths: Mapping[str, Sequence[str]]) -> None:
+    _replace_paths(folder, _FORMER_KEY, paths)
+
+
+def read_unpacked_paths(folder: Path) -> dict[str, str]:
+    """Return for each folder of frames that came from an archive where it was unpacked."""
+    return {video: paths[0] for video, paths in _read_paths(folder, _UNPACKED_KEY).items() if paths}
+
+
+def replace_unpacked_paths(folder: Path, paths: Mapping[str, str]) -> None:
+    _replace_paths(folder, _UNPACKED_KEY, {video: (path,) for video, path in paths.items()})
+
+
+def forget_paths(folder: Path, videos: Collection[str]) -> None:
+    """Delete the former and unpacked paths of some `videos`."""
+    for key in _PATH_KEYS:
+        paths = _read_paths(folder, key)
+        _replace_paths(folder, key, {name: paths[name] for name in paths if name not in videos})
+
+
+def _read_paths(folder: Path, key: str) -> dict[str, tuple[str, ...]]:
     with suppress(DataError, OSError, KeyError, TypeError, ValueError):
-        entries = read_json(folder / record_files.IMPORT, "")[_FORMER_KEY]
+        entries = read_json(folder / record_files.IMPORT, "")[key]
         start = os.path.realpath(folder)
         return {
             video: tuple(os.path.normpath(os.path.join(start, path)) for path in paths)
@@ -239,16 +265,16 @@ def read_former_paths(folder: Path) -> dict[str, tuple[str, ...]]:
     return {}
 
 
-def replace_former_paths(folder: Path, paths: Mapping[str, Sequence[str]]) -> None:
-    if paths != read_former_paths(folder):
+def _replace_paths(folder: Path, key: str, paths: Mapping[str, Sequence[str]]) -> None:
+    if paths != _read_paths(folder, key):
         record = read_json(folder / record_files.IMPORT, "Import the dataset again.")
-        record.pop(_FORMER_KEY, None)
-        _write_calls(folder, record | _dump_former_paths(folder, paths), read_calls(folder))
+        record.pop(key, None)
+        _write_calls(folder, record | _dump_paths(folder, key, paths), read_calls(folder))
 
 
-def _dump_former_paths(folder: Path, paths: Mapping[str, Sequence[str]]) -> dict[str, object]:
+def _dump_paths(folder: Path, key: str, paths: Mapping[str, Sequence[str]]) -> dict[str, object]:
     entries = {video: [_name_file(path, folder) for path in paths[video]] for video in paths}
-    return {_FORMER_KEY: entries} if entries else {}
+    return {key: entries} if entries else {}
 
 
 def _name_file(file: str, folder: Path) -> str:
@@ -335,7 +361,8 @@ def write_record(
     if still_removed := {name: asdict(contents[name]) for name in contents if name not in videos}:
         record[_REMOVED_KEY] = still_removed
     record |= _dump_tables(folder, read_tables(folder))
-    record |= _dump_former_paths(folder, read_former_paths(folder))
+    for key in _PATH_KEYS:
+        record |= _dump_paths(folder, key, _read_paths(folder, key))
     _write_calls(folder, record, [*calls, replace(call, videos=videos or None)])
 
 
@@ -350,8 +377,8 @@ def copy_without_calls(folder: Path, copy: Path) -> None:
     """Give a `copy` of imported videos their stride and object names, but no sources."""
     if is_imported(folder):
         record = read_json(folder / record_files.IMPORT, "Delete it.")
-        record.pop(_TABLES_KEY, None)
-        record.pop(_FORMER_KEY, None)
+        for key in (_TABLES_KEY, *_PATH_KEYS):
+            record.pop(key, None)
         _write_calls(copy, record, [])
 
 

@@ -5,9 +5,7 @@ stay. The rule is that of `pack`, in `discovery.recognition`.
 """
 
 import os
-from collections import Counter
 from collections.abc import Mapping, Sequence
-from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 from typing import NamedTuple
@@ -18,15 +16,15 @@ from vsodpipe.datasets.discovery import recognition
 from vsodpipe.datasets.discovery.found import FoundVideo
 from vsodpipe.datasets.discovery.recognition import Identity
 from vsodpipe.datasets.discovery.search import Discovery
-from vsodpipe.datasets.importing import import_record, source_record, update
-from vsodpipe.datasets.importing.video_content import lacks_digest, list_source_files
-from vsodpipe.datasets.naming import folders
+from vsodpipe.datasets.importing import identities, import_record, update
+from vsodpipe.datasets.importing.broken_links import unlink_overwritten_labels
+from vsodpipe.datasets.importing.video_content import lacks_digest
 from vsodpipe.datasets.owners import VideoPlace
 from vsodpipe.datasets.removal import Removal, has_mask, warn_of_inherited_masks
-from vsodpipe.errors import DataError, counted
+from vsodpipe.errors import counted
 from vsodpipe.io import derived
 from vsodpipe.io.files import shorten_location, write_bytes
-from vsodpipe.io.fingerprints import compute_digests, compute_fingerprints
+from vsodpipe.io.fingerprints import compute_fingerprints
 from vsodpipe.io.text import make_name_key
 from vsodpipe.runtime.progress import Reporter
 
@@ -59,19 +57,18 @@ def recognise_videos(
 ) -> Recognition:
     """Return the names of `videos` in a dataset, which is about to lose `removed_patterns`."""
     removal = Removal(removed_patterns)
-    known = [
-        v for v in _identify_imported(dataset) if not removal.is_removed(make_name_key(v.name))
-    ]
-    video_by_path = _index_by_path(videos) if known else {}
-    content_by_path = _read_contents(dataset, known, video_by_path)
+    imported = identities.identify_imported(dataset)
+    known = [video for video in imported if not removal.is_removed(make_name_key(video.name))]
+    video_by_path = identities.index_by_path(videos) if known else {}
+    content_by_path = identities.read_contents(dataset, known, video_by_path)
     listed = [Identity(v.name, path, content_by_path[path]) for path, v in video_by_path.items()]
     path_by_name = recognition.match_videos(known, listed)
     old_paths = {}
     for old in known:
         path = path_by_name.get(old.name, old.url)
         if old.url and path != old.url:
-            is_copy = old.url not in video_by_path and _is_in_place(dataset, old)
-            if is_copy or not _has_frames_of(dataset / old.name, video_by_path[path]):
+            is_copy = old.url not in video_by_path and identities.is_in_place(dataset, old)
+            if is_copy or not identities.has_frames_of(dataset / old.name, video_by_path[path]):
                 del path_by_name[old.name]
             else:
                 old_paths[old.name] = old.url
@@ -99,7 +96,7 @@ def recognise_videos(
 
 def locate_videos(dataset: Path) -> dict[str, VideoPlace]:
     """Return the file or folder that each video came from, unless it shares that with others."""
-    return _describe_places(dataset, _identify_imported(dataset))
+    return _describe_places(dataset, identities.identify_imported(dataset))
 
 
 def _describe_places(dataset: Path, videos: Sequence[Identity]) -> dict[str, VideoPlace]:
@@ -109,104 +106,6 @@ def _describe_places(dataset: Path, videos: Sequence[Identity]) -> dict[str, Vid
         for name, url, content, _ in videos
         if url
     }
-
-
-def _index_by_path(videos: Sequence[FoundVideo]) -> dict[str, FoundVideo]:
-    """Return the videos that have a file or a folder to themselves, by its real path."""
-    paths = list(map(_locate_source, videos))
-    counts = Counter(paths)
-    pairs = zip(paths, videos, strict=True)
-    return {path: video for path, video in pairs if counts[path] == 1 and not video.shares_folder}
-
-
-def _locate_source(video: FoundVideo) -> str:
-    if video.frames:
-        return os.path.dirname(os.path.realpath(video.frames[0].img))
-    return _resolve_folder(video.path)
-
-
-def _resolve_folder(file: Path) -> str:
-    return os.path.join(os.path.realpath(file.parent), file.name)
-
-
-def _identify_imported(dataset: Path) -> list[Identity]:
-    """Return the videos of a dataset. Those that it has removed have no path.
-
-    The content of linked frames is gone with their folder, so one recorded image stands for them.
-    """
-    if not import_record.is_imported(dataset):
-        return []
-    samples = {str(f.parent): digest for f, digest in source_record.read_samples(dataset).items()}
-    converted = source_record.read_converted_files(dataset)
-    # In a copy of the project, only these paths lead into the copy.
-    by_content = {(os.path.basename(file), digest): file for file, digest in converted.items()}
-    names = update.list_videos(dataset)
-    videos = []
-    for name in names:
-        folder = dataset / name / "RGB"
-        if record := derived.read_record(folder / record_files.DECODED_FRAMES):
-            for file, digest in record.inputs.items():
-                path = _resolve_folder(Path(file))
-                if (
-                    path not in converted
-                    and (key := (os.path.basename(file), digest)) in by_content
-                ):
-                    path = _resolve_folder(Path(by_content[key]))
-                videos.append(Identity(name, path, digest))
-        elif link := next(filter(Path.is_symlink, folder.iterdir()), None):
-            path = os.path.dirname(os.path.realpath(link))
-            videos.append(Identity(name, path, samples.get(path, path)))
-    counts = Counter(video.url for video in videos)
-    removed = import_record.read_removed_contents(dataset)
-    return [
-        *(video for video in videos if counts[video.url] == 1),
-        *(Identity(name, "", removed[name].source) for name in sorted(removed.keys() - {*names})),
-    ]
-
-
-def _read_contents(
-    dataset: Path, known: Sequence[Identity], video_by_path: Mapping[str, FoundVideo]
-) -> dict[str, str]:
-    """Return for each path the `known` content that is there now; if there is none, that path."""
-    files = _locate_probes(dataset, [video.url for video in known if video.url in video_by_path])
-    digest_by_path = dict(zip(files, compute_digests(files.values()), strict=True))
-    contents = {v.url: v.content for v in known if digest_by_path.get(v.url) == v.content}
-    sought = {video.content for video in known if video.url not in contents}
-    for path in video_by_path.keys() - contents.keys():
-        contents[path] = path
-        with suppress(DataError):  # the import reports it
-            digests = compute_digests(list_source_files(video_by_path[path])) if sought else []
-            contents[path] = next((digest for digest in digests if digest in sought), path)
-    return contents
-
-
-def _locate_probes(dataset: Path, paths: Sequence[str]) -> dict[str, str]:
-    """Return for each source the existing file whose digest is recorded: itself, or one image."""
-    samples = {str(file.parent): str(file) for file in source_record.read_samples(dataset)}
-    files = {path: samples.get(path, path) for path in paths}
-    return {path: f for path, f in files.items() if os.path.isfile(f) and os.access(f, os.R_OK)}
-
-
-def _is_in_place(dataset: Path, video: Identity) -> bool:
-    """Return whether the source of an imported video still has its content."""
-    return compute_digests(_locate_probes(dataset, [video.url]).values()) == [video.content]
-
-
-def _has_frames_of(video_dir: Path, source: FoundVideo) -> bool:
-    """Return whether a `source` has the frames of an imported video, except a few deleted ones.
-
-    One image does not tell this, since many videos begin with a black frame.
-    """
-    if not source.frames:
-        return True
-    names = {file.stem for file in folders.list_images(video_dir / "RGB")}
-    flow = derived.read_record(video_dir / "FLOW" / record_files.FLOW)
-    digests = set(flow.inputs.values()) if flow and flow.inputs.keys() == names else set()
-    if not digests:
-        return names <= {frame.name for frame in source.frames}
-    shared = digests.intersection(compute_digests(list_source_files(source)))
-    has_names = not names.isdisjoint(frame.name for frame in source.frames)
-    return has_names and 2 * len(shared) > len(digests)
 
 
 def follow_moves(
@@ -230,12 +129,12 @@ def follow_moves(
         if name in places and name not in old_paths and places[name].url != place.url
     ]
     for place in displaced:
-        heir = _index_by_path(videos).get(place.url)
+        heir = identities.index_by_path(videos).get(place.url)
         if heir and _has_masks_of(dataset / place.name / "GT", heir):
             raise recognition.refuse_masks_of_namesake(str(heir.path), None)
     _release_labels_of_gone(dataset, videos, places, reporter)
     for video, _ in namesakes:
-        count = _unlink_overwritten_labels(dataset / video.name)
+        count = unlink_overwritten_labels(dataset / video.name)
         if count and not (video.masks or video.has_masks):
             reporter.warn(
                 f"{dataset / video.name}: loses {counted(count, 'mask')} or maps that it only "
@@ -246,7 +145,8 @@ def follow_moves(
         former_paths = {name: p.former_urls for name, p in places.items() if p.former_urls}
         import_record.replace_former_paths(dataset, former_paths)
     for video in moved:
-        _record_source(dataset / video.name, str(video.path))
+        path = places[video.name].url if video.frames else str(video.path)
+        _record_source(dataset / video.name, path)
     for place in displaced:
         _vacate_source(dataset, places[place.name], place.url, reporter)
     renamed = [v.name for v in moved if Path(old_paths[v.name]).name != v.path.name]
@@ -261,13 +161,13 @@ def _release_labels_of_gone(
 ) -> None:
     """Unlink the labels of deleted videos, if a video at one of their former paths has new ones."""
     gone = [place for place in places.values() if place.is_gone and place.former_urls]
-    taken_paths = set(_index_by_path(videos) if gone else ())
+    taken_paths = set(identities.index_by_path(videos) if gone else ())
     listed_names = {video.name for video in videos}
     for place in gone:
         former_paths = map(recognition.undo_vacating, place.former_urls)
         if place.name in listed_names or taken_paths.isdisjoint(former_paths):
             continue
-        if count := _unlink_overwritten_labels(dataset / place.name):
+        if count := unlink_overwritten_labels(dataset / place.name):
             reporter.say(f"{dataset / place.name}: loses {counted(count, 'link')} to deleted masks")
 
 
@@ -296,18 +196,23 @@ def _list_masks(video: FoundVideo) -> Sequence[Path | str]:
 
 
 def _record_source(video_dir: Path, path: str) -> bool:
-    """Give a decoded video the new `path` of its file. Return False if its frames are links."""
+    """Give a video the new `path` of its source. Return False if its frames are links."""
     file = video_dir / "RGB" / record_files.DECODED_FRAMES
     if record := derived.read_record(file):
         digest = next(iter(record.inputs.values()))
         write_bytes(file, replace(record, inputs={path: digest}).dump())
-    return record is not None
+        return True
+    unpacked = import_record.read_unpacked_paths(video_dir.parent)
+    if video_dir.name not in unpacked or identities.locate_linked_frames(video_dir):
+        return False
+    import_record.replace_unpacked_paths(video_dir.parent, unpacked | {video_dir.name: path})
+    return True
 
 
 def _vacate_source(dataset: Path, place: VideoPlace, path: str, reporter: Reporter) -> None:
     """Detach a video from the `path` of its deleted source, which another video has now."""
     if _record_source(dataset / place.name, place.url):
-        if count := _unlink_overwritten_labels(dataset / place.name):
+        if count := unlink_overwritten_labels(dataset / place.name):
             reporter.say(f"{dataset / place.name}: loses {counted(count, 'link')} to deleted masks")
         return
     update.undo_videos(dataset, [place.name], reporter)
@@ -324,7 +229,7 @@ def _pair_namesakes(
 
     An earlier import may have followed the renaming, so that only the video's name tells of it.
     """
-    video_by_path = _index_by_path(videos) if old_paths else {}
+    video_by_path = identities.index_by_path(videos) if old_paths else {}
     imported_names = set(update.list_videos(dataset))
     new_by_name = {_name_source(v): v for v in videos if v.name not in imported_names}
     pairs = []
@@ -353,17 +258,3 @@ def _has_masks_of(gt_dir: Path, video: FoundVideo) -> bool:
     imported = {value for name, value in record.inputs.items() if name != import_record.MASK_RULE}
     shared = imported.intersection(compute_fingerprints({"0": file} for file in files))
     return 2 * len(shared) > len(imported)
-
-
-def _unlink_overwritten_labels(video_dir: Path) -> int:
-    """Delete and count the links to masks and maps that are those of another video now."""
-    links = []
-    for record_file in video_dir.glob(f"*/{record_files.CONVERTED_MASKS}"):
-        record = derived.read_record(record_file)
-        for file in filter(Path.is_symlink, folders.list_images(record_file.parent)):
-            expected = record and record.inputs.get(file.name)
-            if file.exists() and compute_fingerprints([{"0": file}]) != [expected]:
-                links.append(file)
-    for link in links:
-        link.unlink()
-    return len(links)
