@@ -98,6 +98,8 @@ class Frames:
     """
     ignored_cuts: tuple[int, ...] = ()
     """The detected cuts that do not count, as with `--cuts none`."""
+    samples: str = ""
+    """For a folder: short hashes of a few stored images with their names. It may be empty."""
 
     @property
     def candidates(self) -> range:

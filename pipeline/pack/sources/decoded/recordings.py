@@ -4,6 +4,8 @@ A *recording* is a video file or a folder of frames. `locate_recordings` follows
 moved, and `has_unchanged_source` tells whether stored frames could be decoded again.
 """
 
+import hashlib
+import os
 from collections import Counter, defaultdict
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
@@ -14,11 +16,15 @@ from vsodpipe.datasets.discovery import locations
 from vsodpipe.datasets.discovery.found import FoundVideo
 from vsodpipe.datasets.discovery.recognition import vacate_path
 from vsodpipe.errors import DataError, RefusedError
-from vsodpipe.io.fingerprints import compute_fingerprints
+from vsodpipe.io import images
+from vsodpipe.io.fingerprints import compute_digests, compute_fingerprints
 from vsodpipe.provenance.records.removed_videos import RemovedVideo
 from vsodpipe.provenance.records.scanned import ScannedVideo, compress, decompress
 from vsodpipe.provenance.source_checksums import hash_file
 from vsodpipe.redaction import redact
+
+SAMPLED_IMAGES = 7
+"""The images by which a folder is recognised that has moved and lost some frames."""
 
 Key = tuple[str, str]
 """The URL and the name of a stored recording."""
@@ -75,8 +81,8 @@ def locate_recordings(
 ) -> list[ScannedVideo]:
     """Return the `stored` videos, with new paths if their recordings are `listed` elsewhere.
 
-    Only files of the same size, and folders with the same first image, are compared. Whole videos
-    at URLs are left to `naming.merge_videos`, since that would download them once more.
+    Only files of the same size are compared. Whole videos at URLs are left to
+    `naming.merge_videos`, since that would download them once more.
     """
     samples = {_identify_recording(v): v for v in stored if v.segment or "://" not in v.url}
     listed_by_url = {video.url: video for video in listed}
@@ -93,6 +99,13 @@ def locate_recordings(
     has_segments = any(video.segment for video in displaced.values())
     others = [v for v in listed if v.url not in taken_urls and (has_segments or "://" not in v.url)]
     sources = _find_sources(displaced, others) if displaced else {}
+    taken_urls.update(source.url for source in sources.values())
+    lost = {
+        key: old
+        for key, old in displaced.items()
+        if key not in sources and (old.url in listed_by_url or not os.path.exists(old.url))
+    }
+    sources |= _find_edited_folders(lost, [v for v in others if v.url not in taken_urls])
     taken_urls.update(source.url for source in sources.values())
 
     def locate_video(video: ScannedVideo) -> ScannedVideo:
@@ -141,6 +154,48 @@ def _find_sources(
             sources[key] = min(unused, key=lambda source: owners.get_stem(source.url) != old_stem)
             used_urls.add(sources[key].url)
     return sources
+
+
+def _find_edited_folders(
+    lost: Mapping[Key, ScannedVideo], listed: Sequence[FoundVideo]
+) -> dict[Key, FoundVideo]:
+    """Return for each `lost` folder of frames another one that has most of its sampled images."""
+    keys_by_sample = defaultdict(list)
+    for key, old in lost.items():
+        for sample in set(old.frames.samples.split()):
+            keys_by_sample[sample].append(key)
+    matches = []
+    for source in listed if keys_by_sample else ():
+        with suppress(DataError):  # the scan reports it
+            hashes = _hash_images([(frame.name, str(frame.img)) for frame in source.frames])
+            shared = Counter(key for image in hashes for key in keys_by_sample.get(image, ()))
+            for key, count in shared.items():
+                if 2 * count > len(lost[key].frames.samples.split()):
+                    matches.append((key, source, count))
+    # A folder that was edited in its place stays there.
+    matches.sort(key=lambda match: (lost[match[0]].url != match[1].url, -match[2]))
+    sources: dict[Key, FoundVideo] = {}
+    used_urls = set()
+    for key, source, _ in matches:
+        if key not in sources and source.url not in used_urls:
+            sources[key] = source
+            used_urls.add(source.url)
+    return {key: source for key, source in sources.items() if source.url != lost[key].url}
+
+
+def sample_images(files: Sequence[tuple[str, str]]) -> str:
+    """Return `Frames.samples`, given the name and the file of each stored frame."""
+    samples = images.sample_evenly(files, SAMPLED_IMAGES)
+    # Many videos have black frames of the same names, so equal images count once.
+    by_digest = dict(zip(compute_digests(file for _, file in samples), samples, strict=True))
+    return " ".join(_hash_images([*by_digest.values()])) if len(by_digest) > 2 else ""
+
+
+def _hash_images(files: Sequence[tuple[str, str]]) -> list[str]:
+    """The names count too, since masks are matched by them."""
+    pairs = zip(files, compute_digests(file for _, file in files), strict=True)
+    texts = (f"{name}/{digest}".encode(errors="surrogateescape") for (name, _), digest in pairs)
+    return [hashlib.sha256(text).hexdigest()[:8] for text in texts]
 
 
 def get_search_key(video: ScannedVideo) -> str:

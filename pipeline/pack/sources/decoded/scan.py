@@ -26,7 +26,7 @@ from vsodpipe.io.video import Location, video_index
 from vsodpipe.io.video.recording import count_dropped_frames, measure_times
 from vsodpipe.manifest import inheritance
 from vsodpipe.pack.source import BadVideo
-from vsodpipe.pack.sources.decoded import label_reading, mask_matching
+from vsodpipe.pack.sources.decoded import label_reading, mask_matching, recordings
 from vsodpipe.pack.sources.decoded.credentials import redact_video
 from vsodpipe.pack.transaction.journal import PackJournal
 from vsodpipe.provenance.records.scanned import (
@@ -210,7 +210,7 @@ def index_frame_folder(source: FoundVideo, settings: DecodeSettings) -> Frames:
     scanned = describe_frames(content, index, numbers, gaps)
     first_image = hash_file(str(source.frames[0].img))
     scanned = replace(scanned, files=compress(files), record=kept.dump(), first_image=first_image)
-    return add_recorded_times(scanned)
+    return add_recorded_times(replace(scanned, samples=recordings.sample_images(files)))
 
 
 def describe_frames(
