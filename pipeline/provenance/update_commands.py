@@ -4,6 +4,7 @@
 that was packed from videos. Nothing is run here.
 """
 
+import glob
 from collections.abc import Mapping, Sequence
 from itertools import filterfalse
 from pathlib import Path
@@ -41,7 +42,7 @@ def propose_pack_commands(store: Store, videos: VideoComparison) -> list[str]:
     }
     # Added files come first: one may be a renamed video, whose old path has another video now.
     changed_masks = (video.masks for video in videos.changed if video.masks)
-    mask_archive = next((masks for masks in changed_masks if archive.find_packed(masks)), None)
+    mask_archive = next(filter(_is_unpacked, changed_masks), None)
     for file in videos.added:
         # A new video gets the first known mask folder with a subfolder of its name, if any. Else it
         # joins the changed videos whose masks are in an archive, as it may be one of them.
@@ -49,7 +50,8 @@ def propose_pack_commands(store: Store, videos: VideoComparison) -> list[str]:
         arguments_by_masks.setdefault(next(roots, mask_archive), []).append(file)
     for video in videos.changed:
         if "://" in video.argument or source_record.has_match(video.argument):
-            arguments_by_masks.setdefault(video.masks, []).append(video.argument)
+            masks = video.masks or _find_mask_root(store, videos, video.argument)
+            arguments_by_masks.setdefault(masks, []).append(video.argument)
     arguments_by_masks = _join_folders(_widen_mask_roots(store, videos, arguments_by_masks))
     commands = []
     for masks, urls in _widen_to_earlier_arguments(store, arguments_by_masks).items():
@@ -57,6 +59,19 @@ def propose_pack_commands(store: Store, videos: VideoComparison) -> list[str]:
             urls = source_arguments.replace_with_folders(store.url, store.metadata, urls)
         commands.append(_format_pack_command(store, urls, masks))
     return commands
+
+
+def _is_unpacked(folder: str) -> bool:
+    return any(archive.find_packed(str(path)) for path in (Path(folder), *Path(folder).parents))
+
+
+def _find_mask_root(store: Store, videos: VideoComparison, argument: str) -> str | None:
+    """Return the folder with the masks of stored videos that a glob would pack again."""
+    if not (videos.mask_roots and glob.has_magic(argument)):
+        return None
+    urls = (url for url in SourceList(store.url, store.videos).urls if contains(argument, url))
+    folders = (Path(root, Path(url).stem) for url in urls for root in videos.mask_roots)
+    return next((str(folder.parent) for folder in folders if folder.is_dir()), None)
 
 
 def _widen_mask_roots(

@@ -15,7 +15,7 @@ from pathlib import Path, PurePosixPath
 
 from vsodpipe.datasets.discovery import locations, roboflow
 from vsodpipe.datasets.discovery.footage import Footage
-from vsodpipe.datasets.discovery.found import FileSet, FoundVideo, derive_video_name
+from vsodpipe.datasets.discovery.found import FileSet, FoundVideo, derive_video_name, list_aliases
 from vsodpipe.datasets.discovery.mask_folders import MaskFolders
 from vsodpipe.datasets.discovery.patterns import PatternFile
 from vsodpipe.datasets.discovery.remote_masks import RemoteMasks
@@ -166,7 +166,10 @@ class MaskSource:
         """Return the named folders of `video` under its present path, or else under an old one."""
         old_names = [make_name_key(derive_video_name(path)) for path in video.old_paths]
         aliases = self._footage.aliases[video.url]
-        own_folders = self._drop_namesakes(video.path, aliases, self.list_named_folders(video))
+        # An old name counts only together with the old folder, as `day1/cat`.
+        present_names = map(make_name_key, list_aliases(video.name, video.path, not video.frames))
+        named_folders = next(filter(None, map(self.index.list_named, present_names)), [])
+        own_folders = self._drop_namesakes(video.path, aliases, named_folders)
         for path, name in zip(video.old_paths, old_names, strict=True):
             candidates = self.index.list_named(name)
             if name not in aliases:  # a video has this name now, so only its folder can tell
