@@ -225,8 +225,6 @@ class User:
     def edit(self, name: str) -> None:
         if name == "add_broken_video" and not self.habits.skips_bad:
             return
-        if name == "reuse_name" and self.habits.zips_videos:  # an import sees an overwritten video
-            return
         if subject := getattr(self if hasattr(self, name) else self.world, name)():
             self.log.append(f"# {name} {subject}")
 

@@ -5,6 +5,8 @@ The number of a recording shows in its frames, its label and its masks.
 
 import json
 import shutil
+import subprocess
+import sys
 from pathlib import Path
 
 import cv2
@@ -54,6 +56,11 @@ def move(old, new, *folders):
 def delete(place):
     Path(f"clips/{place}.mp4").unlink()
     shutil.rmtree(f"masks/{place}")
+
+
+def delete_frame(place, frame, mask_place=None):
+    Path(f"clips/{place}/{frame:05d}.png").unlink()
+    Path(f"masks/{mask_place or place}/{frame:05d}.png").unlink()
 
 
 def write_table(*rows, file="t.csv", header="video,label"):
@@ -502,10 +509,11 @@ def test_a_path_that_another_video_has_had_is_never_free_again():
     assert read_widths(IMPORT)[1] == [2] * 3
 
 
-def test_a_folder_that_is_renamed_and_shortened_is_not_stored_twice_in_silence():
+def test_a_renamed_folder_that_has_lost_most_frames_is_not_stored_twice_in_silence():
     start(PACK, is_folder=True)
     move("a", "c")
-    Path("clips/c/00002.png").unlink(), Path("masks/c/00002.png").unlink()
+    for frame in (1, 2):
+        delete_frame("c", frame)
     assert "c begins like a, whose folder is gone" in succeed(PACK).text
 
 
@@ -517,3 +525,144 @@ def test_a_deleted_video_gets_no_masks_of_a_newcomer_at_its_former_path(command)
     Path("clips/d.mp4").unlink(), record("c", 3), write_table("b.mp4,2")
     succeed(command)
     assert read_widths(command) == {1: [2 * (command == PACK)] * 3, 2: [4] * 3, 3: [6] * 3}
+
+
+def follow_advice(text, words):
+    command = text.partition(words)[2].splitlines()[0]
+    if command.startswith("cp "):
+        subprocess.run(command, shell=True, check=True)
+    else:
+        succeed(command.removeprefix("vsodpipe "))
+
+
+@ROADS
+@pytest.mark.parametrize("table", ["t.csv", "u.csv"])
+def test_a_deleted_video_gets_a_changed_row_only_from_a_command_without_videos(command, table):
+    start(command)
+    Path("clips/a.mp4").unlink(), write_table("a.mp4,3", "b.mp4,4", file=table)
+    for options in (f"--attributes {table}", ""):
+        text = succeed(f"{command} {options}").text
+        assert read_labels(command) == {1: 1, 2: 4}
+        assert "the rows of a have changed" in text and "without a row" not in text
+    follow_advice(text, "If they are corrections: ")
+    assert "have changed" not in succeed(command).text
+    assert read_labels(command) == {1: 3, 2: 4}
+
+
+@ROADS
+def test_a_deleted_video_gets_further_columns_of_its_unchanged_row(command):
+    start(command)
+    Path("clips/a.mp4").unlink(), write_table("a.mp4,1,5", "b.mp4,2,6", header="video,label,more")
+    assert "have changed" not in succeed(command).text
+    assert int(read_clips(command, "more")[1]["more"]) == 5
+
+
+@pytest.mark.parametrize("command", ["pack lab.zarr --remove b", "trace"])
+def test_other_commands_give_a_deleted_video_no_changed_row(command):
+    start(PACK)
+    Path("clips/a.mp4").unlink(), write_table("a.mp4,3", "b.mp4,2")
+    result = succeed(command)
+    if command == "trace":
+        succeed(result.value["commands"][0].removeprefix("vsodpipe "))
+    assert read_labels()[1] == 1
+
+
+@ROADS
+def test_the_videos_of_an_absent_folder_get_their_corrected_rows(command):
+    start(command)
+    shutil.move("clips", "unmounted"), record("c", 3), shutil.move("clips", "card")
+    write_table("clips/a.mp4,7", "card/c.mp4,3")
+    succeed(command.replace("clips", "card"))
+    assert read_labels(command) == {1: 7, 2: 2, 3: 3}
+
+
+def test_an_edit_of_attributes_csv_is_no_changed_row_of_a_deleted_video():
+    start(IMPORT)
+    Path("clips/a.mp4").unlink(), write_table("a,9", "b,2", file="datasets/lab/attributes.csv")
+    assert "have changed" not in succeed(IMPORT).text
+    assert read_labels(IMPORT) == {1: 9, 2: 2}
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="the printed command is that of GNU")
+def test_a_deleted_video_links_to_no_replaced_masks_until_the_user_restores_them():
+    start(IMPORT)
+    delete("a"), record("a", 3), Path("clips/a.mp4").unlink()
+    text = succeed(IMPORT).text
+    assert read_widths(IMPORT) == {1: [0] * 3, 2: [4] * 3}
+    follow_advice(text, "If they are corrections: ")
+    succeed(IMPORT)
+    assert read_widths(IMPORT) == {1: [6] * 3, 2: [4] * 3}
+
+
+def test_a_deleted_video_keeps_the_link_to_a_corrected_mask():
+    start(IMPORT)
+    Path("clips/a.mp4").unlink(), paint("a", 1, 9)
+    succeed(IMPORT)
+    assert read_widths(IMPORT)[1] == [2, 9, 2]
+
+
+def update_with_flow(command):
+    """Return the names of the videos. An import knows linked frames by the record of their flow."""
+    succeed(command)
+    if command == PACK:
+        return list(vp.Store("lab.zarr").videos)
+    succeed("flow lab --engine dis")
+    return sorted(path.name for path in Path("datasets/lab").glob("*/"))
+
+
+@ROADS
+@pytest.mark.parametrize("frame", [0, 2])
+def test_a_folder_that_is_renamed_and_shortened_stays_one_video(command, frame):
+    start(command, is_folder=True, length=5)
+    update_with_flow(command)
+    move("a", "c", "clips"), delete_frame("c", frame, mask_place="a")
+    assert update_with_flow(command) == ["a", "b"]
+    assert (read_widths(command)[1], read_labels(command)[1]) == ([2] * 4, 1)
+
+
+@ROADS
+def test_black_frames_do_not_make_a_newcomer_the_video_that_was_renamed(command):
+    def record_with_black(place, number):
+        record(place, number, is_folder=True, length=7)
+        for frame in range(3, 7):
+            save(f"clips/{place}/{frame:05d}.png", np.zeros((32, 48, 3), np.uint8))
+
+    record_with_black("a", 1)
+    update_with_flow(command)
+    move("a", "z"), delete_frame("z", 1), record_with_black("c", 3)
+    assert update_with_flow(command) == ["a", "c"]
+    assert read_widths(command) == {1: [2] * 6, 3: [6] * 7}
+
+
+@pytest.mark.parametrize("is_earlier_release", [False, True])
+def test_folders_that_are_renamed_in_an_archive_keep_their_masks_and_rows(is_earlier_release):
+    def import_archive():
+        shutil.make_archive("card", "zip", "clips")
+        succeed("import --own lab card.zip --masks masks --attributes t.csv")
+        return sorted(path.name for path in Path("datasets/lab").glob("*/"))
+
+    record("a", 1, is_folder=True), record("b", 2, is_folder=True)
+    write_table("a,1", "b,2")
+    import_archive()
+    if is_earlier_release:
+        content = json.loads((file := Path("datasets/lab/import.json")).read_text())
+        del content["unpacked_paths"]
+        file.write_text(json.dumps(content))
+    move("a", "c", "clips"), paint("a", 0, 9)
+    assert import_archive() == ["a", "b"]
+    assert read_widths(IMPORT) == {1: [9, 2, 2], 2: [4] * 3}
+    # The first video leaves the archive, and the second one takes its path.
+    shutil.rmtree("clips/c"), shutil.rmtree("masks/a"), move("b", "c"), write_table("c,5")
+    for _ in range(2):
+        assert import_archive() == ["a", "b"]
+        assert read_labels(IMPORT) == {1: 1, 2: 5}
+        assert read_widths(IMPORT) == {1: [0] * 3, 2: [4] * 3}
+
+
+@ROADS
+def test_a_moved_video_gets_no_masks_under_its_old_name_in_its_new_folder(command):
+    record("day1/a", 1), record("day2/b", 2)
+    succeed(command)
+    move("day1/a", "day2/c", "clips"), paint("day1/a", 0, 9), paint("day2/a", 0, 7)
+    succeed(command)
+    assert read_widths(command) == {1: [9, 2, 2], 2: [4] * 3}

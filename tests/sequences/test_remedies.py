@@ -11,7 +11,17 @@ import numpy as np
 import pytest
 
 from sequences.shell import refuse, succeed
-from sequences.test_pairing import IMPORT, PACK, delete, paint, read_labels, record, write_table
+from sequences.test_pairing import (
+    IMPORT,
+    PACK,
+    delete,
+    move,
+    paint,
+    read_labels,
+    read_widths,
+    record,
+    write_table,
+)
 from vsodpipe.store.reader import Store
 
 FLOW = "flow lab --engine dis"
@@ -266,3 +276,21 @@ def test_trace_packs_a_renamed_video_and_its_successor_with_their_archive_of_mas
     record("dog", 3)
     shutil.make_archive("drawn", "zip", "masks")
     assert len(follow_trace()) == 1 and Store("lab.zarr").has("gt").tolist() == [True] * 9
+
+
+def test_trace_names_the_masks_of_a_glob_that_has_a_renamed_folder():
+    shutil.rmtree("clips"), shutil.rmtree("masks")
+    record("day1/cat", 1, is_folder=True), record("day2/dog", 2, is_folder=True)
+    succeed(PACK.replace("clips", "'clips/*/*'"))
+    Path("clips/day2/dog").rename("clips/day2/pug")
+    assert all("--masks masks" in command for command in follow_trace())
+
+
+def test_trace_packs_a_renamed_video_with_its_successor_from_an_archive_with_subfolders():
+    shutil.rmtree("clips"), shutil.rmtree("masks"), record("day1/cat", 1), record("day1/dog", 2)
+    shutil.make_archive("drawn", "zip", "masks")
+    succeed(PACK.replace("masks masks", "masks drawn.zip"))
+    move("day1/cat", "day1/lynx"), record("day1/cat", 3)
+    shutil.make_archive("drawn", "zip", "masks")
+    follow_trace()
+    assert read_widths() == {1: [2] * 3, 2: [4] * 3, 3: [6] * 3}

@@ -324,18 +324,16 @@ class World:
     def delete_file(self) -> str | None:
         """Delete a video, but not its masks or its row."""
         recording = self._pick_spare()
-        if recording and not self._would_leave_misleading_row(recording):
+        if recording and not self._would_seem_edited(recording):
             erase(self.locate(recording.place))
             place, recording.place = recording.place, ""
             return place
         return None
 
-    def _would_leave_misleading_row(self, recording: Recording) -> bool:
-        """Return whether a row without this file would look just like that of another video."""
-        others = (places for n, places in self.known_places.items() if n != recording.number)
-        was_taken = any(recording.row_place in places for places in others)
+    def _would_seem_edited(self, recording: Recording) -> bool:
+        """Return whether the files would then be just those of a video that was edited in place."""
         is_taken = any(r.place == recording.row_place for r in self.recordings if r != recording)
-        return (was_taken or is_taken) and not self._is_known(recording)
+        return is_taken and not self._is_known(recording)
 
     def replace_all(self) -> str | None:
         """Record over a video, with new masks and a new row."""
