@@ -666,3 +666,19 @@ def test_a_moved_video_gets_no_masks_under_its_old_name_in_its_new_folder(comman
     move("day1/a", "day2/c", "clips"), paint("day1/a", 0, 9), paint("day2/a", 0, 7)
     succeed(command)
     assert read_widths(command) == {1: [9, 2, 2], 2: [4] * 3}
+
+
+@ROADS
+@pytest.mark.parametrize("name", ["a", "c"])
+def test_a_newcomer_at_a_former_path_of_a_deleted_video_needs_its_own_masks(command, name):
+    start(command)
+    if name == "c":
+        move("a", "c"), succeed(command)
+    move(name, "d", "clips"), succeed(command)
+    Path("clips/d.mp4").unlink()
+    write_file(f"clips/{name}.mp4", [np.full((32, 48, 3), 60, np.uint8)] * 3)
+    assert "would get the masks of the video that had this name" in refuse(command).error
+    record(name, 3)
+    succeed(command)
+    assert read_widths(command) == {1: [2 * (command == PACK)] * 3, 2: [4] * 3, 3: [6] * 3}
+    assert read_labels(command) == {1: 1, 2: 2, 3: None}

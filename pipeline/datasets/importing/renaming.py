@@ -76,12 +76,17 @@ def recognise_videos(
     new_videos = [video for video in videos if video.url not in names]
     used_names = {video.name for video in known} | {video.name for video in new_videos}
     used_names.update(update.list_videos(dataset))
+    places = _describe_places(dataset, known)
+    left_names = {  # the video that has the name was renamed, even if it is deleted by now
+        video.name
+        for path, video in video_by_path.items()
+        if video.name in places and path in _list_left_paths(places[video.name])
+    }
     for video in new_videos:
         names[video.url] = video.name
-        if video.name in path_by_name:
+        if video.name in path_by_name or video.name in left_names:
             names[video.url] = recognition.choose_name(video.name, str(video.path), used_names)
             used_names.add(names[video.url])
-    places = _describe_places(dataset, known)
     new_paths = {name: path_by_name[name] for name in old_paths}
     for name, place in places.items():
         if name not in path_by_name and place.url in video_by_path:
@@ -92,6 +97,10 @@ def recognise_videos(
         former_urls = owners.give_up_paths(place.former_urls, video_by_path)
         places[name] = place._replace(former_urls=former_urls)
     return Recognition(names, old_paths, places)
+
+
+def _list_left_paths(place: VideoPlace) -> list[str]:
+    return list(map(recognition.undo_vacating, place.former_urls))
 
 
 def locate_videos(dataset: Path) -> dict[str, VideoPlace]:
@@ -128,11 +137,7 @@ def follow_moves(
         for name, place in locate_videos(dataset).items()
         if name in places and name not in old_paths and places[name].url != place.url
     ]
-    for place in displaced:
-        heir = identities.index_by_path(videos).get(place.url)
-        if heir and _has_masks_of(dataset / place.name / "GT", heir):
-            raise recognition.refuse_masks_of_namesake(str(heir.path), None)
-    _release_labels_of_gone(dataset, videos, places, reporter)
+    _release_labels_of_gone(dataset, videos, recognised, reporter)
     for video, _ in namesakes:
         count = unlink_overwritten_labels(dataset / video.name)
         if count and not (video.masks or video.has_masks):
@@ -154,21 +159,29 @@ def follow_moves(
 
 
 def _release_labels_of_gone(
-    dataset: Path,
-    videos: Sequence[FoundVideo],
-    places: Mapping[str, VideoPlace],
-    reporter: Reporter,
+    dataset: Path, videos: Sequence[FoundVideo], recognised: Recognition, reporter: Reporter
 ) -> None:
-    """Unlink the labels of deleted videos, if a video at one of their former paths has new ones."""
+    """Unlink the labels of deleted videos, if a video at one of their former paths has new ones.
+
+    Raises DataError if a video that arrives at such a path would get the old masks.
+    """
+    places = recognised.places
     gone = [place for place in places.values() if place.is_gone and place.former_urls]
-    taken_paths = set(identities.index_by_path(videos) if gone else ())
+    video_by_path = identities.index_by_path(videos) if gone else {}
     listed_names = {video.name for video in videos}
-    for place in gone:
-        former_paths = map(recognition.undo_vacating, place.former_urls)
-        if place.name in listed_names or taken_paths.isdisjoint(former_paths):
-            continue
-        if count := unlink_overwritten_labels(dataset / place.name):
-            reporter.say(f"{dataset / place.name}: loses {counted(count, 'link')} to deleted masks")
+    heirs = [
+        (place.name, video_by_path[path])
+        for place in gone
+        for path in _list_left_paths(place)
+        if place.name not in listed_names and path in video_by_path
+    ]
+    for name, heir in heirs:
+        is_arriving = heir.name not in places or heir.name in recognised.old_paths
+        if is_arriving and _has_masks_of(dataset / name / "GT", heir):
+            raise recognition.refuse_masks_of_namesake(str(heir.path), None)
+    for name in dict(heirs):
+        if count := unlink_overwritten_labels(dataset / name):
+            reporter.say(f"{dataset / name}: loses {counted(count, 'link')} to deleted masks")
 
 
 def _check_masks_of_removed(
@@ -212,8 +225,6 @@ def _record_source(video_dir: Path, path: str) -> bool:
 def _vacate_source(dataset: Path, place: VideoPlace, path: str, reporter: Reporter) -> None:
     """Detach a video from the `path` of its deleted source, which another video has now."""
     if _record_source(dataset / place.name, place.url):
-        if count := unlink_overwritten_labels(dataset / place.name):
-            reporter.say(f"{dataset / place.name}: loses {counted(count, 'link')} to deleted masks")
         return
     update.undo_videos(dataset, [place.name], reporter)
     reporter.warn(
