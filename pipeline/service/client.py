@@ -6,6 +6,7 @@ Output, progress and exit code are those of the job. `predict` sends videos and 
 import http.client
 import io
 import json
+import re
 import shutil
 import ssl
 import sys
@@ -20,7 +21,7 @@ from typing import Any, TypeVar
 from urllib.parse import urlsplit
 
 from vsodpipe import record_files
-from vsodpipe.errors import Interrupted, UsageError, VsodpipeError
+from vsodpipe.errors import Interrupted, UsageError, VsodpipeError, shell
 from vsodpipe.runtime.progress import Counter, Reporter
 from vsodpipe.service.input_files import compute_checksum
 from vsodpipe.service.part_size import PartSize
@@ -33,6 +34,10 @@ RETRY_SECONDS = 300.0
 _TIMEOUT_SECONDS = 60.0
 """Seconds without data after which a connection counts as lost; event streams send more often."""
 _CONNECTION_ERRORS = (ConnectionError, TimeoutError, ssl.SSLError)
+_ENDS_WITH_UPDATE = re.compile(
+    r": vsodpipe (import --own|pack) \S+ --(attributes|remove) [^&]*[^.]$"
+)
+"""Matches a warning that ends with a command which names no videos, and so works for a client."""
 
 
 class _NotFoundError(UsageError):
@@ -392,7 +397,7 @@ def _follow_job(
                 return data
         raise ConnectionError("the stream ended")
 
-    with _EventPrinter(reporter, lines, shows_next) as view:
+    with _EventPrinter(reporter, server.url, lines, shows_next) as view:
         try:
             return server.retry(reporter, show_events)
         except (ValueError, KeyError, TypeError) as error:
@@ -405,9 +410,10 @@ def _follow_job(
 class _EventPrinter(ExitStack):
     """Shows events on the terminal: lines as they are, progress as a bar, which it can close."""
 
-    def __init__(self, reporter: Reporter, lines: bool, shows_next: bool = True) -> None:
+    def __init__(self, reporter: Reporter, url: str, lines: bool, shows_next: bool = True) -> None:
         super().__init__()
         self._reporter = reporter
+        self._url = url
         self._lines = lines
         # The error is also the job's message.
         self._hidden_starts = ("error: ",) if shows_next else ("error: ", "Next: ")
@@ -432,6 +438,8 @@ class _EventPrinter(ExitStack):
         if self._counter is not None and self._counter.done >= self._counter.total:
             self.close()  # so that the line appears below the finished bar
         if text.startswith("warning: "):
+            if _ENDS_WITH_UPDATE.search(text):
+                text += f" {shell('--server', self._url)}"
             self._reporter.warn(text.removeprefix("warning: "))
         elif self._lines and not text.startswith(self._hidden_starts):
             self._reporter.say(text)

@@ -140,7 +140,10 @@ class _FileSearch:
     def list_files(self, inputs: JobInputs) -> dict[Path, Kind]:
         for file in self._named_archives:
             self._add(Kind.ARCHIVE, [file])
-            if self._command != "import":
+            if self._command == "import":
+                unpacked = self._work / "unpacked" / archive.strip_suffixes(file)
+                self._archives[archive.choose_target(unpacked)] = Path(os.path.abspath(file))
+            else:
                 self._locate_unpacked(file)
         if self._command == "flow":
             self._add_flow_inputs()

@@ -75,7 +75,7 @@ def test_a_task_seen_only_at_its_end_is_shown(capsys: pytest.CaptureFixture[str]
     about = {"total": 9, "unit": "frame", "elapsed": 1.0, "note": ""}
     ends = [{"label": label, "done": 9, "resumed_at": 4, **about} for label in ("one", "two")]
     before = {"label": "three", "done": 9, "resumed_at": 9, **about}
-    with client._EventPrinter(Reporter(), lines=True) as view:
+    with client._EventPrinter(Reporter(), "http://server", lines=True) as view:
         for data in (*ends, *ends, before):
             view.show("progress", data)
     lines = capsys.readouterr().err.splitlines()
