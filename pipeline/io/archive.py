@@ -1,12 +1,13 @@
 """Safe unpacking of zip and tar archives: no links, no paths outside the folder, bounded size."""
 
+import os
 import shutil
 import stat
 import tarfile
 import tempfile
 import zipfile
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from contextvars import ContextVar
 from dataclasses import dataclass
 from pathlib import Path
@@ -78,6 +79,22 @@ def find_packed(folder: str) -> str | None:
     """Return the archive of a folder from `locate_unpacked`, which may be newer than the folder."""
     file = folder.removesuffix(UNPACKED_SUFFIX)
     return file if file != folder and is_archive(Path(file)) else None
+
+
+def find_enclosing(path: str) -> str | None:
+    """Return the archive of the folder from `locate_unpacked` in which `path` lies, if any."""
+    file, suffix, _ = f"{path}{os.sep}".partition(f"{UNPACKED_SUFFIX}{os.sep}")
+    return find_packed(file + UNPACKED_SUFFIX) if suffix else None
+
+
+def has_changed(file: Path) -> bool:
+    """Return whether an archive differs from its folder from `locate_unpacked`."""
+    record_file = locate_unpacked(file) / record_files.UNPACKED_ARCHIVE
+    with suppress(DataError, OSError):
+        if file.stat().st_ctime_ns >= record_file.stat().st_mtime_ns:  # else nothing is read
+            record = derived.read_record(record_file)
+            return record is not None and [*record.inputs.values()] != compute_digests([file])
+    return False
 
 
 def _is_tar(path: Path) -> bool:

@@ -42,7 +42,7 @@ def propose_pack_commands(store: Store, videos: VideoComparison) -> list[str]:
     }
     # Added files come first: one may be a renamed video, whose old path has another video now.
     changed_masks = (video.masks for video in videos.changed if video.masks)
-    mask_archive = next(filter(_is_unpacked, changed_masks), None)
+    mask_archive = next(filter(archive.find_enclosing, changed_masks), None)
     for file in videos.added:
         # A new video gets the first known mask folder with a subfolder of its name, if any. Else it
         # joins the changed videos whose masks are in an archive, as it may be one of them.
@@ -51,7 +51,9 @@ def propose_pack_commands(store: Store, videos: VideoComparison) -> list[str]:
     for video in videos.changed:
         if "://" in video.argument or source_record.has_match(video.argument):
             masks = video.masks or _find_mask_root(store, videos, video.argument)
-            arguments_by_masks.setdefault(masks, []).append(video.argument)
+            # An archive may be newer than its unpacked files.
+            argument = archive.find_enclosing(video.argument) or video.argument
+            arguments_by_masks.setdefault(masks, []).append(argument)
     arguments_by_masks = _join_folders(_widen_mask_roots(store, videos, arguments_by_masks))
     commands = []
     for masks, urls in _widen_to_earlier_arguments(store, arguments_by_masks).items():
@@ -59,10 +61,6 @@ def propose_pack_commands(store: Store, videos: VideoComparison) -> list[str]:
             urls = source_arguments.replace_with_folders(store.url, store.metadata, urls)
         commands.append(_format_pack_command(store, urls, masks))
     return commands
-
-
-def _is_unpacked(folder: str) -> bool:
-    return any(archive.find_packed(str(path)) for path in (Path(folder), *Path(folder).parents))
 
 
 def _find_mask_root(store: Store, videos: VideoComparison, argument: str) -> str | None:

@@ -21,7 +21,7 @@ from typing import NamedTuple
 
 from vsodpipe import record_files
 from vsodpipe.errors import DataError, VsodpipeError
-from vsodpipe.io import fingerprints
+from vsodpipe.io import archive, fingerprints
 from vsodpipe.io.files import read_json, write_bytes
 from vsodpipe.provenance.records import converted_labels, source_arguments
 from vsodpipe.provenance.records.relocation import PROBED_VIDEOS, Relocator
@@ -113,6 +113,7 @@ class _StoreCheck:
             self._note_newly_labelled_videos()
         self._cache.save()
         changed = [self._changed[number] for number in sorted(self._changed)]
+        changed += self._find_changed_archives()
         if finished_in_time:
             rediscovery = Rediscovery(self._store, self._urls, self._load_video, self._limit)
             changed += rediscovery.compare_patterns()
@@ -120,6 +121,19 @@ class _StoreCheck:
             handled_videos = self._videos_with_masks | self._changed.keys()
             changed += rediscovery.find_nearby_masks(handled_videos, self._mask_roots)
         return VideoComparison(list(self._mask_roots), changed, added, self._exports.outdated)
+
+    def _find_changed_archives(self) -> list[ChangedVideo]:
+        """Return a change for each archive that is newer than the unpacked videos."""
+        examples = {}  # a video of each archive, if possible one with masks
+        for number in (*range(len(self._urls)), *sorted(self._videos_with_masks)):
+            if archive.UNPACKED_SUFFIX in self._urls[number]:
+                examples[self._urls[number].partition(archive.UNPACKED_SUFFIX)[0]] = number
+        return [
+            self._load_video(number).describe_change([file])._replace(name="", argument=file)
+            for number in examples.values()
+            if (file := archive.find_enclosing(self._urls[number]))
+            and archive.has_changed(Path(file))
+        ]
 
     def _choose_masks(self, name: str) -> str | None:
         """Return `--masks` for a new video: a known mask root with a subfolder `name`, or None."""

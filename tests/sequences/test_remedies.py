@@ -294,3 +294,33 @@ def test_trace_packs_a_renamed_video_with_its_successor_from_an_archive_with_sub
     shutil.make_archive("drawn", "zip", "masks")
     follow_trace()
     assert read_widths() == {1: [2] * 3, 2: [4] * 3, 3: [6] * 3}
+
+
+@pytest.mark.parametrize("has_new_masks", [False, True])
+def test_trace_packs_a_changed_archive_and_not_its_old_content(has_new_masks):
+    shutil.make_archive("card", "zip", "clips")
+    write_table("cat,1", "dog,2")
+    succeed(f"{PACK.replace('clips', 'card.zip')} --attributes t.csv")
+    record("cat", 3), write_table("cat,3", "dog,2"), shutil.make_archive("card", "zip", "clips")
+    for frame in () if has_new_masks else range(3):
+        paint("cat", frame, 2)
+    assert follow_trace() == ["vsodpipe pack card.zip --out lab.zarr --masks masks"]
+    assert read_labels() == {3: 3, 2: 2}
+
+
+@pytest.mark.parametrize("place", ["clips/lion", "clips/day2/cat"])
+def test_trace_removes_no_linked_frames_that_have_moved_and_lost_one(place):
+    record("cat", 1, is_folder=True, length=5)
+    succeed(IMPORT), succeed(FLOW)
+    Path(place).parent.mkdir(exist_ok=True), Path("clips/cat").rename(place)
+    Path(place, "00002.png").unlink(), Path("masks/cat/00002.png").unlink()
+    assert "--remove" not in succeed("trace").value["commands"][0]
+
+
+def test_trace_lists_no_command_that_gives_deleted_videos_other_rows():
+    write_table("cat,1", "dog,2")
+    succeed(f"{IMPORT} --attributes t.csv")
+    shutil.rmtree("clips"), Path("clips").mkdir(), write_table("cat,3", "dog,2")
+    status = succeed("trace")
+    assert not status.value["commands"]
+    assert "run: vsodpipe import --own lab --attributes t.csv" in str(status.value)

@@ -15,10 +15,13 @@ from typing import NamedTuple
 
 from vsodpipe.datasets import catalogue
 from vsodpipe.datasets.discovery import patterns
-from vsodpipe.datasets.importing import import_record, source_record
+from vsodpipe.datasets.discovery.found import FoundVideo
+from vsodpipe.datasets.file_model import FrameFiles
+from vsodpipe.datasets.importing import import_record, renaming, source_record
 from vsodpipe.datasets.importing.broken_links import find_label_links
 from vsodpipe.datasets.importing.import_record import ImportCall
 from vsodpipe.datasets.naming import folders
+from vsodpipe.datasets.owners import is_deleted
 from vsodpipe.errors import few, shell
 from vsodpipe.io.files import shorten_location
 from vsodpipe.io.fingerprints import compute_digests
@@ -60,6 +63,8 @@ def plan_repair(folder: Path, limit: TimeLimit = NO_LIMIT) -> Repair | None:
         for link, file in broken_links.items()
         if link.name == "RGB" and not _can_reimport(link.parent.name, file, renamed_folders)
     )
+    if lost_videos:
+        lost_videos = sorted(set(lost_videos).difference(_list_moved(folder, changed_paths)))
 
     card = import_record.read_card_key(folder)
     import_words = ("vsodpipe", "import", *([card] if card else ["--own", folder.name]))
@@ -97,6 +102,10 @@ def plan_repair(folder: Path, limit: TimeLimit = NO_LIMIT) -> Repair | None:
     commands = [shell(*import_words, *arguments, *data_option) for arguments in argument_lists]
     if vanished_videos:  # the disk of their masks may only be unmounted
         remedy = f"Restore them. If they are deleted, run: {' && '.join(commands)}"
+        return Repair(f"{reason}. {remedy}", [])
+    has_no_videos = any(arguments[:1] == ["--attributes"] for arguments in argument_lists)
+    if has_no_videos and any(map(is_deleted, renaming.locate_videos(folder).values())):
+        remedy = f"If its changed rows were written for the deleted videos, run: {commands[0]}"
         return Repair(f"{reason}. {remedy}", [])
     return Repair(reason, commands, lost_videos)
 
@@ -187,6 +196,16 @@ def _follow_renaming(new_paths: Mapping[Path, Path], path: str) -> str:
         if real_path.is_relative_to(old_folder):
             return str(new_folder / real_path.relative_to(old_folder))
     return path
+
+
+def _list_moved(dataset: Path, changed_paths: Sequence[Path]) -> Collection[str]:
+    """Return the videos that an import would recognise in the new and changed folders."""
+    videos = []
+    for folder in {Path(parent) for path in changed_paths for parent, _, _ in os.walk(path)}:
+        if frames := tuple(FrameFiles(file.stem, file) for file in folders.list_images(folder)):
+            videos.append(FoundVideo(str(folder), folder.name, frames=frames))
+    videos.sort(key=lambda video: video.url)
+    return renaming.recognise_videos(dataset, videos, ()).old_paths.keys()
 
 
 def _can_reimport(video: str, frame: Path, new_paths: Mapping[Path, Path]) -> bool:
