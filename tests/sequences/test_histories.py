@@ -10,6 +10,7 @@ import pytest
 from helpers.serving import serving
 from helpers.zygote import Fault
 from sequences import shell, world
+from sequences import test_pairing as pairing
 from sequences.history import DATASET, Habits, User, play_history, read_store, read_work
 from sequences.world import Layout, World
 
@@ -139,3 +140,28 @@ def test_no_work_is_lost_by_a_kill(tmp_path, monkeypatch, forks, habits, edit):
         assert again.code == 0, again.err
         user.check_nothing_lost(before)
         assert read_results() == expected, moment
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("source", ["./clips", "./card.zip"])
+def test_a_server_follows_renamed_frames_and_its_advice_works(tmp_path, monkeypatch, source):
+    (root := tmp_path / "server/datasets").mkdir(parents=True)
+    monkeypatch.chdir(tmp_path)
+
+    def update(*rows):
+        pairing.write_table(*rows), shutil.make_archive("card", "zip", "clips")
+        options = f"--masks ./masks --attributes ./t.csv --server {server.url}"
+        return shell.succeed(f"import --own lab {source} {options}").text
+
+    def read_rows():
+        return (root / "lab/attributes.csv").read_text().replace('"', "").split()[1:]
+
+    for number, name in enumerate("abc", 1):
+        pairing.record(name, number, is_folder=True)
+    with serving(root, log=tmp_path / "log") as server:
+        update("a,1", "b,2", "c,3")
+        pairing.move("a", "d"), shutil.rmtree("clips/b")
+        text = update("d,4", "b,5", "c,3")
+        assert read_rows() == ["a,4", "b,2", "c,3"]
+        pairing.follow_advice(text, "If they are corrections: ")
+        assert read_rows() == ["a,4", "b,5", "c,3"]

@@ -646,7 +646,7 @@ def test_folders_that_are_renamed_in_an_archive_keep_their_masks_and_rows(is_ear
     import_archive()
     if is_earlier_release:
         content = json.loads((file := Path("datasets/lab/import.json")).read_text())
-        del content["unpacked_paths"]
+        del content["copied_paths"]
         file.write_text(json.dumps(content))
     move("a", "c", "clips"), paint("a", 0, 9)
     assert import_archive() == ["a", "b"]
@@ -682,3 +682,70 @@ def test_a_newcomer_at_a_former_path_of_a_deleted_video_needs_its_own_masks(comm
     succeed(command)
     assert read_widths(command) == {1: [2 * (command == PACK)] * 3, 2: [4] * 3, 3: [6] * 3}
     assert read_labels(command) == {1: 1, 2: 2, 3: None}
+
+
+@ROADS
+def test_one_changed_cell_keeps_the_whole_row_from_a_deleted_video(command):
+    record("a", 1), record("b", 2)
+    write_table("a.mp4,0,5", "b.mp4,2,6", header="video,label,more")
+    succeed(f"{command} --attributes t.csv")
+    Path("clips/a.mp4").unlink(), write_table("a.mp4,3,5", "b.mp4,2,6", header="video,label,more")
+    succeed(command)
+    assert read_labels(command) == {1: 0, 2: 2}
+
+
+@pytest.mark.parametrize("map_name", ["edges", "zones"])  # before and after GT
+def test_half_of_the_masks_of_a_deleted_video_count_whatever_its_maps_are(map_name):
+    record("a", 1, length=4), record("b", 2)
+    shutil.copytree("masks", "maps")
+    command = f"{IMPORT} --map {map_name}=maps"
+    succeed(command)
+    Path("clips/a.mp4").unlink(), paint("a", 0, 9), paint("a", 1, 9)
+    succeed(command)
+    assert read_widths(IMPORT)[1] == [0, 0, 2, 2]
+
+
+@ROADS
+def test_a_newcomer_gets_no_masks_of_a_folder_that_is_renamed_and_shortened(command):
+    start(command, is_folder=True, length=5)
+    update_with_flow(command)
+    move("a", "c"), delete_frame("c", 4), record("a", 3, is_folder=True, length=5)
+    move("a", "spare", "masks"), move("c", "a", "masks")
+    assert "would get the masks of the video that had this name" in refuse(command).error
+    move("a", "c", "masks"), move("spare", "a", "masks")
+    assert update_with_flow(command) == ["a", "b", "clips-a"]
+    assert read_widths(command) == {1: [2] * 4, 2: [4] * 5, 3: [6] * 5}
+
+
+@ROADS
+@pytest.mark.parametrize("place", ["day2/a", "day1/c"])
+def test_a_moved_video_takes_nothing_of_the_absent_one_at_its_new_path(command, place):
+    record("day1/a", 1), record("day2/b", 2), record(place, 3), Path(f"clips/{place}.mp4").unlink()
+    rows = ["clips/day1/a.mp4,1", "clips/day2/b.mp4,2"]
+    write_table(*rows, f"clips/{place}.mp4,3")
+    succeed(f"{command} --attributes t.csv")
+    move("day1/a", place, "clips")
+    assert "would get other masks under its new name" in refuse(command).error
+    shutil.rmtree(f"masks/{place}")
+    for _ in range(2):
+        assert "differs from its row so far" in refuse(command).error
+    write_table(*rows)
+    succeed(command)
+    assert (read_widths(command)[1], read_labels(command)[1]) == ([2] * 3, 1)
+
+
+@ROADS
+def test_a_moved_video_takes_the_masks_of_another_named_folder(command):
+    start(command)
+    shutil.move("clips", "card"), paint("a", 0, 9, "new"), paint("b", 0, 8, "new")
+    succeed(command.replace("clips", "card").replace("masks masks", "masks new"))
+    assert [widths[0] for widths in read_widths(command).values()] == [9, 8]
+
+
+@pytest.mark.parametrize("is_folder", [False, True])
+def test_the_videos_of_a_renamed_archive_are_imported_once(is_folder):
+    record("a", 1, is_folder), record("b", 2, is_folder)
+    succeed(f"import --own lab {shutil.make_archive('old', 'zip', 'clips')}")
+    Path("old.zip").unlink(), move("a", "c")
+    succeed(f"import --own lab {shutil.make_archive('new', 'zip', 'clips')}")
+    assert sorted(path.name for path in Path("datasets/lab").glob("*/")) == ["a", "b"]

@@ -10,6 +10,7 @@ import os
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import replace
 from functools import partial
+from itertools import product
 from typing import NamedTuple
 
 from pydantic import BaseModel
@@ -19,7 +20,7 @@ from vsodpipe.datasets.attributes import matching, table_file, table_forms
 from vsodpipe.datasets.attributes.matching import EarlierRows, HeldRows, TableMatch, VideoList
 from vsodpipe.datasets.attributes.table_file import TableFile
 from vsodpipe.datasets.video_table import VideoTable
-from vsodpipe.errors import counted, few
+from vsodpipe.errors import DataError, counted, few
 from vsodpipe.io.files import read_bytes, shorten_location
 from vsodpipe.redaction import redact
 from vsodpipe.runtime.progress import Reporter
@@ -193,6 +194,7 @@ class TableReader:
             if settled := [v for v in moved if any(m.is_former.get(v) is False for m in rivals)]:
                 with_settled = replace(videos, settled=settled)
                 matches[file] = matching.match_table(table, with_settled, earlier[file])
+        _check_left_rows(tables, matches)
         return matches
 
     def _describe_match(self, file: str, match: TableMatch, earlier: EarlierRows) -> ReadTable:
@@ -229,6 +231,27 @@ class TableReader:
         )
         if self._named and not is_matched and not self.has_several_targets:
             raise matching.make_no_match_error(self._tables[self._named], videos)
+
+
+def _check_left_rows(tables: Mapping[str, TableFile], matches: Mapping[str, TableMatch]) -> None:
+    """Raise DataError if a moved video still has its row, and another one under its new path.
+
+    That one may have been written for an absent video.
+    """
+    for old_file, new_file in product(tables, tables):
+        old, new = tables[old_file], tables[new_file]
+        for video, old_position in matches[old_file].left_positions.items():
+            position = matches[new_file].positions.get(video)
+            if position is not None and any(
+                matching.hash_value(old.columns[name].values[old_position])
+                != matching.hash_value(new.columns[name].values[position])
+                for name in old.columns.keys() & new.columns.keys()
+            ):
+                raise DataError(
+                    f"{new.file}, {new.name_row(position)}: names the new path of {video.name}, "
+                    f"but differs from its row so far ({old.file}, {old.name_row(old_position)}). "
+                    "Delete the one of the two rows that is not meant for this video."
+                )
 
 
 def _is_replaced(old: ReadTable, new: ReadTable) -> bool:

@@ -77,6 +77,10 @@ class TableMatch(NamedTuple):
     """The videos without a row whose stored values are those of another video."""
     is_former: dict[VideoPlace, bool]
     """For each video or recording with a row: whether the row has one of its former paths."""
+    positions: Mapping[VideoPlace | str, int]
+    """The row of each video, recording or segment that has one."""
+    left_positions: dict[VideoPlace, int]
+    """The unchanged row that a moved video has had, and now leaves for one under its new path."""
 
 
 def match_table(
@@ -125,6 +129,8 @@ def match_table(
         withheld_cells=withheld_cells,
         misled_videos=history.list_misled(lone_places) - position_by_video.keys(),
         is_former={video: owner.is_former for owner in found.values() for video in owner.videos},
+        positions=positions,
+        left_positions=history.find_left_rows(found),
     )
 
 
@@ -213,6 +219,15 @@ class _History:
             if holder is not None:
                 held[cell] = holder, self._hash_row(cell, self._table.columns)
         return held
+
+    def find_left_rows(self, found: Mapping[str, Owner]) -> dict[VideoPlace, int]:
+        """Return the rows without a video that a moved video has had until now."""
+        return {
+            video: self._positions[cell]
+            for cell, owner in found.items()
+            for video in owner.rivals
+            if not owner.videos and video.former_urls and self._is_written_for(cell, video)
+        }
 
     def list_misled(self, lone_places: Collection[VideoPlace]) -> set[str]:
         """Return the videos whose values from this table are those of another video.

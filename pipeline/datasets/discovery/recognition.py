@@ -97,6 +97,27 @@ def refuse_masks_of_namesake(url: str, renamed_url: str | None) -> DataError:
     )
 
 
+def list_former_mask_folders(
+    old_path: PurePath, path: PurePath, folder: PurePath
+) -> list[PurePath]:
+    """Return where a video had its masks before it moved, if their `folder` is named like it.
+
+    The paths have no suffix. `masks/day2/cat` may have been `masks/day1/cat`.
+    """
+    depths = (depth for depth in (1, 2) if folder.parts[-depth:] == path.parts[-depth:])
+    folders = (PurePath(*folder.parts[:-depth], *old_path.parts[-depth:]) for depth in depths)
+    return [former for former in folders if former != folder]
+
+
+def refuse_other_masks(url: str, old_name: str) -> DataError:
+    """Return the error for a moved video that has masks under its old and its new path."""
+    return DataError(
+        f"{url}: was called {old_name}, and would get other masks under its new name. Rename the "
+        f"masks as you have renamed the videos, or delete those of {old_name} if the new ones "
+        "replace them."
+    )
+
+
 def clean_name(name: str) -> str:
     """Return a name that a store and a manifest accept."""
     with suppress(UnicodeError):  # an ASCII locale has the bytes of accents as surrogates

@@ -117,7 +117,7 @@ def unlink_overwritten_labels(video_dir: Path) -> int:
 
 def _fingerprint_links(video_dir: Path) -> Iterator[tuple[dict[Path, str | None], dict[Path, str]]]:
     """Yield for each folder of labels what its links showed at their import, and what they show."""
-    for record_file in video_dir.glob(f"*/{record_files.CONVERTED_MASKS}"):
+    for record_file in sorted(video_dir.glob(f"*/{record_files.CONVERTED_MASKS}")):
         record = derived.read_record(record_file)
         links = list(filter(Path.is_symlink, folders.list_images(record_file.parent)))
         whole_links = list(filter(Path.exists, links))

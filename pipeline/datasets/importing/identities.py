@@ -1,8 +1,8 @@
 """Tell where the videos of an imported dataset came from, and which of them a source holds now.
 
 A decoded video has the path and the digest of its file in its record. A folder of frames is known
-by its links, and one image stands for its content. Frames from an archive cease to be links when
-that archive is unpacked again, so `import.json` has their path.
+by its links, and one image stands for its content. Frames from an archive or a client cease to be
+links when their copy in `.sources` is replaced, so `import.json` has their path.
 """
 
 import os
@@ -19,8 +19,9 @@ from vsodpipe.datasets.importing import import_record, source_record, update
 from vsodpipe.datasets.importing.video_content import digest_source, list_source_files
 from vsodpipe.datasets.naming import folders
 from vsodpipe.errors import DataError
-from vsodpipe.io import derived
+from vsodpipe.io import archive, derived
 from vsodpipe.io.fingerprints import compute_digests
+from vsodpipe.io.links import is_own_copy
 
 
 def index_by_path(videos: Sequence[FoundVideo]) -> dict[str, FoundVideo]:
@@ -47,18 +48,18 @@ def locate_linked_frames(video_dir: Path) -> str | None:
     return os.path.dirname(os.path.realpath(link)) if link else None
 
 
-def record_unpacked_paths(dataset: Path, work_dir: Path) -> None:
-    """Record the paths of the videos that link to frames in `work_dir`, where archives unpack."""
-    if not (import_record.is_imported(dataset) and work_dir.is_dir()):
+def record_copied_paths(dataset: Path) -> None:
+    """Record the paths of the videos that link to frames in `.sources`."""
+    if not import_record.is_imported(dataset):
         return
-    paths = import_record.read_unpacked_paths(dataset)
+    paths = import_record.read_copied_paths(dataset)
     for name in update.list_videos(dataset):
         path = locate_linked_frames(dataset / name)
-        if path and Path(path).is_relative_to(os.path.realpath(work_dir)):
+        if path and is_own_copy(Path(path)):
             paths[name] = path
         elif path:
             paths.pop(name, None)
-    import_record.replace_unpacked_paths(dataset, paths)
+    import_record.replace_copied_paths(dataset, paths)
 
 
 def identify_imported(dataset: Path) -> list[Identity]:
@@ -67,7 +68,7 @@ def identify_imported(dataset: Path) -> list[Identity]:
         return []
     samples = {str(f.parent): digest for f, digest in source_record.read_samples(dataset).items()}
     converted = source_record.read_converted_files(dataset)
-    unpacked = import_record.read_unpacked_paths(dataset)
+    copied = import_record.read_copied_paths(dataset)
     # In a copy of the project, only these paths lead into the copy.
     by_content = {(os.path.basename(file), digest): file for file, digest in converted.items()}
     names = update.list_videos(dataset)
@@ -82,9 +83,9 @@ def identify_imported(dataset: Path) -> list[Identity]:
                 ):
                     path = _resolve_folder(Path(by_content[key]))
                 videos.append(Identity(name, path, digest))
-        elif folder := locate_linked_frames(dataset / name) or unpacked.get(name):
-            is_unpacked = folder == unpacked.get(name)
-            content = digest_source(dataset / name) if is_unpacked else samples.get(folder)
+        elif folder := locate_linked_frames(dataset / name) or copied.get(name):
+            is_copied = folder == copied.get(name)
+            content = digest_source(dataset / name) if is_copied else samples.get(folder)
             videos.append(Identity(name, folder, content or folder))
     counts = Counter(video.url for video in videos)
     removed = import_record.read_removed_contents(dataset)
@@ -123,7 +124,7 @@ def read_contents(
 def _locate_probes(dataset: Path, paths: Sequence[str]) -> dict[str, str]:
     """Return for each source the existing file whose digest is recorded: itself, or one image."""
     samples = {str(file.parent): str(file) for file in source_record.read_samples(dataset)}
-    for name, path in import_record.read_unpacked_paths(dataset).items():
+    for name, path in import_record.read_copied_paths(dataset).items():
         if frames := folders.list_images(dataset / name / "RGB"):
             samples[path] = os.path.join(path, frames[len(frames) // 2].name)
     files = {path: samples.get(path, path) for path in paths}
@@ -132,6 +133,14 @@ def _locate_probes(dataset: Path, paths: Sequence[str]) -> dict[str, str]:
 
 def is_in_place(dataset: Path, video: Identity) -> bool:
     """Return whether the source of an imported video still has its content."""
+    work_dir = os.path.realpath(dataset.parent / record_files.SOURCES_FOLDER / dataset.name)
+    if Path(video.url).is_relative_to(work_dir):  # an unpacked copy outlasts its archive
+        top = Path(work_dir, Path(video.url).relative_to(work_dir).parts[0])
+        sources = (source for call in import_record.read_calls(dataset) for source in call.sources)
+        files = (f for s in sources if not os.path.isdir(s) for f in source_record.list_files(s))
+        is_unpacked = (top / record_files.UNPACKED_ARCHIVE).is_file()
+        if is_unpacked and top.name not in (archive.strip_suffixes(Path(f)) for f in files):
+            return False
     return compute_digests(_locate_probes(dataset, [video.url]).values()) == [video.content]
 
 

@@ -34,8 +34,8 @@ STILLS_READING = "mask_options"
 _REMOVED_KEY = "removed_contents"
 _TABLES_KEY = "attribute_tables"
 _FORMER_KEY = "former_paths"
-_UNPACKED_KEY = "unpacked_paths"
-_PATH_KEYS = (_FORMER_KEY, _UNPACKED_KEY)
+_COPIED_KEY = "copied_paths"
+_PATH_KEYS = (_FORMER_KEY, _COPIED_KEY)
 _FIXED_KEYS = (
     *("sources", "masks", "classes", "masks_as", "stride"),
     *("damaged", "maps", "videos", "removed", "unlabelled"),
@@ -238,17 +238,17 @@ def replace_former_paths(folder: Path, paths: Mapping[str, Sequence[str]]) -> No
     _replace_paths(folder, _FORMER_KEY, paths)
 
 
-def read_unpacked_paths(folder: Path) -> dict[str, str]:
-    """Return for each folder of frames that came from an archive where it was unpacked."""
-    return {video: paths[0] for video, paths in _read_paths(folder, _UNPACKED_KEY).items() if paths}
+def read_copied_paths(folder: Path) -> dict[str, str]:
+    """Return for each folder of frames from an archive or a client its path in `.sources`."""
+    return {video: paths[0] for video, paths in _read_paths(folder, _COPIED_KEY).items() if paths}
 
 
-def replace_unpacked_paths(folder: Path, paths: Mapping[str, str]) -> None:
-    _replace_paths(folder, _UNPACKED_KEY, {video: (path,) for video, path in paths.items()})
+def replace_copied_paths(folder: Path, paths: Mapping[str, str]) -> None:
+    _replace_paths(folder, _COPIED_KEY, {video: (path,) for video, path in paths.items()})
 
 
 def forget_paths(folder: Path, videos: Collection[str]) -> None:
-    """Delete the former and unpacked paths of some `videos`."""
+    """Delete the former and copied paths of some `videos`."""
     for key in _PATH_KEYS:
         paths = _read_paths(folder, key)
         _replace_paths(folder, key, {name: paths[name] for name in paths if name not in videos})

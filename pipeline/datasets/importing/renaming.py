@@ -13,12 +13,13 @@ from typing import NamedTuple
 from vsodpipe import record_files
 from vsodpipe.datasets import owners
 from vsodpipe.datasets.discovery import recognition
-from vsodpipe.datasets.discovery.found import FoundVideo
+from vsodpipe.datasets.discovery.found import FoundVideo, derive_video_name
 from vsodpipe.datasets.discovery.recognition import Identity
 from vsodpipe.datasets.discovery.search import Discovery
 from vsodpipe.datasets.importing import identities, import_record, update
 from vsodpipe.datasets.importing.broken_links import unlink_overwritten_labels
 from vsodpipe.datasets.importing.video_content import lacks_digest
+from vsodpipe.datasets.naming import folders
 from vsodpipe.datasets.owners import VideoPlace
 from vsodpipe.datasets.removal import Removal, has_mask, warn_of_inherited_masks
 from vsodpipe.errors import counted
@@ -132,12 +133,21 @@ def follow_moves(
         if _has_masks_of(gt_dir, namesake) and not _has_masks_of(gt_dir, video):
             raise recognition.refuse_masks_of_namesake(str(namesake.path), str(video.path))
     _check_masks_of_removed(dataset, videos, reporter)
+    heirs = _pair_heirs(videos, places)
+    for name, heir in heirs:
+        is_arriving = heir.name not in places or heir.name in old_paths
+        if is_arriving and _has_masks_of(dataset / name / "GT", heir):
+            raise recognition.refuse_masks_of_namesake(str(heir.path), None)
+    for video in moved:
+        _check_new_masks(dataset / video.name / "GT", video, old_paths[video.name])
     displaced = [
         place
         for name, place in locate_videos(dataset).items()
         if name in places and name not in old_paths and places[name].url != place.url
     ]
-    _release_labels_of_gone(dataset, videos, recognised, reporter)
+    for name in dict(heirs):
+        if count := unlink_overwritten_labels(dataset / name):
+            reporter.say(f"{dataset / name}: loses {counted(count, 'link')} to deleted masks")
     for video, _ in namesakes:
         count = unlink_overwritten_labels(dataset / video.name)
         if count and not (video.masks or video.has_masks):
@@ -158,30 +168,34 @@ def follow_moves(
     recognition.note_moved_videos(renamed, reporter)
 
 
-def _release_labels_of_gone(
-    dataset: Path, videos: Sequence[FoundVideo], recognised: Recognition, reporter: Reporter
-) -> None:
-    """Unlink the labels of deleted videos, if a video at one of their former paths has new ones.
+def _check_new_masks(gt_dir: Path, video: FoundVideo, old_url: str) -> None:
+    """Raise DataError if a moved video would give up its masks for those under its new path."""
+    if not (masks := _list_masks(video)):
+        return
+    old_path = Path(old_url).with_name(derive_video_name(old_url))
+    path = video.path.with_name(derive_video_name(str(video.path)))
+    for former in recognition.list_former_mask_folders(old_path, path, Path(masks[0]).parent):
+        old_masks = folders.list_images(Path(former))
+        if _are_imported(gt_dir, old_masks) and not _are_imported(gt_dir, masks):
+            old_name = (
+                "/".join(old_path.parts[-2:]) if path.name == old_path.name else old_path.name
+            )
+            raise recognition.refuse_other_masks(str(video.path), old_name)
 
-    Raises DataError if a video that arrives at such a path would get the old masks.
-    """
-    places = recognised.places
+
+def _pair_heirs(
+    videos: Sequence[FoundVideo], places: Mapping[str, VideoPlace]
+) -> list[tuple[str, FoundVideo]]:
+    """Return the name of each deleted video with each of the `videos` at its former paths."""
     gone = [place for place in places.values() if place.is_gone and place.former_urls]
     video_by_path = identities.index_by_path(videos) if gone else {}
     listed_names = {video.name for video in videos}
-    heirs = [
+    return [
         (place.name, video_by_path[path])
         for place in gone
         for path in _list_left_paths(place)
         if place.name not in listed_names and path in video_by_path
     ]
-    for name, heir in heirs:
-        is_arriving = heir.name not in places or heir.name in recognised.old_paths
-        if is_arriving and _has_masks_of(dataset / name / "GT", heir):
-            raise recognition.refuse_masks_of_namesake(str(heir.path), None)
-    for name in dict(heirs):
-        if count := unlink_overwritten_labels(dataset / name):
-            reporter.say(f"{dataset / name}: loses {counted(count, 'link')} to deleted masks")
 
 
 def _check_masks_of_removed(
@@ -215,10 +229,10 @@ def _record_source(video_dir: Path, path: str) -> bool:
         digest = next(iter(record.inputs.values()))
         write_bytes(file, replace(record, inputs={path: digest}).dump())
         return True
-    unpacked = import_record.read_unpacked_paths(video_dir.parent)
-    if video_dir.name not in unpacked or identities.locate_linked_frames(video_dir):
+    copied = import_record.read_copied_paths(video_dir.parent)
+    if video_dir.name not in copied or identities.locate_linked_frames(video_dir):
         return False
-    import_record.replace_unpacked_paths(video_dir.parent, unpacked | {video_dir.name: path})
+    import_record.replace_copied_paths(video_dir.parent, copied | {video_dir.name: path})
     return True
 
 
@@ -258,14 +272,17 @@ def _name_source(video: FoundVideo) -> str:
 
 
 def _has_masks_of(gt_dir: Path, video: FoundVideo) -> bool:
-    """Return whether the source of `video` has most masks that were imported into `gt_dir`.
+    return _are_imported(gt_dir, _list_masks(video))
+
+
+def _are_imported(gt_dir: Path, files: Sequence[Path | str]) -> bool:
+    """Return whether `files` include most masks that were imported into `gt_dir`.
 
     The user may have corrected the others.
     """
     record = derived.read_record(gt_dir / record_files.CONVERTED_MASKS)
     if record is None:
         return False
-    files = _list_masks(video)
     imported = {value for name, value in record.inputs.items() if name != import_record.MASK_RULE}
     shared = imported.intersection(compute_fingerprints({"0": file} for file in files))
     return 2 * len(shared) > len(imported)

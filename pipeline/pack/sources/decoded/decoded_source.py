@@ -183,6 +183,7 @@ class DecodedSource:
             store_url = context.journal.output.url
             videos = taken_masks.settle_taken_masks(videos, context.stored, self._by_url, store_url)
             taken_masks.check_renamed_videos(videos, context.stored, store_url)
+            taken_masks.check_edited_videos(videos, context.stored, store_url)
             checks.check_masks(videos, context.stored, context.is_forced)
             checks.check_moved_masks(videos, context.stored)
             checks.check_reused_names(videos, context.stored, context.reporter)

@@ -64,20 +64,51 @@ def check_renamed_videos(
         old = stored_by_name.get(video.name)
         if old is None or not video.labels.files or old.labels == video.labels:
             continue
-        old_stem, stem = map(derive_video_name, (old.url, video.url))
-        if (
-            old_stem == stem
-            or "://" in video.url
-            or not _list_files(old).isdisjoint(_list_files(video))
-        ):
+        if "://" in video.url or not _list_files(old).isdisjoint(_list_files(video)):
             continue
+        old_name = derive_video_name(old.url)
+        if old_name == derive_video_name(video.url):
+            if not _are_masks_by_folder(old, video):  # the user has named other masks
+                continue
+            old_name = f"{locations.to_path(old.url).parent.name}/{old_name}"
         store = Store(store_url, allow_damage=True)
         if _has_masks_of(old, old.name, store) and not _has_masks_of(video, old.name, store):
-            raise DataError(
-                f"{video.url}: was called {old_stem}, and would get other masks under its new "
-                "name. Rename the masks as you have renamed the videos, or delete those of "
-                f"{old_stem} if the new ones replace them."
-            )
+            raise recognition.refuse_other_masks(video.url, old_name)
+
+
+def _are_masks_by_folder(old: ScannedVideo, video: ScannedVideo) -> bool:
+    """Return whether the masks of a moved video differ as their folders do, as in `day1/cat`."""
+    old_path, path = (
+        locations.to_path(v.url).parent / derive_video_name(v.url) for v in (old, video)
+    )
+    old_folders = {locations.to_path(file).parent for file in _list_files(old)}
+    return any(
+        former in old_folders
+        for folder in {locations.to_path(file).parent for file in _list_files(video)}
+        for former in recognition.list_former_mask_folders(old_path, path, folder)
+    )
+
+
+def check_edited_videos(
+    videos: Sequence[ScannedVideo], stored_videos: Sequence[ScannedVideo], store_url: str
+) -> None:
+    """Raise DataError if a video was renamed and edited, and another one would get its masks."""
+    stored_by_name = {video.name: video for video in stored_videos if video.labels.files}
+    edited = [
+        (old, video)
+        for video in videos
+        if (old := stored_by_name.get(video.name))
+        and old.url != video.url
+        and old.frames.content != video.frames.content
+    ]
+    readers = {path: video for video in videos for path in _list_paths(video)} if edited else {}
+    for old, video in edited:
+        others = (readers[path] for path in sorted(_list_paths(old) & readers.keys()))
+        if reader := next((other for other in others if other.url != video.url), None):
+            store = Store(store_url, allow_damage=True)
+            owner = old if old.segment else reader
+            if _has_masks_of(owner, old.name, store) and not _has_masks_of(video, old.name, store):
+                raise recognition.refuse_masks_of_namesake(reader.url, video.url)
 
 
 def sample_masks(video: ScannedVideo) -> str:
