@@ -150,6 +150,10 @@ def find_owners(
         for claim in claims:
             open_cells[claim.video].append(cell)
 
+    def is_new(cell: str) -> bool:
+        return not any(is_written_for(cell, claim.video) for claim in claims_by_cell[cell])
+
+    pending.sort(key=is_new)  # so that an edited row takes no video from an unchanged one
     for cell in pending:  # a video that gets its row frees its other rows, which are appended
         claims = claims_by_cell[cell]
         free_claims = [claim for claim in claims if cell_by_video.get(claim.video, cell) == cell]

@@ -341,7 +341,11 @@ def _propose_for_broken_link(link: Path) -> str:
     if not record_file.is_file():
         return "Restore that file, or delete the link."
     frame_dirs = sorted(dataset.glob("*/RGB"))
-    lost = [d.parent.name for d in frame_dirs if not any(map(Path.exists, d.glob("[!.]*")))]
+    lost = []
+    for folder in frame_dirs:
+        files = list(folder.glob("[!.]*"))
+        if not any(map(Path.exists, list(filter(Path.is_symlink, files)) or files)):
+            lost.append(folder.parent.name)
     is_own = False
     with suppress(DataError, AttributeError):
         is_own = read_json(record_file).get("card") is None

@@ -749,3 +749,24 @@ def test_the_videos_of_a_renamed_archive_are_imported_once(is_folder):
     Path("old.zip").unlink(), move("a", "c")
     succeed(f"import --own lab {shutil.make_archive('new', 'zip', 'clips')}")
     assert sorted(path.name for path in Path("datasets/lab").glob("*/")) == ["a", "b"]
+
+
+@ROADS
+def test_a_video_gets_no_row_of_a_successor_that_the_command_does_not_name(command):
+    start(command)
+    record("a", 3), record("c", 4), write_table("a.mp4,3", "b.mp4,2", "c.mp4,4")
+    assert "the rows of a have changed" in succeed(command.replace("clips", "clips/c.mp4")).text
+    assert read_labels(command) == {1: 1, 2: 2, 4: 4}
+    succeed(command)
+    assert read_labels(command) == {3: 3, 2: 2, 4: 4}
+
+
+@ROADS
+def test_a_corrected_row_stays_with_its_video_when_another_one_has_its_name(command):
+    record("a", 1), record("b", 2), write_table("b,2", "a,1")
+    succeed(f"{command} --attributes t.csv")
+    move("a", "spare"), move("b", "a"), move("spare", "b"), write_table("b,1", "a,2")
+    succeed(command)
+    move("b", "c", "clips"), write_table("b,7", "a,2")
+    succeed(command)
+    assert read_labels(command) == {1: 7, 2: 2}

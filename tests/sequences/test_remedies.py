@@ -324,3 +324,9 @@ def test_trace_lists_no_command_that_gives_deleted_videos_other_rows():
     status = succeed("trace")
     assert not status.value["commands"]
     assert "run: vsodpipe import --own lab --attributes t.csv" in str(status.value)
+
+
+def test_a_note_among_deleted_linked_frames_does_not_hide_the_remedy():
+    succeed(IMPORT)
+    shutil.rmtree("clips/cat"), Path("datasets/lab/cat/RGB/note.txt").write_text("blurred")
+    assert "--remove cat" in refuse(FLOW).error

@@ -257,7 +257,8 @@ class World:
 
     def correct_label(self) -> str | None:
         recording = self._pick()
-        is_taken = any(r.place == recording.row_place for r in self.recordings if r != recording)
+        others = (r for r in self.recordings if r != recording)
+        is_taken = any(recording.row_place in (r.place, r.mask_place) for r in others)
         if is_taken or not recording.row_place:  # the edited row would be the other video's
             return None
         recording.corrections += 1

@@ -197,7 +197,8 @@ class _History:
         }
         for cell, owner in found.items():
             rivals = [video for video in owner.rivals if video in takers]
-            if not owner.videos and (own := [v for v in rivals if self._is_written_for(cell, v)]):
+            own = [video for video in rivals if self._is_written_for(cell, video)]
+            if own and not any(self._is_written_for(cell, video) for video in owner.videos):
                 found[cell] = owner._replace(videos=own[:1])
         return found
 

@@ -5,6 +5,7 @@ writes only the cells that have changed in their table. If that overwrites or re
 value, the file is set aside first.
 """
 
+import os
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import NamedTuple
@@ -17,10 +18,11 @@ from vsodpipe.datasets.attributes import dataset_file, kept_tables
 from vsodpipe.datasets.attributes.deleted_videos import withhold_changed_rows
 from vsodpipe.datasets.attributes.kept_tables import KeptTable, ReadTable, TableReader
 from vsodpipe.datasets.attributes.matching import EMPTY_CELL, VideoList, hash_value
-from vsodpipe.datasets.importing import import_record, renaming
+from vsodpipe.datasets.discovery.recognition import Identity
+from vsodpipe.datasets.importing import identities, import_record, renaming
 from vsodpipe.datasets.importing.import_record import ImportedTable
 from vsodpipe.datasets.importing.import_types import ImportedDataset
-from vsodpipe.datasets.owners import VideoPlace
+from vsodpipe.datasets.owners import VideoPlace, is_deleted
 from vsodpipe.io.files import shorten_path
 from vsodpipe.io.set_aside import FileKeeper, Reason
 from vsodpipe.runtime.progress import Reporter
@@ -91,10 +93,17 @@ class AttributeImport:
         kept = [t for t in earlier.values() if not self._force or has_moves or t.held]
         tables = self._reader.read_tables(str(shorten_path(folder)), kept, listed, read_hash)
         old = dataset_file.read_folder(folder, videos)
+
+        def has_lost_source(video: str) -> bool:
+            place = listed.places[video]
+            if place.is_gone or video in imported.written or not os.path.isfile(place.url):
+                return is_deleted(place)
+            return not identities.is_in_place(folder, Identity(video, place.url, *place.contents))
+
         data_option = catalogue.data_option(folder.parent)
         command = ("vsodpipe", "import", "--own", folder.name, *data_option)
         tables = [
-            withhold_changed_rows(table, listed.places, old, read_hash, command, self._reporter)
+            withhold_changed_rows(table, has_lost_source, old, read_hash, command, self._reporter)
             for table in tables
         ]
         file = folder / record_files.ATTRIBUTES

@@ -91,5 +91,9 @@ class MappedVideo:
 
 def get_place(video: PackVideo) -> VideoPlace | None:
     """Return where the source of a video is and was; None unless `pack` has decoded it."""
+    return scan.place if (scan := get_scan(video)) else None
+
+
+def get_scan(video: PackVideo) -> ScannedVideo | None:
     inner = video.video if isinstance(video, MappedVideo) else video
-    return inner.place if isinstance(inner, ScannedVideo) else None
+    return inner if isinstance(inner, ScannedVideo) else None
