@@ -255,10 +255,10 @@ class _Table:
     def list_claims(self) -> dict[str, list[_Claim]]:
         """Return the claims of each cell, one for each video."""
         exact = {cell: self._find_by_path(cell) for cell in self._cells}
-        has_exact_absolute = any(claims and _is_absolute(cell) for cell, claims in exact.items())
+        has_exact_absolute = any(claims and is_absolute(cell) for cell, claims in exact.items())
         others = {}
         for cell in self._cells:
-            if not _is_absolute(cell):
+            if not is_absolute(cell):
                 others[cell] = self._find_by_end(cell) + self._find_by_name(cell)
             elif not exact[cell] and not _is_on_this_machine(cell, has_exact_absolute):
                 others[cell] = self._find_foreign(cell) or self._find_by_name(cell)
@@ -416,7 +416,7 @@ def _strip_suffix(path: str) -> str:
     return stem if suffix.lower() in _SUFFIXES else path
 
 
-def _is_absolute(cell: str) -> bool:
+def is_absolute(cell: str) -> bool:
     return bool(_ABSOLUTE.match(cell.replace("\\", "/")))
 
 
@@ -425,7 +425,7 @@ def _is_on_this_machine(cell: str, has_exact_absolute: bool) -> bool:
 
 
 def _describe_spelling(cell: str) -> tuple[bool, ...]:
-    return _is_absolute(cell), len(_split_path(cell)) > 1, _strip_suffix(cell) != cell
+    return is_absolute(cell), len(_split_path(cell)) > 1, _strip_suffix(cell) != cell
 
 
 def _is_own_name(claim: _Claim) -> bool:

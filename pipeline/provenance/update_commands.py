@@ -79,7 +79,8 @@ def _widen_mask_roots(
 
     The subfolder alone would give its masks to the namesakes in `clips/day2`.
     """
-    urls = (*SourceList(store.url, store.videos).urls, *videos.added) if videos.mask_roots else ()
+    new_paths = (*videos.added, *(path for video in videos.changed for path in video.files))
+    urls = (*SourceList(store.url, store.videos).urls, *new_paths) if videos.mask_roots else ()
     video_folders = {Path(url).parent for url in urls}
     widened: dict[str | None, list[str]] = {}
     for masks, arguments in arguments_by_masks.items():

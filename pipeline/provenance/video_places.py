@@ -1,7 +1,9 @@
 """Where the videos of a store came from, so that a table can name them by their paths."""
 
+import os
 from collections.abc import Iterable, Sequence
 from contextlib import suppress
+from functools import cache
 from pathlib import Path
 
 from vsodpipe.datasets import catalogue
@@ -35,6 +37,25 @@ def describe_places(videos: Iterable[ScannedVideo]) -> dict[str, VideoPlace]:
         if key not in by_recording:
             by_recording[key] = video.place
         places[video.name] = by_recording[key]
+    return places
+
+
+def trace_videos(videos: Iterable[ScannedVideo]) -> dict[str, VideoPlace]:
+    """Do the same, but follow the frames of an imported dataset to the sources of that import."""
+    locate_imported = cache(lambda folder: _trace_import([Path(folder)]))
+    places = describe_places(videos)
+    for name, place in places.items():
+        video_dir, inner = os.path.split(place.url)
+        dataset, video = os.path.split(video_dir)
+        if (
+            inner == "RGB"
+            and "://" not in dataset
+            and (found := locate_imported(dataset).get(video))
+        ):
+            former_urls = (place.url, *found.former_urls)
+            places[name] = found._replace(
+                name=place.name, former_urls=former_urls, contents=place.contents
+            )
     return places
 
 
@@ -72,7 +93,7 @@ def list_data_roots(store: Store) -> list[Path]:
 def _trace_decoded(store: Store) -> dict[str, VideoPlace]:
     """Return the places of the videos of a store, and of the files that it has removed."""
     relocator = Relocator(store.url)
-    places = describe_places(relocator.locate_videos(source_list.load_videos(store.url)))
+    places = trace_videos(relocator.locate_videos(source_list.load_videos(store.url)))
     urls = {redact(place.url) for place in places.values()}
     for video in read_removed(store.metadata):
         place = video.relocate(relocator.locate).place

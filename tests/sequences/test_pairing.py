@@ -770,3 +770,138 @@ def test_a_corrected_row_stays_with_its_video_when_another_one_has_its_name(comm
     move("b", "c", "clips"), write_table("b,7", "a,2")
     succeed(command)
     assert read_labels(command) == {1: 7, 2: 2}
+
+
+def swap(first, second, *folders):
+    for old, new in ((first, "spare"), (second, first), ("spare", second)):
+        move(old, new, *folders)
+
+
+def name_only_table(command, file):
+    return f"{'pack lab.zarr' if command == PACK else 'import --own lab'} --attributes {file}"
+
+
+@ROADS
+@pytest.mark.parametrize("is_folder", [False, True])
+@pytest.mark.parametrize("header", ["video,label", "video,more"])
+def test_a_table_alone_changes_no_video_whose_file_is_another_one(command, is_folder, header):
+    start(command, is_folder=is_folder)
+    swap("a", "b"), write_table("clips/b,1", "clips/a,2", header=header)
+    assert "but so have the files" in succeed(name_only_table(command, "t.csv")).text
+    succeed(command)
+    key = header.removeprefix("video,")
+    assert {n: int(clip[key]) for n, clip in read_clips(command, key).items()} == {1: 1, 2: 2}
+
+
+def test_a_table_alone_corrects_a_packed_folder_that_has_lost_a_frame():
+    start(PACK, is_folder=True, length=5)
+    delete_frame("a", 2), write_table("a,7", "b,2")
+    succeed(name_only_table(PACK, "t.csv"))
+    assert read_labels() == {1: 7, 2: 2}
+
+
+@ROADS
+def test_an_emptied_cell_takes_no_value_from_a_deleted_video(command):
+    start(command)
+    Path("clips/a.mp4").unlink(), write_table("a.mp4,", "b.mp4,2")
+    succeed(command)
+    assert read_labels(command) == {1: 1, 2: 2}
+
+
+@pytest.mark.parametrize("title", ["label", "name"])
+def test_segments_with_the_same_bounds_stay_with_their_swapped_recordings(title):
+    def update(*rows):
+        write_table(*rows, header=f"video,{title},start_frame,end_frame")
+        succeed(SEGMENTS)
+        if title == "label":
+            return read_labels()
+        return dict(zip(read_clips(PACK, "gt"), map(int, vp.Store("lab.zarr").videos), strict=True))
+
+    record("a", 1), record("b", 2)
+    update("a.mp4,1,0,2", "b.mp4,2,0,2")
+    swap("a", "b")
+    assert update("a.mp4,1,0,2", "b.mp4,2,0,2") == {1: 1, 2: 2}
+    assert update("b.mp4,1,0,2", "a.mp4,2,0,2") == {1: 1, 2: 2}
+    assert update("b.mp4,5,0,2", "a.mp4,6,0,2") == {1: 5, 2: 6}
+
+
+@pytest.mark.parametrize("folder", ["", "clips/"])
+def test_a_store_that_decodes_a_dataset_knows_the_paths_of_its_import(folder):
+    start(IMPORT)
+    swap("a", "b"), write_table("b.mp4,1", "a.mp4,2")
+    succeed(IMPORT)
+    command = "pack lab --engine dis --size native --out lab.zarr"
+    succeed(command)
+    assert read_labels() == {1: 1, 2: 2}
+    for start_of_command, step in ((command, 2), ("pack lab.zarr", 4)):
+        write_table(f"{folder}b.mp4,{step + 1}", f"{folder}a.mp4,{step + 2}", file="u.csv")
+        succeed(f"{start_of_command} --attributes u.csv")
+        assert read_labels() == {1: step + 1, 2: step + 2}
+
+
+@ROADS
+def test_a_moved_video_with_another_row_in_a_second_table_is_refused(command):
+    record("day1/a", 1), record("day2/b", 2)
+    header = "video,label,more"
+    write_table("a.mp4,1,x", file="clips/day1/t.csv", header=header)
+    write_table("b.mp4,2,x", "c.mp4,3,x", file="clips/day2/t.csv", header=header)
+    succeed(f"{command} --attributes clips/day1/t.csv")
+    succeed(name_only_table(command, "clips/day2/t.csv"))
+    move("day1/a", "day2/c")
+    assert "differs from its row so far" in refuse(command).error
+
+
+@ROADS
+def test_the_masks_of_a_video_in_another_format_have_a_remedy_that_keeps_them(command):
+    start(command)
+    move("a", "c"), succeed(command), Path("clips/c.mp4").unlink()
+    write_file("clips/c.mkv", [np.full((32, 48, 3), 20, np.uint8)] * 3)
+    if command == PACK:
+        assert "take the old one out with --remove" in refuse(command).error
+    succeed(f"{name_only_table(command, 't.csv')} --remove a")
+    succeed(command)
+    assert read_widths(command)[1] == [2] * 3
+
+
+def test_a_packed_folder_with_renumbered_frames_gets_no_masks_by_its_old_numbers():
+    start(PACK, is_folder=True, length=5)
+    move("a", "c", "clips")
+    for frame in range(4):
+        Path(f"clips/c/{frame + 1:05d}.png").replace(f"clips/c/{frame:05d}.png")
+    succeed(PACK)
+    assert list(vp.Store("lab.zarr").videos) == ["a", "b", "c"]
+
+
+def test_an_import_takes_no_folder_with_one_known_frame_for_the_imported_one():
+    record("a", 1, is_folder=True), record("b", 2, is_folder=True)
+    succeed(IMPORT), succeed("flow lab --engine dis")
+    record("c", 3, is_folder=True), shutil.copy("clips/a/00001.png", "clips/c")
+    shutil.rmtree("clips/a")
+    succeed(IMPORT)
+    assert Path("datasets/lab/c").is_dir()
+
+
+def test_a_removed_video_leaves_no_former_path_to_its_namesake():
+    start(IMPORT)
+    move("a", "c"), succeed(IMPORT), succeed("import --own lab --remove a")
+    assert "former_paths" not in json.loads(Path("datasets/lab/import.json").read_text())
+
+
+@ROADS
+def test_the_advice_for_a_held_row_works_with_the_paths_of_another_machine(command):
+    record("a", 1), record("b", 2), write_table("/home/me/a.mp4,1", "/home/me/b.mp4,2")
+    succeed(f"{command} --attributes t.csv")
+    move("a", "c"), record("a", 3)
+    cell = succeed(command).text.partition("write its cell as ")[2].split()[0]
+    write_table(f"{cell},1", "/home/me/b.mp4,2")
+    succeed(command)
+    assert read_labels(command) == {1: 1, 2: 2, 3: 1}
+
+
+@ROADS
+def test_a_table_alone_holds_no_row_for_a_video_whose_file_is_another_one(command):
+    start(command)
+    swap("a", "b"), write_table("b.mp4,1", "a.mp4,2"), succeed(command)
+    swap("a", "b"), write_table("a.mp4,1", "b.mp4,2"), succeed(name_only_table(command, "t.csv"))
+    succeed(command)
+    assert read_labels(command) == {1: 1, 2: 2}

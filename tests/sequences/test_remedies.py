@@ -1,6 +1,7 @@
 """After a source is deleted or edited, the commands go on, or their remedy ends the error."""
 
 import json
+import os
 import re
 import shutil
 import subprocess
@@ -304,6 +305,7 @@ def test_trace_packs_a_changed_archive_and_not_its_old_content(has_new_masks):
     record("cat", 3), write_table("cat,3", "dog,2"), shutil.make_archive("card", "zip", "clips")
     for frame in () if has_new_masks else range(3):
         paint("cat", frame, 2)
+    os.utime("card.zip", (1e9, 1e9))  # as a download or a copy may have it
     assert follow_trace() == ["vsodpipe pack card.zip --out lab.zarr --masks masks"]
     assert read_labels() == {3: 3, 2: 2}
 
@@ -330,3 +332,13 @@ def test_a_note_among_deleted_linked_frames_does_not_hide_the_remedy():
     succeed(IMPORT)
     shutil.rmtree("clips/cat"), Path("datasets/lab/cat/RGB/note.txt").write_text("blurred")
     assert "--remove cat" in refuse(FLOW).error
+
+
+def test_trace_names_all_masks_for_a_new_folder_where_a_moved_video_was():
+    shutil.rmtree("clips"), shutil.rmtree("masks")
+    record("day1/cat", 1, is_folder=True), record("day2/cat", 2, is_folder=True)
+    command = PACK.replace("clips", "'clips/*/*'")
+    succeed(command), move("day1/cat", "day2/lynx", "clips"), succeed(command)
+    record("day1/dog", 3, is_folder=True)
+    follow_trace()
+    assert read_widths() == {1: [2] * 3, 2: [4] * 3, 3: [6] * 3}

@@ -56,7 +56,7 @@ class ReadTable(NamedTuple):
     is_alone: bool = False
     """Whether the command names this table, and no videos."""
     withheld_videos: frozenset[str] = frozenset()
-    """Those whose rows were left out of `rows`; see `deleted_videos`."""
+    """Those whose rows were left out of `rows`; see `row_guard`."""
 
 
 ReadHash = Callable[[KeptTable, str, str], str]
@@ -206,7 +206,7 @@ class TableReader:
                 f"{few(match.doubtful_cells, 3)} count. Check that these rows mean these videos."
             )
         if cells := match.withheld_cells:
-            respelled = cells[0].removeprefix("./") if cells[0][:2] == "./" else f"./{cells[0]}"
+            respelled = matching.respell_cell(cells[0])
             self._reporter.warn(
                 f"{table.file}: the rows of {few(cells, 3)} were written for earlier videos of "
                 "these names, so the present ones do not get them. If a row is meant for the "

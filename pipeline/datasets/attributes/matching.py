@@ -5,6 +5,7 @@ and the row stays with that video until the user edits it.
 """
 
 import json
+import re
 import zlib
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass
@@ -270,7 +271,16 @@ class _History:
 
 def _drop_dot(cell: str) -> str:
     """Return `cat` for `./cat`, which is how a user gives a held row to the video at its path."""
-    return cell.removeprefix("./")
+    return re.sub(r"(^|[/\\])\./", r"\1", cell, count=1)
+
+
+def respell_cell(cell: str) -> str:
+    """Return a cell for the same path that frees a held row."""
+    if _drop_dot(cell) != cell:
+        return _drop_dot(cell)
+    if owners.is_absolute(cell):
+        return re.sub(r"[^/\\]+[/\\]?$", r"./\g<0>", cell, count=1)
+    return f"./{cell}"
 
 
 def hash_value(value: Value | None) -> str:

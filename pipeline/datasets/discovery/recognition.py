@@ -90,7 +90,12 @@ def refuse_masks_of_namesake(url: str, renamed_url: str | None) -> DataError:
     `renamed_url` is the new path of the other video; None if that video was deleted.
     """
     fate = f"is now {renamed_url}" if renamed_url else "was deleted"
-    remedy = "Rename" if renamed_url else "Delete these masks, and rename"
+    remedy = "Rename"
+    if renamed_url is None:
+        remedy = (
+            "If it is that video in another format, first take the old one out with --remove. "
+            "Otherwise delete these masks, and rename"
+        )
     return DataError(
         f"{url}: would get the masks of the video that had this name, and {fate}. {remedy} the "
         "masks as you have renamed the videos."

@@ -5,7 +5,6 @@ writes only the cells that have changed in their table. If that overwrites or re
 value, the file is set aside first.
 """
 
-import os
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import NamedTuple
@@ -15,14 +14,13 @@ from vsodpipe.arrays import get_file_array
 from vsodpipe.attribute_table import AttributeRows, AttributeTable
 from vsodpipe.datasets import catalogue
 from vsodpipe.datasets.attributes import dataset_file, kept_tables
-from vsodpipe.datasets.attributes.deleted_videos import withhold_changed_rows
 from vsodpipe.datasets.attributes.kept_tables import KeptTable, ReadTable, TableReader
 from vsodpipe.datasets.attributes.matching import EMPTY_CELL, VideoList, hash_value
-from vsodpipe.datasets.discovery.recognition import Identity
+from vsodpipe.datasets.attributes.row_guard import RowGuard
 from vsodpipe.datasets.importing import identities, import_record, renaming
 from vsodpipe.datasets.importing.import_record import ImportedTable
 from vsodpipe.datasets.importing.import_types import ImportedDataset
-from vsodpipe.datasets.owners import VideoPlace, is_deleted
+from vsodpipe.datasets.owners import VideoPlace
 from vsodpipe.io.files import shorten_path
 from vsodpipe.io.set_aside import FileKeeper, Reason
 from vsodpipe.runtime.progress import Reporter
@@ -94,18 +92,13 @@ class AttributeImport:
         tables = self._reader.read_tables(str(shorten_path(folder)), kept, listed, read_hash)
         old = dataset_file.read_folder(folder, videos)
 
-        def has_lost_source(video: str) -> bool:
-            place = listed.places[video]
-            if place.is_gone or video in imported.written or not os.path.isfile(place.url):
-                return is_deleted(place)
-            return not identities.is_in_place(folder, Identity(video, place.url, *place.contents))
+        def select_replaced(names: Collection[str]) -> list[str]:
+            return identities.select_replaced(folder, set(names).difference(imported.written))
 
         data_option = catalogue.data_option(folder.parent)
         command = ("vsodpipe", "import", "--own", folder.name, *data_option)
-        tables = [
-            withhold_changed_rows(table, has_lost_source, old, read_hash, command, self._reporter)
-            for table in tables
-        ]
+        guard = RowGuard(listed.places, old, read_hash, select_replaced, command, self._reporter)
+        tables = list(map(guard.withhold_rows, tables))
         file = folder / record_files.ATTRIBUTES
         dataset_file.warn_of_lost_zeros(file, old.list_videos(), videos, self._reporter)
         new = old.select_columns(None)

@@ -7,7 +7,7 @@ links when their copy in `.sources` is replaced, so `import.json` has their path
 
 import os
 from collections import Counter
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from contextlib import suppress
 from itertools import chain
 from pathlib import Path
@@ -142,6 +142,25 @@ def is_in_place(dataset: Path, video: Identity) -> bool:
         if is_unpacked and top.name not in (archive.strip_suffixes(Path(f)) for f in files):
             return False
     return compute_digests(_locate_probes(dataset, [video.url]).values()) == [video.content]
+
+
+def select_replaced(dataset: Path, names: Collection[str]) -> list[str]:
+    """Return those of some imported videos whose paths have other content now."""
+    videos = [
+        video
+        for video in (identify_imported(dataset) if names else ())
+        if video.name in names and video.url and video.content != video.url
+        if _has_content(Path(video.url))
+    ]
+    files = _locate_probes(dataset, [video.url for video in videos])
+    digest_by_path = dict(zip(files, compute_digests(files.values()), strict=True))
+    return [video.name for video in videos if digest_by_path.get(video.url) != video.content]
+
+
+def _has_content(source: Path) -> bool:
+    """A server may have got only the names of files."""
+    files = [source] if source.is_file() else folders.list_images(source)[:1]
+    return any(os.path.isfile(file) and os.path.getsize(file) for file in files)
 
 
 def has_frames_of(video_dir: Path, source: FoundVideo) -> bool:

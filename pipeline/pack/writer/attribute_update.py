@@ -5,28 +5,26 @@ store or arrays that the videos come from, the tables of `--attributes`, tables 
 those rows of `--attributes` that name a segment.
 """
 
-from collections.abc import Mapping, Sequence, Set
+from collections.abc import Collection, Mapping, Sequence, Set
 from dataclasses import dataclass
-from functools import cached_property, partial
 from typing import Any
 
 from vsodpipe.arrays import get_array
 from vsodpipe.attribute_table import AttributeTable
 from vsodpipe.datasets.attributes import kept_tables
-from vsodpipe.datasets.attributes.deleted_videos import withhold_changed_rows
 from vsodpipe.datasets.attributes.kept_tables import KeptTable, ReadTable, TableReader
 from vsodpipe.datasets.attributes.matching import VideoList, hash_value
+from vsodpipe.datasets.attributes.row_guard import RowGuard
 from vsodpipe.datasets.discovery.found import derive_video_name
-from vsodpipe.datasets.owners import VideoPlace, is_deleted
+from vsodpipe.datasets.owners import VideoPlace
 from vsodpipe.errors import DataError
 from vsodpipe.io.files import shorten_location
 from vsodpipe.pack.source import Listing, PackVideo, SourceAttributes
-from vsodpipe.pack.sources.decoded.recordings import has_unchanged_source
+from vsodpipe.pack.sources.decoded.recordings import has_other_recording
 from vsodpipe.pack.sources.mapped_video import get_place, get_scan
 from vsodpipe.pack.writer.request import PackRequest
 from vsodpipe.provenance.records import attribute_sources
 from vsodpipe.provenance.records.attribute_sources import AttributeSources
-from vsodpipe.provenance.records.scanned import ScannedVideo
 from vsodpipe.redaction import redact
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.runtime.python_call import spell_options
@@ -76,16 +74,10 @@ class Turnover:
             and list_contents(old).isdisjoint(list_contents(video))
         }
 
-    def has_lost_source(self, places: Mapping[str, VideoPlace], name: str) -> bool:
-        """Return whether the file of a video is deleted, or is not the one that the store has."""
-        scan = self._scans.get(name)
-        if places[name].is_gone or scan is None or "://" in scan.url:
-            return is_deleted(places[name])
-        return not has_unchanged_source(scan)
-
-    @cached_property
-    def _scans(self) -> dict[str, ScannedVideo | None]:
-        return {video.name: get_scan(video) for video in self.listing.videos}
+    def select_overwritten(self, names: Collection[str]) -> list[str]:
+        """Return those of some videos that stay as they are, though their files are others now."""
+        scans = (get_scan(video) for video in self.listing.videos if video.name in names)
+        return [s.name for s in scans if s and has_other_recording(s)]
 
     def list_left_out(self, used_urls: Set[str]) -> list[VideoPlace]:
         """Return the removed and skipped videos, except those whose paths other videos have."""
@@ -125,12 +117,16 @@ def plan_attributes(
     tables = []
     if earlier.tables or reader.has_named_table:
         listed = _list_videos(given, turnover, replaced)
-        has_lost_source = partial(turnover.has_lost_source, listed.places)
-        of_tables = stored.select_columns(stored.kinds.keys() - {*earlier.of_segments})
-        command = ("vsodpipe", "pack", redact(shorten_location(url)))
+        guard = RowGuard(
+            listed.places,
+            stored.select_columns(stored.kinds.keys() - {*earlier.of_segments}),
+            read_hash,
+            turnover.select_overwritten,
+            ("vsodpipe", "pack", redact(shorten_location(url))),
+            reporter,
+        )
         tables = [
-            withhold_changed_rows(table, has_lost_source, of_tables, read_hash, command, reporter)
-            for table in reader.read_tables(url, earlier.tables, listed, read_hash)
+            *map(guard.withhold_rows, reader.read_tables(url, earlier.tables, listed, read_hash))
         ]
     reader.check_named_table(tables, videos)
     kept = stored.select_videos(videos)

@@ -461,12 +461,12 @@ class DecodedSource:
     ) -> SourceAttributes:
         """Return where the videos came from, and the attributes of their dataset."""
         recordings = {v.name: v.segment.recording if v.segment else "" for v in videos}
-        given = SourceAttributes(recordings, partial(video_places.describe_places, videos))
+        given = SourceAttributes(recordings, partial(video_places.trace_videos, videos))
         if not (file := self.attribute_file):
             return given
 
         def read() -> AttributeTable:
-            listed = matching.VideoList(given.locate_videos(), given.list_segments())
+            listed = matching.VideoList(video_places.describe_places(videos), given.list_segments())
             table = table_file.read_table(file, listed.list_places())
             dataset_file.warn_of_lost_zeros(file, set(table.videos), listed.places, reporter)
             return matching.match_table(table, listed).rows.table

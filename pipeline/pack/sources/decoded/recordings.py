@@ -10,11 +10,13 @@ from collections import Counter, defaultdict
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
+from pathlib import Path
 
 from vsodpipe.datasets import owners
 from vsodpipe.datasets.discovery import locations
 from vsodpipe.datasets.discovery.found import FoundVideo
 from vsodpipe.datasets.discovery.recognition import vacate_path
+from vsodpipe.datasets.naming import folders
 from vsodpipe.errors import DataError, RefusedError
 from vsodpipe.io import images
 from vsodpipe.io.fingerprints import compute_digests, compute_fingerprints
@@ -39,6 +41,22 @@ def has_unchanged_source(video: ScannedVideo) -> bool:
         stamp = locations.read_stamp(video.url)
         return stamp == video.stamp or _hash_video(video.url, stamp) == video.frames.content
     return False
+
+
+def has_other_recording(video: ScannedVideo) -> bool:
+    """Return whether the local path of a stored video has another one. This reads little."""
+    if "://" in video.url or not os.path.exists(video.url):
+        return False
+    if not video.frames.files:
+        size = str(os.path.getsize(video.url))  # a server may have got only the name
+        return size != "0" and (size != get_search_key(video) or not has_unchanged_source(video))
+    if os.path.isdir(video.url) and not folders.list_images(Path(video.url)):
+        return False
+    if not (samples := set(video.frames.samples.split())):
+        return not has_unchanged_source(video)
+    files = images.sample_evenly(decompress(video.frames.files), SAMPLED_IMAGES)
+    hashes = _hash_images([(name, file) for name, file in files if os.access(file, os.R_OK)])
+    return 2 * len(samples.intersection(hashes)) <= len(samples)
 
 
 def describe_removed(video: ScannedVideo) -> RemovedVideo:

@@ -6,17 +6,25 @@ keeps its name. A newcomer gets the longer name.
 
 import re
 from collections import Counter, defaultdict
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from functools import cached_property
+from functools import cache, cached_property
 from typing import NamedTuple, Self
 
+from vsodpipe.attribute_table import AttributeTable
 from vsodpipe.datasets import owners
+from vsodpipe.datasets.attributes.matching import hash_value
 from vsodpipe.datasets.discovery import locations
 from vsodpipe.datasets.discovery.found import FoundVideo
 from vsodpipe.datasets.discovery.recognition import clean_name, undo_vacating
 from vsodpipe.datasets.owners import Owner, VideoPlace
-from vsodpipe.datasets.segments import Segment, SegmentRow, parse_rows
+from vsodpipe.datasets.segments import (
+    FurtherColumns,
+    Segment,
+    SegmentRow,
+    parse_further_columns,
+    parse_rows,
+)
 from vsodpipe.datasets.video_table import VideoTable
 from vsodpipe.errors import DataError, counted, few, shell, similar
 from vsodpipe.io.files import shorten_location
@@ -75,6 +83,8 @@ class RowAssigner:
     skip_bad: bool
     stored: Sequence[ScannedVideo] = ()
     removed: Collection[RemovedVideo] = ()
+    read_attributes: Callable[[], AttributeTable] = AttributeTable
+    """Returns those of the `stored` videos."""
     notes: list[str] = field(default_factory=list)
     """What was assumed."""
     bad_rows: list[BadVideo] = field(default_factory=list)
@@ -139,12 +149,13 @@ class RowAssigner:
         return sorted(video for video in self.removed if video.recording and video.former_urls)
 
     @cached_property
-    def _stored_segments(self) -> dict[str, set[Segment]]:
-        segments = defaultdict(set)
+    def _stored_segments(self) -> dict[tuple[str, Segment], list[str]]:
+        """The URL of a recording and some bounds -> the names of such segments."""
+        names = defaultdict(list)
         for video in self.stored:
             if video.segment:
-                segments[video.url].add(replace(video.segment, recording=""))
-        return segments
+                names[video.url, replace(video.segment, recording="")].append(video.name)
+        return dict(names)
 
     def _lengthen_shared_names(self, entries: Sequence[AssignedRow]) -> Iterator[AssignedRow]:
         """Put the name of its recording before a label that another recording has taken."""
@@ -240,7 +251,7 @@ class RowAssigner:
             rows_by_cell[row.segment.recording].append(row)
 
         def is_stored_or_removed(row: SegmentRow, recording: VideoPlace) -> bool:
-            if replace(row.segment, recording="") in self._stored_segments[recording.url]:
+            if (recording.url, replace(row.segment, recording="")) in self._stored_segments:
                 return True
             name = row.name or replace(row.segment, recording=recording.name).default_name
             return RemovedVideo(clean_name(name), redact(recording.url)) in self.removed
@@ -254,6 +265,28 @@ class RowAssigner:
 
         places = list(self._places.values())
         found = owners.find_owners(table.file, rows_by_cell, places, is_written_for)
+        # Recordings often have segments with the same bounds. Then their names and values tell.
+        read_columns = cache(lambda: parse_further_columns(table.source, lambda _: None))
+        writers = {}
+        for cell, owner in found.items():
+            candidates = [v for v in (*owner.videos, *owner.rivals) if is_written_for(cell, v)]
+            if len(candidates) > 1:
+                counts = [
+                    self._count_same(rows_by_cell[cell], v, read_columns()) for v in candidates
+                ]
+                best = [
+                    v for v, count in zip(candidates, counts, strict=True) if count == max(counts)
+                ]
+                writers[cell] = (
+                    best if len(best) == 1 or max(counts) == len(rows_by_cell[cell]) else []
+                )
+        if writers:
+            found = owners.find_owners(
+                table.file,
+                rows_by_cell,
+                places,
+                lambda cell, v: v in writers[cell] if cell in writers else is_written_for(cell, v),
+            )
         for cell, owner in found.items():
             newcomers = [rival for rival in owner.rivals if not rival.is_gone]
             if owner.is_former and len(owner.videos) == 1 and newcomers:
@@ -262,6 +295,31 @@ class RowAssigner:
                 if any(is_known) and not all(is_known):  # a new row may mean either recording
                     found[cell] = Owner([*owner.videos, *newcomers])
         return found | ({"": Owner(places)} if "" in rows_by_cell else {})
+
+    def _count_same(
+        self, rows: Sequence[SegmentRow], recording: VideoPlace, further: FurtherColumns
+    ) -> int:
+        """Return how many `rows` the store has of a recording, with their names and values."""
+        stored = self._stored_values.columns
+        columns = {title: c for title, c in further.columns.items() if title in stored}
+
+        def is_same(row: SegmentRow, name: str) -> bool:
+            label = clean_name(row.name) if row.name else name
+            position = further.positions[row.place]
+            return name in (label, f"{recording.name}_{label}") and all(
+                hash_value(column.values[position]) == hash_value(stored[title].get(name))
+                for title, column in columns.items()
+            )
+
+        keys = ((recording.url, replace(row.segment, recording="")) for row in rows)
+        return sum(
+            any(is_same(row, name) for name in self._stored_segments.get(key, ()))
+            for row, key in zip(rows, keys, strict=True)
+        )
+
+    @cached_property
+    def _stored_values(self) -> AttributeTable:
+        return self.read_attributes()
 
 
 def _is_moved(owner: Owner) -> bool:

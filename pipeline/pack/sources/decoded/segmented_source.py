@@ -10,9 +10,11 @@ from collections import defaultdict
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from contextlib import closing, suppress
 from dataclasses import dataclass, field, replace
+from functools import partial
 
 import numpy as np
 
+from vsodpipe.attribute_table import AttributeTable
 from vsodpipe.datasets import segments
 from vsodpipe.datasets.attributes import table_file
 from vsodpipe.datasets.discovery import locations
@@ -42,6 +44,7 @@ from vsodpipe.provenance.records.segment_tables import SegmentTable
 from vsodpipe.redaction import redact
 from vsodpipe.runtime.cores import choose_threads
 from vsodpipe.runtime.progress import Reporter
+from vsodpipe.store.reader import Store
 from vsodpipe.store.settings import Size
 
 MAX_NOTES = 10
@@ -91,6 +94,7 @@ class SegmentedSource(WatchedSource):
         context, tables = self._follow_recordings(context)
         table_by_url = {url: table.file for table in tables for url in table.recordings or ()}
         assigner = self._make_assigner(table_by_url, context.stored, context.removed_earlier)
+        assigner.read_attributes = partial(_read_attributes, context.journal.output.url)
         self._parsed[:] = assigner.parse_tables(self.opened, context.reporter.say)
         assigned = assigner.assign_rows(self._parsed)
         self._assigned[:] = assigned
@@ -425,3 +429,9 @@ def _warn_of_edited_rows(
             f"the table no longer has {few(old)}, which --remove had taken out, but adds "
             f"{few(new)} from the same recording. To keep a row out, delete it or repeat --remove."
         )
+
+
+def _read_attributes(url: str) -> AttributeTable:
+    with suppress(DataError):  # the update of the attributes reports it
+        return Store(url, allow_damage=True).read_attribute_table()
+    return AttributeTable()
