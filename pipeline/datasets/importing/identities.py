@@ -99,9 +99,8 @@ def read_contents(
     dataset: Path, known: Sequence[Identity], video_by_path: Mapping[str, FoundVideo]
 ) -> dict[str, str]:
     """Return for each path the `known` content that is there now; if there is none, that path."""
-    files = _locate_probes(dataset, [video.url for video in known if video.url in video_by_path])
-    digest_by_path = dict(zip(files, compute_digests(files.values()), strict=True))
-    contents = {v.url: v.content for v in known if digest_by_path.get(v.url) == v.content}
+    listed = [video for video in known if video.url in video_by_path]
+    contents = {video.url: video.content for video in _select_unchanged(dataset, listed)}
     sought = [video for video in known if video.url not in contents]
     unknown_paths = sorted(video_by_path.keys() - contents.keys())
     # The image that stands for a folder may be black or deleted, so its known frames tell more.
@@ -124,24 +123,33 @@ def read_contents(
 def _locate_probes(dataset: Path, paths: Sequence[str]) -> dict[str, str]:
     """Return for each source the existing file whose digest is recorded: itself, or one image."""
     samples = {str(file.parent): str(file) for file in source_record.read_samples(dataset)}
+    wanted = set(paths)
     for name, path in import_record.read_copied_paths(dataset).items():
-        if frames := folders.list_images(dataset / name / "RGB"):
+        if path in wanted and (frames := folders.list_images(dataset / name / "RGB")):
             samples[path] = os.path.join(path, frames[len(frames) // 2].name)
     files = {path: samples.get(path, path) for path in paths}
     return {path: f for path, f in files.items() if os.path.isfile(f) and os.access(f, os.R_OK)}
 
 
-def is_in_place(dataset: Path, video: Identity) -> bool:
-    """Return whether the source of an imported video still has its content."""
-    work_dir = os.path.realpath(dataset.parent / record_files.SOURCES_FOLDER / dataset.name)
-    if Path(video.url).is_relative_to(work_dir):  # an unpacked copy outlasts its archive
-        top = Path(work_dir, Path(video.url).relative_to(work_dir).parts[0])
-        sources = (source for call in import_record.read_calls(dataset) for source in call.sources)
-        files = (f for s in sources if not os.path.isdir(s) for f in source_record.list_files(s))
-        is_unpacked = (top / record_files.UNPACKED_ARCHIVE).is_file()
-        if is_unpacked and top.name not in (archive.strip_suffixes(Path(f)) for f in files):
-            return False
-    return compute_digests(_locate_probes(dataset, [video.url]).values()) == [video.content]
+def _select_unchanged(dataset: Path, videos: Sequence[Identity]) -> list[Identity]:
+    """Return those of some imported `videos` whose paths still have their content."""
+    files = _locate_probes(dataset, [video.url for video in videos])
+    digest_by_path = dict(zip(files, compute_digests(files.values()), strict=True))
+    return [video for video in videos if digest_by_path.get(video.url) == video.content]
+
+
+def select_in_place(dataset: Path, videos: Sequence[Identity]) -> set[Identity]:
+    """Do the same, except for unpacked files that have outlasted their archive."""
+    if not videos:
+        return set()
+    work_dir = Path(os.path.realpath(dataset.parent / record_files.SOURCES_FOLDER / dataset.name))
+    sources = (source for call in import_record.read_calls(dataset) for source in call.sources)
+    files = (f for s in sources if not os.path.isdir(s) for f in source_record.list_files(s))
+    unpacked = {record.parent for record in work_dir.glob(f"*/{record_files.UNPACKED_ARCHIVE}")}
+    if unpacked:
+        unpacked -= {work_dir / archive.strip_suffixes(Path(file)) for file in files}
+    videos = [video for video in videos if unpacked.isdisjoint(Path(video.url).parents)]
+    return set(_select_unchanged(dataset, [v for v in videos if Path(v.url) not in unpacked]))
 
 
 def select_replaced(dataset: Path, names: Collection[str]) -> list[str]:
@@ -152,9 +160,7 @@ def select_replaced(dataset: Path, names: Collection[str]) -> list[str]:
         if video.name in names and video.url and video.content != video.url
         if _has_content(Path(video.url))
     ]
-    files = _locate_probes(dataset, [video.url for video in videos])
-    digest_by_path = dict(zip(files, compute_digests(files.values()), strict=True))
-    return [video.name for video in videos if digest_by_path.get(video.url) != video.content]
+    return [video.name for video in {*videos}.difference(_select_unchanged(dataset, videos))]
 
 
 def _has_content(source: Path) -> bool:

@@ -64,12 +64,14 @@ def recognise_videos(
     content_by_path = identities.read_contents(dataset, known, video_by_path)
     listed = [Identity(v.name, path, content_by_path[path]) for path, v in video_by_path.items()]
     path_by_name = recognition.match_videos(known, listed)
+    elsewhere = [v for v in known if v.name in path_by_name and v.url not in video_by_path]
+    copied = identities.select_in_place(dataset, [video for video in elsewhere if video.url])
     old_paths = {}
     for old in known:
         path = path_by_name.get(old.name, old.url)
         if old.url and path != old.url:
-            is_copy = old.url not in video_by_path and identities.is_in_place(dataset, old)
-            if is_copy or not identities.has_frames_of(dataset / old.name, video_by_path[path]):
+            source = video_by_path[path]
+            if old in copied or not identities.has_frames_of(dataset / old.name, source):
                 del path_by_name[old.name]
             else:
                 old_paths[old.name] = old.url
@@ -159,11 +161,15 @@ def follow_moves(
     if import_record.is_imported(dataset):
         former_paths = {name: p.former_urls for name, p in places.items() if p.former_urls}
         import_record.replace_former_paths(dataset, former_paths)
-    for video in moved:
-        path = places[video.name].url if video.frames else str(video.path)
-        _record_source(dataset / video.name, path)
-    for place in displaced:
-        _vacate_source(dataset, places[place.name], place.url, reporter)
+    new_paths = {v.name: places[v.name].url if v.frames else str(v.path) for v in moved}
+    new_paths |= {place.name: places[place.name].url for place in displaced}
+    linked_names = _record_sources(dataset, new_paths)
+    for place in (place for place in displaced if place.name in linked_names):
+        update.undo_videos(dataset, [place.name], reporter)
+        reporter.warn(
+            f"{dataset}: drops {place.name}, which only linked to the frames in "
+            f"{shorten_location(place.url)}. That folder has another video now."
+        )
     renamed = [v.name for v in moved if Path(old_paths[v.name]).name != v.path.name]
     recognition.note_moved_videos(renamed, reporter)
 
@@ -222,29 +228,21 @@ def _list_masks(video: FoundVideo) -> Sequence[Path | str]:
     return video.masks.list_files() if video.masks else [f.gt for f in video.frames if f.gt]
 
 
-def _record_source(video_dir: Path, path: str) -> bool:
-    """Give a video the new `path` of its source. Return False if its frames are links."""
-    file = video_dir / "RGB" / record_files.DECODED_FRAMES
-    if record := derived.read_record(file):
-        digest = next(iter(record.inputs.values()))
-        write_bytes(file, replace(record, inputs={path: digest}).dump())
-        return True
-    copied = import_record.read_copied_paths(video_dir.parent)
-    if video_dir.name not in copied or identities.locate_linked_frames(video_dir):
-        return False
-    import_record.replace_copied_paths(video_dir.parent, copied | {video_dir.name: path})
-    return True
-
-
-def _vacate_source(dataset: Path, place: VideoPlace, path: str, reporter: Reporter) -> None:
-    """Detach a video from the `path` of its deleted source, which another video has now."""
-    if _record_source(dataset / place.name, place.url):
-        return
-    update.undo_videos(dataset, [place.name], reporter)
-    reporter.warn(
-        f"{dataset}: drops {place.name}, which only linked to the frames in "
-        f"{shorten_location(path)}. That folder has another video now."
-    )
+def _record_sources(dataset: Path, paths: Mapping[str, str]) -> set[str]:
+    """Give videos the new `paths` of their sources, and return those whose frames are links."""
+    copied = import_record.read_copied_paths(dataset)
+    linked_names = set()
+    for name, path in paths.items():
+        file = dataset / name / "RGB" / record_files.DECODED_FRAMES
+        if record := derived.read_record(file):
+            digest = next(iter(record.inputs.values()))
+            write_bytes(file, replace(record, inputs={path: digest}).dump())
+        elif name in copied and not identities.locate_linked_frames(dataset / name):
+            copied[name] = path
+        else:
+            linked_names.add(name)
+    import_record.replace_copied_paths(dataset, copied)
+    return linked_names
 
 
 def _pair_namesakes(

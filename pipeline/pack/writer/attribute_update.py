@@ -76,8 +76,12 @@ class Turnover:
 
     def select_overwritten(self, names: Collection[str]) -> list[str]:
         """Return those of some videos that stay as they are, though their files are others now."""
-        scans = (get_scan(video) for video in self.listing.videos if video.name in names)
-        return [s.name for s in scans if s and has_other_recording(s)]
+        stored_names = {video.name for video in self.stored}.intersection(names)
+        videos = (video for video in self.listing.videos if video.name in stored_names)
+        scans = list(filter(None, map(get_scan, videos)))
+        by_url = {scan.url: scan for scan in scans}  # segments share their recording
+        urls = {url for url, scan in by_url.items() if has_other_recording(scan)}
+        return [scan.name for scan in scans if scan.url in urls]
 
     def list_left_out(self, used_urls: Set[str]) -> list[VideoPlace]:
         """Return the removed and skipped videos, except those whose paths other videos have."""

@@ -271,15 +271,11 @@ class RowAssigner:
         for cell, owner in found.items():
             candidates = [v for v in (*owner.videos, *owner.rivals) if is_written_for(cell, v)]
             if len(candidates) > 1:
-                counts = [
-                    self._count_same(rows_by_cell[cell], v, read_columns()) for v in candidates
-                ]
-                best = [
-                    v for v, count in zip(candidates, counts, strict=True) if count == max(counts)
-                ]
-                writers[cell] = (
-                    best if len(best) == 1 or max(counts) == len(rows_by_cell[cell]) else []
-                )
+                rows = rows_by_cell[cell]
+                counts = {v: self._count_same(rows, v, read_columns()) for v in candidates}
+                best_count = max(counts.values())
+                best = [video for video in candidates if counts[video] == best_count]
+                writers[cell] = best if len(best) == 1 or best_count == len(rows) else []
         if writers:
             found = owners.find_owners(
                 table.file,
