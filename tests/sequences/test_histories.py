@@ -163,5 +163,5 @@ def test_a_server_follows_renamed_frames_and_its_advice_works(tmp_path, monkeypa
         pairing.move("a", "d"), shutil.rmtree("clips/b")
         text = update("d,4", "b,5", "c,3")
         assert read_rows() == ["a,4", "b,2", "c,3"]
-        pairing.follow_advice(text, "If they are corrections: ")
+        pairing.follow_advice(text, "If they are corrections, confirm them: ")
         assert read_rows() == ["a,4", "b,5", "c,3"]

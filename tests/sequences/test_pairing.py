@@ -544,9 +544,38 @@ def test_a_deleted_video_gets_a_changed_row_only_from_a_command_without_videos(c
         text = succeed(f"{command} {options}").text
         assert read_labels(command) == {1: 1, 2: 4}
         assert "the rows of a have changed" in text and "without a row" not in text
-    follow_advice(text, "If they are corrections: ")
+    follow_advice(text, "If they are corrections, confirm them: ")
     assert "have changed" not in succeed(command).text
     assert read_labels(command) == {1: 3, 2: 4}
+
+
+UPDATES_BY_TABLE = pytest.mark.parametrize(
+    ("command", "update"), [(PACK, "pack lab.zarr"), (IMPORT, "import --own lab")]
+)
+
+
+@UPDATES_BY_TABLE
+@pytest.mark.parametrize("table", ["u.csv", "clips/u.csv"])
+def test_a_further_table_changes_a_deleted_video_only_when_it_is_confirmed(command, update, table):
+    start(command)
+    Path("clips/a.mp4").unlink(), write_table("b.mp4,2"), record("c", 3)
+    succeed(command)
+    write_table("a.mp4,4", "c.mp4,3", file=table)
+    text = succeed(f"{update} --attributes {table}").text
+    assert read_labels(command) == {1: 1, 2: 2, 3: 3}
+    follow_advice(text, "If they are corrections, confirm them: ")
+    assert read_labels(command) == {1: 4, 2: 2, 3: 3}
+
+
+@UPDATES_BY_TABLE
+@pytest.mark.parametrize("table", ["t.csv", "u.csv", "clips/u.csv"])
+def test_a_corrected_table_alone_changes_a_deleted_video_at_once(command, update, table):
+    start(command)
+    write_table("a.mp4,5", "b.mp4,6", file="masks/ages.csv", header="video,age")
+    succeed(f"{update} --attributes masks/ages.csv")
+    Path("clips/a.mp4").unlink(), write_table("a.mp4,4", file=table)
+    assert "have changed" not in succeed(f"{update} --attributes {table}").text
+    assert read_labels(command) == {1: 4, 2: 2}
 
 
 @ROADS

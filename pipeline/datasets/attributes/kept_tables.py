@@ -53,8 +53,8 @@ class ReadTable(NamedTuple):
     named_segments: frozenset[str] = frozenset()
     misled_videos: frozenset[str] = frozenset()
     """The videos without a row whose earlier values from this table were another video's."""
-    is_alone: bool = False
-    """Whether the command names this table, and no videos."""
+    is_correction: bool = False
+    """Whether the command names only this table, and does not add it to others with its columns."""
     withheld_videos: frozenset[str] = frozenset()
     """Those whose rows were left out of `rows`; see `row_guard`."""
 
@@ -151,7 +151,8 @@ class TableReader:
             self._reporter.say(
                 f"note: {place} reads {new} in place of {old}, whose other values stay"
             )
-        return [*staying, named]
+        is_addition = not named.earlier_columns and any(_share_column(t, named) for t in staying)
+        return [*staying, named._replace(is_correction=not (self.names_videos or is_addition))]
 
     def _inherit_rows(
         self, kept: Sequence[KeptTable], read_hash: ReadHash
@@ -220,7 +221,6 @@ class TableReader:
             frozenset(match.unused_positions),
             frozenset(match.named_segments),
             frozenset(match.misled_videos),
-            is_alone=file == self._named and not self.names_videos,
         )
 
     def check_named_table(self, tables: Iterable[ReadTable], videos: Sequence[str]) -> None:
@@ -258,8 +258,11 @@ def _is_replaced(old: ReadTable, new: ReadTable) -> bool:
     assert new.rows is not None
     if old.rows is None:
         return set(old.record.columns) <= set(new.record.columns)
-    shares_column = not set(old.record.columns).isdisjoint(new.record.columns)
-    return shares_column and not set(old.rows.videos).isdisjoint(new.rows.videos)
+    return _share_column(old, new) and not set(old.rows.videos).isdisjoint(new.rows.videos)
+
+
+def _share_column(table: ReadTable, other: ReadTable) -> bool:
+    return not set(table.record.columns).isdisjoint(other.record.columns)
 
 
 def warn_of_unmatched(

@@ -2,7 +2,8 @@
 
 If a file is deleted, its new values may be a correction. They may also be those of a later
 recording at that path, which no command has seen. The files cannot tell, so the user says it: a
-command that names only the table stores them.
+command that names only the table stores them. A new table that is added to others, as for a further
+folder of videos, is named in the same way, so only its second command counts.
 
 If a file is replaced, a command has to read it first, since only its content tells whose it is.
 """
@@ -41,13 +42,13 @@ class RowGuard:
         deleted = sorted(
             video
             for video, loses_value in changes.items()
-            if loses_value and not table.is_alone and is_deleted(self.places[video])
+            if loses_value and not table.is_correction and is_deleted(self.places[video])
         )
         if deleted:
             self.reporter.warn(
                 f"{file}: the rows of {few(deleted, 3)} have changed, but the files of these "
                 "videos are deleted, so they keep their values. Delete the rows if they were "
-                "written for other videos. If they are corrections: "
+                "written for other videos. If they are corrections, confirm them: "
                 + shell(*self.command, "--attributes", file)
             )
         if replaced := sorted(self.select_replaced(changes.keys())):
