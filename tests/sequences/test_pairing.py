@@ -754,13 +754,29 @@ def test_a_moved_video_takes_nothing_of_the_absent_one_at_its_new_path(command, 
     write_table(*rows, f"clips/{place}.mp4,3")
     succeed(f"{command} --attributes t.csv")
     move("day1/a", place, "clips")
-    assert "would get other masks under its new name" in refuse(command).error
+    assert "would get other masks under a newer name" in refuse(command).error
     shutil.rmtree(f"masks/{place}")
     for _ in range(2):
         assert "differs from its row so far" in refuse(command).error
     write_table(*rows)
     succeed(command)
     assert (read_widths(command)[1], read_labels(command)[1]) == ([2] * 3, 1)
+
+
+@ROADS
+@pytest.mark.parametrize("absent", ["c", "d"])
+def test_a_video_that_is_renamed_twice_gets_no_masks_of_an_absent_video(command, absent):
+    start(command)
+    move("a", "c", "clips"), succeed(command), move("c", "d", "clips")
+    if absent == "c":
+        succeed(command)
+    record("x", 3), Path("clips/x.mp4").unlink(), move("x", absent)
+    succeed("trace")
+    assert "was called a, and would get other masks" in refuse(command).error
+    paint("a", 0, 9)
+    move("a", "d", "masks") if absent == "c" else shutil.rmtree("masks/d")
+    succeed(command)
+    assert read_widths(command) == {1: [9, 2, 2], 2: [4] * 3}
 
 
 @ROADS

@@ -5,12 +5,14 @@ A video that was moved, renamed or edited keeps its name, so that no store or da
 
 import re
 from collections import deque
-from collections.abc import Callable, Collection, Sequence
+from collections.abc import Callable, Collection, Iterable, Sequence
 from contextlib import suppress
+from itertools import combinations, product
 from pathlib import PurePath
 from typing import NamedTuple
 
-from vsodpipe.datasets.discovery.locations import get_folder
+from vsodpipe.datasets.discovery.found import derive_video_name
+from vsodpipe.datasets.discovery.locations import get_folder, to_path
 from vsodpipe.errors import DataError, counted, few
 from vsodpipe.io.text import make_name_key
 from vsodpipe.io.validation import MAX_NAME
@@ -102,22 +104,24 @@ def refuse_masks_of_namesake(url: str, renamed_url: str | None) -> DataError:
     )
 
 
-def list_former_mask_folders(
-    old_path: PurePath, path: PurePath, folder: PurePath
-) -> list[PurePath]:
-    """Return where a video had its masks before it moved, if their `folder` is named like it.
+def list_former_mask_folders(folder: PurePath, urls: Iterable[str]) -> dict[PurePath, str]:
+    """Return where a video may have had its masks before they were in `folder`, and its name then.
 
-    The paths have no suffix. `masks/day2/cat` may have been `masks/day1/cat`.
+    The video has moved through the `urls`. `masks/day2/cat` may have been `masks/day1/cat`.
     """
-    depths = (depth for depth in (1, 2) if folder.parts[-depth:] == path.parts[-depth:])
-    folders = (PurePath(*folder.parts[:-depth], *old_path.parts[-depth:]) for depth in depths)
-    return [former for former in folders if former != folder]
+    paths = [to_path(url).parent / derive_video_name(url) for url in map(undo_vacating, urls)]
+    names = {}
+    for (old, new), depth in product(combinations(paths, 2), (1, 2)):
+        former = PurePath(*folder.parts[:-depth], *old.parts[-depth:])
+        if folder.parts[-depth:] == new.parts[-depth:] and former != folder:
+            names[former] = "/".join(old.parts[-2:]) if old.name == new.name else old.name
+    return names
 
 
 def refuse_other_masks(url: str, old_name: str) -> DataError:
-    """Return the error for a moved video that has masks under its old and its new path."""
+    """Return the error for a moved video that has masks under an old and a newer path."""
     return DataError(
-        f"{url}: was called {old_name}, and would get other masks under its new name. Rename the "
+        f"{url}: was called {old_name}, and would get other masks under a newer name. Rename the "
         f"masks as you have renamed the videos, or delete those of {old_name} if the new ones "
         "replace them."
     )

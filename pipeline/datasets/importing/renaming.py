@@ -13,7 +13,7 @@ from typing import NamedTuple
 from vsodpipe import record_files
 from vsodpipe.datasets import owners
 from vsodpipe.datasets.discovery import recognition
-from vsodpipe.datasets.discovery.found import FoundVideo, derive_video_name
+from vsodpipe.datasets.discovery.found import FoundVideo
 from vsodpipe.datasets.discovery.recognition import Identity
 from vsodpipe.datasets.discovery.search import Discovery
 from vsodpipe.datasets.importing import identities, import_record, update
@@ -140,8 +140,10 @@ def follow_moves(
         is_arriving = heir.name not in places or heir.name in old_paths
         if is_arriving and _has_masks_of(dataset / name / "GT", heir):
             raise recognition.refuse_masks_of_namesake(str(heir.path), None)
-    for video in moved:
-        _check_new_masks(dataset / video.name / "GT", video, old_paths[video.name])
+    for video in videos:
+        if (place := places.get(video.name)) and place.former_urls:
+            new_urls = [str(video.path)] if video.name in old_paths else []
+            _check_new_masks(dataset / video.name / "GT", video, [*place.former_urls, *new_urls])
     displaced = [
         place
         for name, place in locate_videos(dataset).items()
@@ -174,19 +176,14 @@ def follow_moves(
     recognition.note_moved_videos(renamed, reporter)
 
 
-def _check_new_masks(gt_dir: Path, video: FoundVideo, old_url: str) -> None:
-    """Raise DataError if a moved video would give up its masks for those under its new path."""
-    if not (masks := _list_masks(video)):
+def _check_new_masks(gt_dir: Path, video: FoundVideo, urls: Sequence[str]) -> None:
+    """Raise DataError if a video would give up its masks for those under a later one of `urls`."""
+    if len(urls) < 2 or not (masks := _list_masks(video)):
         return
-    old_path = Path(old_url).with_name(derive_video_name(old_url))
-    path = video.path.with_name(derive_video_name(str(video.path)))
-    for former in recognition.list_former_mask_folders(old_path, path, Path(masks[0]).parent):
+    for former, name in recognition.list_former_mask_folders(Path(masks[0]).parent, urls).items():
         old_masks = folders.list_images(Path(former))
-        if _are_imported(gt_dir, old_masks) and not _are_imported(gt_dir, masks):
-            old_name = (
-                "/".join(old_path.parts[-2:]) if path.name == old_path.name else old_path.name
-            )
-            raise recognition.refuse_other_masks(str(video.path), old_name)
+        if old_masks and _are_imported(gt_dir, old_masks) and not _are_imported(gt_dir, masks):
+            raise recognition.refuse_other_masks(str(video.path), name)
 
 
 def _pair_heirs(

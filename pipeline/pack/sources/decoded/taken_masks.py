@@ -58,7 +58,7 @@ def settle_taken_masks(
 def check_renamed_videos(
     videos: Sequence[ScannedVideo], stored_videos: Sequence[ScannedVideo], store_url: str
 ) -> None:
-    """Raise DataError if a renamed video would give up its masks for those under its new name."""
+    """Raise DataError if a renamed video would give up its masks for those under a newer name."""
     stored_by_name = {video.name: video for video in stored_videos if video.labels.files}
     for video in videos:
         old = stored_by_name.get(video.name)
@@ -66,27 +66,23 @@ def check_renamed_videos(
             continue
         if "://" in video.url or not _list_files(old).isdisjoint(_list_files(video)):
             continue
-        old_name = derive_video_name(old.url)
-        if old_name == derive_video_name(video.url):
-            if not _are_masks_by_folder(old, video):  # the user has named other masks
-                continue
-            old_name = f"{locations.to_path(old.url).parent.name}/{old_name}"
+        if (old_name := _name_left_masks(old, video)) is None:
+            continue
         store = Store(store_url, allow_damage=True)
         if _has_masks_of(old, old.name, store) and not _has_masks_of(video, old.name, store):
             raise recognition.refuse_other_masks(video.url, old_name)
 
 
-def _are_masks_by_folder(old: ScannedVideo, video: ScannedVideo) -> bool:
-    """Return whether the masks of a moved video differ as their folders do, as in `day1/cat`."""
-    old_path, path = (
-        locations.to_path(v.url).parent / derive_video_name(v.url) for v in (old, video)
-    )
+def _name_left_masks(old: ScannedVideo, video: ScannedVideo) -> str | None:
+    """Return the former name under which a video has had its masks, unless it has not moved."""
+    urls = [*video.former_urls, video.url] if old.url != video.url else video.former_urls
     old_folders = {locations.to_path(file).parent for file in _list_files(old)}
-    return any(
-        former in old_folders
-        for folder in {locations.to_path(file).parent for file in _list_files(video)}
-        for former in recognition.list_former_mask_folders(old_path, path, folder)
-    )
+    for folder in sorted({locations.to_path(file).parent for file in _list_files(video)}):
+        for former, name in recognition.list_former_mask_folders(folder, urls).items():
+            if former in old_folders:
+                return name
+    old_name = derive_video_name(old.url)
+    return old_name if old_name != derive_video_name(video.url) else None
 
 
 def check_edited_videos(
