@@ -21,6 +21,11 @@ PACK = "pack clips --masks masks --size native --out lab.zarr"
 SEGMENTS = PACK.replace("--out", "--segments t.csv --out")
 IMPORT = "import --own lab clips --masks masks"
 ROADS = pytest.mark.parametrize("command", [PACK, IMPORT], ids=["pack", "import"])
+ROADS_WITHOUT_SOURCES = pytest.mark.parametrize(
+    ("command", "update"),
+    [(PACK, "pack lab.zarr"), (IMPORT, "import --own lab")],
+    ids=["pack", "import"],
+)
 
 
 def record(place, number, is_folder=False, length=3):
@@ -549,12 +554,7 @@ def test_a_deleted_video_gets_a_changed_row_only_from_a_command_without_videos(c
     assert read_labels(command) == {1: 3, 2: 4}
 
 
-UPDATES_BY_TABLE = pytest.mark.parametrize(
-    ("command", "update"), [(PACK, "pack lab.zarr"), (IMPORT, "import --own lab")]
-)
-
-
-@UPDATES_BY_TABLE
+@ROADS_WITHOUT_SOURCES
 @pytest.mark.parametrize("table", ["u.csv", "clips/u.csv"])
 def test_a_further_table_changes_a_deleted_video_only_when_it_is_confirmed(command, update, table):
     start(command)
@@ -567,7 +567,7 @@ def test_a_further_table_changes_a_deleted_video_only_when_it_is_confirmed(comma
     assert read_labels(command) == {1: 4, 2: 2, 3: 3}
 
 
-@UPDATES_BY_TABLE
+@ROADS_WITHOUT_SOURCES
 @pytest.mark.parametrize("table", ["t.csv", "u.csv", "clips/u.csv"])
 def test_a_corrected_table_alone_changes_a_deleted_video_at_once(command, update, table):
     start(command)
@@ -777,6 +777,14 @@ def test_a_video_that_is_renamed_twice_gets_no_masks_of_an_absent_video(command,
     move("a", "d", "masks") if absent == "c" else shutil.rmtree("masks/d")
     succeed(command)
     assert read_widths(command) == {1: [9, 2, 2], 2: [4] * 3}
+
+
+def test_new_frames_at_the_path_of_a_deleted_and_removed_video_get_a_warning():
+    start(IMPORT, is_folder=True)
+    shutil.rmtree("clips/a"), shutil.rmtree("masks/a"), succeed("import --own lab --remove a")
+    record("a", 3, is_folder=True)
+    assert "stays without a, although the source has changed" in succeed(IMPORT).text
+    assert "stays without" not in succeed(f"{IMPORT} --remove a").text
 
 
 @ROADS
