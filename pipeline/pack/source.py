@@ -191,6 +191,8 @@ class SourceAttributes:
     """Those of each table of segments that was read."""
     files: list[KeptTable] | None = None
     """The files of a dataset that `inherited` was read from; None if no dataset was read."""
+    select_overwritten: Callable[[Collection[str]], Collection[str]] | None = None
+    """For copied videos: returns those of some whose paths have other recordings now."""
 
     def list_segments(self) -> set[str]:
         return {video for video, recording in self.recordings.items() if recording}

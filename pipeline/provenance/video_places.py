@@ -1,7 +1,7 @@
 """Where the videos of a store came from, so that a table can name them by their paths."""
 
 import os
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable
 from contextlib import suppress
 from functools import cache
 from pathlib import Path
@@ -42,7 +42,7 @@ def describe_places(videos: Iterable[ScannedVideo]) -> dict[str, VideoPlace]:
 
 def trace_videos(videos: Iterable[ScannedVideo]) -> dict[str, VideoPlace]:
     """Do the same, but follow the frames of an imported dataset to the sources of that import."""
-    locate_imported = cache(lambda folder: _trace_import([Path(folder)]))
+    locate_imported = cache(lambda folder: _trace_import(Path(folder)))
     places = describe_places(videos)
     for name, place in places.items():
         video_dir, inner = os.path.split(place.url)
@@ -63,9 +63,7 @@ def trace_dataset(dataset: Dataset, depth: int = 0) -> dict[str, VideoPlace]:
     """Return the places of all videos of a dataset's store or import, as far as they are known."""
     if dataset.is_stored:
         return trace_store(dataset.store, depth)
-    if not dataset.has_local_files:
-        return {}
-    return _trace_import([Path(dataset.root, dataset.split.original_name)])
+    return _trace_import(_find_import(dataset))
 
 
 def trace_store(store: Store, depth: int = 0) -> dict[str, VideoPlace]:
@@ -73,15 +71,35 @@ def trace_store(store: Store, depth: int = 0) -> dict[str, VideoPlace]:
     with suppress(DataError, UsageError):  # sources may be deleted once they are packed
         if source_list.is_from_videos(store):
             return _trace_decoded(store)
-        if (origin := locate_origin(store)) is None:
-            return _trace_import([root / store.dataset for root in list_data_roots(store)])
+        if (dataset := _open_origin(store)) is None:
+            return _trace_import(_find_import(store))
         if depth < MAX_COPIES:
-            dataset = Dataset.from_name(names.open_source(origin), store.metadata["dataset"])
             places = trace_dataset(dataset, depth + 1)
             if dataset.is_stored:
                 return _vacate_replaced(places, store, dataset.store)
             return places
     return {}
+
+
+def find_first_origin(result: Dataset | Store) -> Store | Path | None:
+    """Return the store or the imported dataset that has read the videos from the user's files."""
+    with suppress(DataError, UsageError):
+        for _ in range(MAX_COPIES + 1):
+            if isinstance(result, Dataset):
+                if not result.is_stored:
+                    return _find_import(result)
+                result = result.store
+            if source_list.is_from_videos(result):
+                return result
+            if (origin := _open_origin(result)) is None:
+                return _find_import(result)
+            result = origin
+    return None
+
+
+def locate_decoded(store: Store) -> list[ScannedVideo]:
+    """Return the videos of a store that has decoded them, at their present paths."""
+    return Relocator(store.url).locate_videos(source_list.load_videos(store.url))
 
 
 def list_data_roots(store: Store) -> list[Path]:
@@ -93,7 +111,7 @@ def list_data_roots(store: Store) -> list[Path]:
 def _trace_decoded(store: Store) -> dict[str, VideoPlace]:
     """Return the places of the videos of a store, and of the files that it has removed."""
     relocator = Relocator(store.url)
-    places = trace_videos(relocator.locate_videos(source_list.load_videos(store.url)))
+    places = trace_videos(locate_decoded(store))
     urls = {redact(place.url) for place in places.values()}
     for video in read_removed(store.metadata):
         place = video.relocate(relocator.locate).place
@@ -103,9 +121,23 @@ def _trace_decoded(store: Store) -> dict[str, VideoPlace]:
     return places
 
 
-def _trace_import(folders: Sequence[Path]) -> dict[str, VideoPlace]:
-    folder = next(filter(is_imported, folders), None)
-    return renaming.locate_videos(folder) if folder else {}
+def _open_origin(store: Store) -> Dataset | None:
+    if (origin := locate_origin(store)) is None:
+        return None
+    return Dataset.from_name(names.open_source(origin), store.metadata["dataset"])
+
+
+def _find_import(result: Dataset | Store) -> Path | None:
+    """Return the folder of the imported dataset that has the files of `result`."""
+    if isinstance(result, Store):
+        folders = [root / result.dataset for root in list_data_roots(result)]
+    else:
+        folders = [Path(result.root, result.split.original_name)] if result.has_local_files else []
+    return next(filter(is_imported, folders), None)
+
+
+def _trace_import(folder: Path | None) -> dict[str, VideoPlace]:
+    return renaming.locate_videos(folder) if folder and is_imported(folder) else {}
 
 
 def _vacate_replaced(

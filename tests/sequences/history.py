@@ -274,13 +274,15 @@ class User:
         return result
 
     def obey(self, advice: str) -> None:
-        """Run printed commands, all of which have to work."""
+        """Run printed commands, all of which have to work unless they meet a broken video."""
         for command in re.split(" && |, then ", advice):
             if command.startswith("cp "):
                 self.log.append(command)
                 subprocess.run(command, shell=True, check=True)
             else:
                 result = self.type(command.removeprefix("vsodpipe "))
+                if result.value is None and "not a video that FFmpeg can read" in result.error:
+                    return
                 require(result.value is not None, "a printed command fails", result.error)
 
     def insist(self, line: str) -> None:

@@ -21,11 +21,6 @@ PACK = "pack clips --masks masks --size native --out lab.zarr"
 SEGMENTS = PACK.replace("--out", "--segments t.csv --out")
 IMPORT = "import --own lab clips --masks masks"
 ROADS = pytest.mark.parametrize("command", [PACK, IMPORT], ids=["pack", "import"])
-ROADS_WITHOUT_SOURCES = pytest.mark.parametrize(
-    ("command", "update"),
-    [(PACK, "pack lab.zarr"), (IMPORT, "import --own lab")],
-    ids=["pack", "import"],
-)
 
 
 def record(place, number, is_folder=False, length=3):
@@ -532,6 +527,10 @@ def test_a_deleted_video_gets_no_masks_of_a_newcomer_at_its_former_path(command)
     assert read_widths(command) == {1: [2 * (command == PACK)] * 3, 2: [4] * 3, 3: [6] * 3}
 
 
+def name_only_table(command, file):
+    return f"{'pack lab.zarr' if command == PACK else 'import --own lab'} --attributes {file}"
+
+
 def follow_advice(text, words):
     command = text.partition(words)[2].splitlines()[0]
     if command.startswith("cp "):
@@ -554,27 +553,27 @@ def test_a_deleted_video_gets_a_changed_row_only_from_a_command_without_videos(c
     assert read_labels(command) == {1: 3, 2: 4}
 
 
-@ROADS_WITHOUT_SOURCES
+@ROADS
 @pytest.mark.parametrize("table", ["u.csv", "clips/u.csv"])
-def test_a_further_table_changes_a_deleted_video_only_when_it_is_confirmed(command, update, table):
+def test_a_further_table_changes_a_deleted_video_only_when_it_is_confirmed(command, table):
     start(command)
     Path("clips/a.mp4").unlink(), write_table("b.mp4,2"), record("c", 3)
     succeed(command)
     write_table("a.mp4,4", "c.mp4,3", file=table)
-    text = succeed(f"{update} --attributes {table}").text
+    text = succeed(name_only_table(command, table)).text
     assert read_labels(command) == {1: 1, 2: 2, 3: 3}
     follow_advice(text, "If they are corrections, confirm them: ")
     assert read_labels(command) == {1: 4, 2: 2, 3: 3}
 
 
-@ROADS_WITHOUT_SOURCES
+@ROADS
 @pytest.mark.parametrize("table", ["t.csv", "u.csv", "clips/u.csv"])
-def test_a_corrected_table_alone_changes_a_deleted_video_at_once(command, update, table):
+def test_a_corrected_table_alone_changes_a_deleted_video_at_once(command, table):
     start(command)
     write_table("a.mp4,5", "b.mp4,6", file="masks/ages.csv", header="video,age")
-    succeed(f"{update} --attributes masks/ages.csv")
+    succeed(name_only_table(command, "masks/ages.csv"))
     Path("clips/a.mp4").unlink(), write_table("a.mp4,4", file=table)
-    assert "have changed" not in succeed(f"{update} --attributes {table}").text
+    assert "have changed" not in succeed(name_only_table(command, table)).text
     assert read_labels(command) == {1: 4, 2: 2}
 
 
@@ -830,10 +829,6 @@ def swap(first, second, *folders):
         move(old, new, *folders)
 
 
-def name_only_table(command, file):
-    return f"{'pack lab.zarr' if command == PACK else 'import --own lab'} --attributes {file}"
-
-
 @ROADS
 @pytest.mark.parametrize("is_folder", [False, True])
 @pytest.mark.parametrize("header", ["video,label", "video,more"])
@@ -844,6 +839,23 @@ def test_a_table_alone_changes_no_video_whose_file_is_another_one(command, is_fo
     succeed(command)
     key = header.removeprefix("video,")
     assert {n: int(clip[key]) for n, clip in read_clips(command, key).items()} == {1: 1, 2: 2}
+
+
+@ROADS
+@pytest.mark.parametrize("source", ["lab.zarr --out copy.zarr", "copy.zarr"])
+def test_a_copy_gives_no_new_row_to_a_video_whose_path_has_another_file(command, source):
+    start(command)
+    if command == IMPORT:
+        succeed("pack lab --size native --out lab.zarr")
+    succeed("pack lab.zarr --out copy.zarr")
+    record("a", 3), write_table("a.mp4,3", "b.mp4,4", file="u.csv")
+    assert "but so have the files" in succeed(f"pack {source} --attributes u.csv").text
+    assert read_labels("copy.zarr") == {1: 1, 2: 4}
+    succeed(f"{command} --force")
+    if command == IMPORT:
+        succeed("pack lab --size native --out lab.zarr")
+    succeed("pack lab.zarr --out copy.zarr")
+    assert read_labels("copy.zarr") == {3: 3, 2: 4}
 
 
 def test_a_table_alone_corrects_a_packed_folder_that_has_lost_a_frame():

@@ -20,7 +20,7 @@ from vsodpipe.datasets.owners import VideoPlace
 from vsodpipe.errors import DataError
 from vsodpipe.io.files import shorten_location
 from vsodpipe.pack.source import Listing, PackVideo, SourceAttributes
-from vsodpipe.pack.sources.decoded.recordings import has_other_recording
+from vsodpipe.pack.sources import overwritten
 from vsodpipe.pack.sources.mapped_video import get_place, get_scan
 from vsodpipe.pack.writer.request import PackRequest
 from vsodpipe.provenance.records import attribute_sources
@@ -78,10 +78,7 @@ class Turnover:
         """Return those of some videos that stay as they are, though their files are others now."""
         stored_names = {video.name for video in self.stored}.intersection(names)
         videos = (video for video in self.listing.videos if video.name in stored_names)
-        scans = list(filter(None, map(get_scan, videos)))
-        by_url = {scan.url: scan for scan in scans}  # segments share their recording
-        urls = {url for url, scan in by_url.items() if has_other_recording(scan)}
-        return [scan.name for scan in scans if scan.url in urls]
+        return overwritten.select_decoded(list(filter(None, map(get_scan, videos))))
 
     def list_left_out(self, used_urls: Set[str]) -> list[VideoPlace]:
         """Return the removed and skipped videos, except those whose paths other videos have."""
@@ -125,7 +122,7 @@ def plan_attributes(
             listed.places,
             stored.select_columns(stored.kinds.keys() - {*earlier.of_segments}),
             read_hash,
-            turnover.select_overwritten,
+            given.select_overwritten or turnover.select_overwritten,
             ("vsodpipe", "pack", redact(shorten_location(url))),
             reporter,
         )

@@ -36,6 +36,7 @@ from vsodpipe.pack.source import (
     SourceSample,
     VideoOutline,
 )
+from vsodpipe.pack.sources import overwritten
 from vsodpipe.pack.sources.dataset.file_rows import plan_file_rows
 from vsodpipe.pack.sources.inherited_attributes import inherit_attributes
 from vsodpipe.pack.sources.kept_out import keep_out
@@ -425,6 +426,7 @@ class FileSource:
         given = SourceAttributes(
             {video.name: recordings.get(video.name, "") for video in videos},
             partial(video_places.trace_dataset, self.listed),
+            select_overwritten=partial(overwritten.select_copied, self.listed),
         )
         listed_names = [video.name for video in videos if video.name in recordings]
         files = [] if self.listed.is_stored else self.listed.attribute_files
