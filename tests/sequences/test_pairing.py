@@ -873,6 +873,18 @@ def test_an_emptied_cell_takes_no_value_from_a_deleted_video(command):
     assert read_labels(command) == {1: 1, 2: 2}
 
 
+@pytest.mark.parametrize(("label", "labels"), [(1, {1: 1, 2: 2}), (3, {1: 1, 2: 2, 3: 3})])
+def test_a_renamed_and_deleted_recording_keeps_only_its_unedited_segments(label, labels):
+    header = "video,label,start_frame,end_frame"
+    record("a", 1), record("b", 2), write_table("a.mp4,1,0,2", header=header)
+    succeed(SEGMENTS)
+    move("a", "c"), record("a", 3)
+    succeed(SEGMENTS)
+    delete("c"), write_table(f"a.mp4,{label},0,2", "b.mp4,2,0,2", header=header)
+    succeed(SEGMENTS)
+    assert read_labels() == labels
+
+
 @pytest.mark.parametrize("title", ["label", "name"])
 def test_segments_with_the_same_bounds_stay_with_their_swapped_recordings(title):
     def update(*rows):

@@ -256,17 +256,23 @@ class RowAssigner:
             name = row.name or replace(row.segment, recording=recording.name).default_name
             return RemovedVideo(clean_name(name), redact(recording.url)) in self.removed
 
+        read_columns = cache(lambda: parse_further_columns(table.source, lambda _: None))
+
         def is_written_for(cell: str, recording: VideoPlace) -> bool:
-            # A command that names only a namesake does not speak of the earlier recording.
-            is_passed_over = self.is_table_named and recording.url not in self.named_urls
-            if recording.url not in own_urls or (is_passed_over and table.is_edited):
+            if recording.url not in own_urls:
                 return False
-            return any(is_stored_or_removed(row, recording) for row in rows_by_cell[cell])
+            rows = rows_by_cell[cell]
+            if table.is_edited and self.is_table_named and recording.url not in self.named_urls:
+                # A command that names only a namesake does not speak of the earlier recording.
+                # But no command can name a deleted one, whose former path has a newcomer.
+                has_heir = any(undo_vacating(u) in self.named_urls for u in recording.former_urls)
+                is_lost = has_heir and owners.is_deleted(recording)
+                return is_lost and self._count_same(rows, recording, read_columns()) > 0
+            return any(is_stored_or_removed(row, recording) for row in rows)
 
         places = list(self._places.values())
         found = owners.find_owners(table.file, rows_by_cell, places, is_written_for)
         # Recordings often have segments with the same bounds. Then their names and values tell.
-        read_columns = cache(lambda: parse_further_columns(table.source, lambda _: None))
         writers = {}
         for cell, owner in found.items():
             candidates = [v for v in (*owner.videos, *owner.rivals) if is_written_for(cell, v)]
