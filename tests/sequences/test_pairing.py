@@ -885,6 +885,18 @@ def test_a_renamed_and_deleted_recording_keeps_only_its_unedited_segments(label,
     assert read_labels() == labels
 
 
+def test_a_recording_gets_segments_under_only_one_of_its_former_paths():
+    header = "video,label,start_frame,end_frame"
+    record("a", 1), write_table("a.mp4,1,0,2", header=header)
+    succeed(SEGMENTS)
+    move("a", "b"), write_table("b.mp4,1,0,2", header=header)
+    succeed(SEGMENTS)
+    move("b", "c"), write_table("b.mp4,1,0,2", "a.mp4,2,1,3", header=header)
+    assert "a.mp4 is not among the recordings" in refuse(SEGMENTS).error
+    succeed(f"{SEGMENTS} --skip-bad")
+    assert len(vp.Store("lab.zarr").videos) == 1 and read_labels() == {1: 1}
+
+
 @pytest.mark.parametrize("title", ["label", "name"])
 def test_segments_with_the_same_bounds_stay_with_their_swapped_recordings(title):
     def update(*rows):

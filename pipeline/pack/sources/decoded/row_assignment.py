@@ -289,6 +289,12 @@ class RowAssigner:
                 places,
                 lambda cell, v: v in writers[cell] if cell in writers else is_written_for(cell, v),
             )
+        moved = {c: o.videos[0] for c, o in found.items() if len(o.videos) == 1 and _is_moved(o)}
+        settled = {video for cell, video in moved.items() if is_written_for(cell, video)}
+        for cell, video in moved.items():
+            # Rows under another one of its former paths may be those of an absent recording.
+            if video in settled and len(video.former_urls) > 1 and not is_written_for(cell, video):
+                found[cell] = Owner([])
         for cell, owner in found.items():
             newcomers = [rival for rival in owner.rivals if not rival.is_gone]
             if owner.is_former and len(owner.videos) == 1 and newcomers:
