@@ -453,7 +453,7 @@ def test_a_new_segment_under_a_reused_name_is_not_guessed():
     succeed(SEGMENTS)
     move("a", "c"), record("a", 3, length=6)
     write_segments("a.mp4,1,0,2", "b.mp4,2,0,2", "a.mp4,3,3,5")
-    assert refuse(SEGMENTS).error.endswith("clips/c.mp4 or clips/a.mp4")
+    assert "mean: clips/c.mp4 or clips/a.mp4. " in refuse(SEGMENTS).error
     write_segments("clips/c.mp4,1,0,2", "b.mp4,2,0,2", "clips/a.mp4,3,3,5")
     succeed(SEGMENTS)
     assert read_labels() == {1: 1, 2: 2, 3: 3}
@@ -895,6 +895,44 @@ def test_a_recording_gets_segments_under_only_one_of_its_former_paths():
     assert "a.mp4 is not among the recordings" in refuse(SEGMENTS).error
     succeed(f"{SEGMENTS} --skip-bad")
     assert len(vp.Store("lab.zarr").videos) == 1 and read_labels() == {1: 1}
+
+
+@pytest.mark.parametrize(("cell", "advised"), [("a.mp4", "b.mp4"), ("c.mp4", "c.mp4"), ("a", "a")])
+def test_segments_under_two_names_of_a_recording_get_a_cell_that_works(cell, advised):
+    header = "video,label,start_frame,end_frame"
+    record("a", 1), record("d", 2), write_table("d.mp4,4,0,2", "a.mp4,1,0,2", header=header)
+    succeed(SEGMENTS)
+    move("a", "b"), write_table("d.mp4,4,0,2", "b.mp4,1,0,2", header=header)
+    succeed(SEGMENTS)
+    move("b", "c"), write_table("d.mp4,4,0,2", "b.mp4,1,0,2", f"{cell},2,1,3", header=header)
+    assert f"If you mean clips/c.mp4, write {advised}, as" in refuse(SEGMENTS).error
+    write_table("d.mp4,4,0,2", f"{advised},1,0,2", f"{advised},2,1,3", header=header)
+    succeed(SEGMENTS)
+    dataset = vp.VideoDataset("lab.zarr", keys=("label",))
+    labels = {video: int(dataset.read(video)["label"]) for video in dataset.videos}
+    assert labels == {"lab/d_0-2": 4, "lab/a_0-2": 1, "lab/a_1-3": 2}
+
+
+@pytest.mark.parametrize("is_kept", [True, False], ids=["kept", "given away"])
+@pytest.mark.parametrize(("cell", "number"), [("c.mp4", 1), ("a.mp4", 3)])
+def test_a_new_row_takes_no_stored_segment_from_a_renamed_recording(cell, number, is_kept):
+    header, new_row = "video,label,start_frame,end_frame", f"{cell},5,1,3"
+    record("a", 1), write_table("a.mp4,4,0,2", header=header)
+    succeed(SEGMENTS)
+    move("a", "c"), record("a", 3)
+    succeed(SEGMENTS)
+    write_table(new_row, "a.mp4,4,0,2", header=header)
+    error = refuse(SEGMENTS).error
+    assert "line 3: a.mp4 may be 2 videos" in error and "clips/c.mp4 or clips/a.mp4" in error
+    if not is_kept:
+        assert "pack once without" in error
+        write_table(new_row, header=header), succeed(SEGMENTS)
+    write_table(new_row, f"clips/{'c' if is_kept else 'a'}.mp4,4,0,2", header=header)
+    succeed(SEGMENTS)
+    dataset = vp.VideoDataset("lab.zarr", keys=("img", "label"))
+    clips = map(dataset.read, dataset.videos)
+    numbers = {int(c["label"]): round(float(c["img"][0, 0, -1, -1]) * 255 / 20) for c in clips}
+    assert numbers == {4: 1 if is_kept else 3, 5: number}
 
 
 @pytest.mark.parametrize("title", ["label", "name"])

@@ -9,7 +9,7 @@ from collections import Counter, defaultdict
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import cache, cached_property
-from typing import NamedTuple, Self
+from typing import NamedTuple, NoReturn, Self
 
 from vsodpipe.attribute_table import AttributeTable
 from vsodpipe.datasets import owners
@@ -206,15 +206,22 @@ class RowAssigner:
                 choices = owners.describe_choices(table.file, recordings)
                 raise DataError(f"{row.place}: {cell or 'an empty cell'} {choices}")
             elif not self.skip_bad:
-                names = sorted(self._names.values())
-                hint = similar(locations.to_path(cell).stem, names) or f"There are {few(names)}."
                 raise DataError(
-                    f"{row.place}: {cell} is not among the recordings. {hint.strip()} To go on "
-                    "without such rows: --skip-bad."
+                    f"{row.place}: {cell} is not among the recordings. "
+                    f"{self._suggest_cell(cell, found)} To go on without such rows: --skip-bad."
                 )
             elif count := row_counts.pop(cell, 0):
                 reason = f"{cell} is not among the recordings, and has {counted(count, 'row')}."
                 self.bad_rows.append(BadVideo(row.place, f"{row.place}: {reason}"))
+
+    def _suggest_cell(self, cell: str, found: Mapping[str, Owner]) -> str:
+        """Return a sentence with what to write instead of a cell that has no recording."""
+        for other_cell, owner in found.items():
+            if other_cell and len(owner.videos) == 1 and owner.videos[0] in found[cell].rivals:
+                url = _show_url(owner.videos[0].url)
+                return f"If you mean {url}, write {other_cell}, as in its other rows."
+        names = sorted(self._names.values())
+        return (similar(locations.to_path(cell).stem, names) or f"There are {few(names)}.").strip()
 
     def _choose_only_recording(self, table: OpenTable, own_urls: set[str]) -> str:
         """Return the recording of a table without the column `video`: the one that is named."""
@@ -250,12 +257,6 @@ class RowAssigner:
         for row in table.rows:
             rows_by_cell[row.segment.recording].append(row)
 
-        def is_stored_or_removed(row: SegmentRow, recording: VideoPlace) -> bool:
-            if (recording.url, replace(row.segment, recording="")) in self._stored_segments:
-                return True
-            name = row.name or replace(row.segment, recording=recording.name).default_name
-            return RemovedVideo(clean_name(name), redact(recording.url)) in self.removed
-
         read_columns = cache(lambda: parse_further_columns(table.source, lambda _: None))
 
         def is_written_for(cell: str, recording: VideoPlace) -> bool:
@@ -264,11 +265,13 @@ class RowAssigner:
             rows = rows_by_cell[cell]
             if table.is_edited and self.is_table_named and recording.url not in self.named_urls:
                 # A command that names only a namesake does not speak of the earlier recording.
-                # But no command can name a deleted one, whose former path has a newcomer.
-                has_heir = any(undo_vacating(u) in self.named_urls for u in recording.former_urls)
-                is_lost = has_heir and owners.is_deleted(recording)
-                return is_lost and self._count_same(rows, recording, read_columns()) > 0
-            return any(is_stored_or_removed(row, recording) for row in rows)
+                # A deleted recording cannot be named, so it keeps its unchanged rows.
+                return (
+                    any(undo_vacating(url) in self.named_urls for url in recording.former_urls)
+                    and owners.is_deleted(recording)
+                    and self._count_same(rows, recording, read_columns()) > 0
+                )
+            return any(self._is_stored_or_removed(row, recording) for row in rows)
 
         places = list(self._places.values())
         found = owners.find_owners(table.file, rows_by_cell, places, is_written_for)
@@ -292,17 +295,48 @@ class RowAssigner:
         moved = {c: o.videos[0] for c, o in found.items() if len(o.videos) == 1 and _is_moved(o)}
         settled = {video for cell, video in moved.items() if is_written_for(cell, video)}
         for cell, video in moved.items():
-            # Rows under another one of its former paths may be those of an absent recording.
+            # New rows under a second former path may have been written for an absent recording.
             if video in settled and len(video.former_urls) > 1 and not is_written_for(cell, video):
-                found[cell] = Owner([])
-        for cell, owner in found.items():
-            newcomers = [rival for rival in owner.rivals if not rival.is_gone]
-            if owner.is_former and len(owner.videos) == 1 and newcomers:
-                rows = rows_by_cell[cell]
-                is_known = [is_stored_or_removed(row, owner.videos[0]) for row in rows]
-                if any(is_known) and not all(is_known):  # a new row may mean either recording
-                    found[cell] = Owner([*owner.videos, *newcomers])
+                found[cell] = Owner([], rivals=[video])
+        self._check_stored_rows(table, rows_by_cell, found, read_columns)
         return found | ({"": Owner(places)} if "" in rows_by_cell else {})
+
+    def _check_stored_rows(
+        self,
+        table: OpenTable,
+        rows_by_cell: Mapping[str, Sequence[SegmentRow]],
+        found: Mapping[str, Owner],
+        read_columns: Callable[[], FurtherColumns],
+    ) -> None:
+        """Stop if a new row leaves open which recording the cell of a stored row means."""
+        bounds_by_recording: dict[VideoPlace, set[Segment]] = defaultdict(set)
+        for cell, owner in found.items():
+            if len(owner.videos) == 1:
+                bounds_by_recording[owner.videos[0]].update(map(_get_bounds, rows_by_cell[cell]))
+        for cell, owner in found.items():
+            if len(owner.videos) != 1:
+                continue
+            rows, video = rows_by_cell[cell], owner.videos[0]
+            newcomers = [rival for rival in owner.rivals if not rival.is_gone]
+            known_rows = [row for row in rows if self._is_stored_or_removed(row, video)]
+            if owner.is_former and newcomers and 0 < len(known_rows) < len(rows):
+                # A new row may mean either recording.
+                _refuse_stored_row(table, known_rows[0], [video, *newcomers])
+            # A row under the present path of a renamed recording replaces only the same segment.
+            for rival in filter(bounds_by_recording.get, owner.rivals):
+                for row in rows:
+                    if (
+                        _get_bounds(row) not in bounds_by_recording[rival]
+                        and not self._is_stored_or_removed(row, video)
+                        and self._count_same([row], rival, read_columns())
+                    ):
+                        _refuse_stored_row(table, row, [rival, video])
+
+    def _is_stored_or_removed(self, row: SegmentRow, recording: VideoPlace) -> bool:
+        if (recording.url, _get_bounds(row)) in self._stored_segments:
+            return True
+        name = row.name or replace(row.segment, recording=recording.name).default_name
+        return RemovedVideo(clean_name(name), redact(recording.url)) in self.removed
 
     def _count_same(
         self, rows: Sequence[SegmentRow], recording: VideoPlace, further: FurtherColumns
@@ -319,7 +353,7 @@ class RowAssigner:
                 for title, column in columns.items()
             )
 
-        keys = ((recording.url, replace(row.segment, recording="")) for row in rows)
+        keys = ((recording.url, _get_bounds(row)) for row in rows)
         return sum(
             any(is_same(row, name) for name in self._stored_segments.get(key, ()))
             for row, key in zip(rows, keys, strict=True)
@@ -328,6 +362,21 @@ class RowAssigner:
     @cached_property
     def _stored_values(self) -> AttributeTable:
         return self.read_attributes()
+
+
+def _get_bounds(row: SegmentRow) -> Segment:
+    return replace(row.segment, recording="")
+
+
+def _refuse_stored_row(
+    table: OpenTable, row: SegmentRow, recordings: Sequence[VideoPlace]
+) -> NoReturn:
+    """Stop at a row of the first of `recordings`, whose cell may now mean the others."""
+    choices = owners.describe_choices(table.file, recordings)
+    raise DataError(
+        f"{row.place}: {row.segment.recording} {choices}. The row was packed for the first video. "
+        "To give it to another video, first pack once without the row."
+    )
 
 
 def _is_moved(owner: Owner) -> bool:
