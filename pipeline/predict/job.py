@@ -101,8 +101,7 @@ def _keep_flow(
         raise UsageError("--keep-flow: none of these networks uses flow. Remove it.")
     if len(flows) > 1:
         raise UsageError(
-            "--keep-flow: the networks use different flow. Predict with one at a time, or set "
-            "--engine and --colour."
+            "--keep-flow: the networks use different flow. Predict with one at a time."
         )
     (flow,) = flows
     summary = flow_job.compute_dataset_flow(

@@ -22,6 +22,8 @@ from vsodpipe.datasets.catalogue import FrameFiles, VideoFiles, data_option, dat
 from vsodpipe.datasets.hints import manifest_commands
 from vsodpipe.datasets.naming import folders
 from vsodpipe.errors import DataError, UsageError, counted, few, format_share, shell
+from vsodpipe.flows.records.record import is_given
+from vsodpipe.flows.records.remedy import explain_unlisted_flow
 from vsodpipe.io import derived, images
 from vsodpipe.io.derived import Record
 from vsodpipe.io.files import make_relative, remove
@@ -49,6 +51,7 @@ from vsodpipe.runtime import devices, locks, torch_threads
 from vsodpipe.runtime.background import check_cancelled, map_in_threads, run_behind
 from vsodpipe.runtime.cores import THREAD_BYTES_PER_PIXEL, choose_threads, use_cores
 from vsodpipe.runtime.progress import Counter, Reporter
+from vsodpipe.runtime.python_call import spell_options
 from vsodpipe.score.map_records import VECTOR_INPUT, MapDetails, get_details
 from vsodpipe.stream import loader
 from vsodpipe.stream.reading.readers import FileReader, find_sparse_maps, is_zero_flow
@@ -92,8 +95,9 @@ def predict(
     `vsodpipe.predict.crf`. Existing maps are kept if frames, flow and code are unchanged, unless
     `anew`.
 
-    Raises DataError if the manifest is outdated, if a folder has other files or, unless `force`,
-    maps of other weights, and for frames that cannot be decoded.
+    Raises DataError if the manifest is outdated, if the network would misread its flow, if a folder
+    has other files or, unless `force`, maps of other weights, and for frames that cannot be
+    decoded.
     """
     changes.warn_of_changes(source, datasets, reporter.warn)
     _check_manifest(saved, list_datasets(source, datasets))
@@ -114,6 +118,8 @@ def predict(
     frames = predictors[0].batch * frame_predictor.group_length(saved.stage.data)
     torch_threads.use_threads(frames * math.prod(saved.stage.data.size))
     readers = {name: _open_reader(saved, Dataset.from_name(source, name)) for name in datasets}
+    for files in readers.values():
+        _check_flow(saved, files)
     pretrained = predictors[0].pretrained_weights
     out.mkdir(parents=True, exist_ok=True)
     with locks.hold_lock(out, reporter.say):
@@ -185,7 +191,8 @@ def _check_manifest(saved: checkpoint.Checkpoint, datasets: Sequence[Dataset]) -
             dataset.open_store()
         if loader.needs_flow(saved.stage, split):
             if split.flow is None and not split.is_still:
-                remedy = _suggest_flow_commands(saved, source, split.original_name)
+                remedy = explain_unlisted_flow(split.original_name, source.root, source.local_file)
+                remedy = remedy or _suggest_flow_commands(saved, source, split.original_name)
                 if remedy:
                     raise DataError(f"{dataset.name} has no flow in its manifest. {remedy}")
             dataset.require_flow()
@@ -193,19 +200,48 @@ def _check_manifest(saved: checkpoint.Checkpoint, datasets: Sequence[Dataset]) -
         dataset.check_up_to_date(with_flow=loader.needs_flow(saved.stage, dataset.split))
 
 
-def _suggest_flow_commands(saved: checkpoint.Checkpoint, source: Source, dataset: str) -> str:
+def _suggest_flow_commands(
+    saved: checkpoint.Checkpoint, source: Source, dataset: str, *, force: bool = False
+) -> str:
     """Return the commands that give a dataset the flow of the training; empty if unknown."""
-    options = flow_settings.format_flow_options(saved)
     roots = (Path(source.root), data_root(None))
     root = next((folder for folder in roots if (folder / dataset).is_dir()), None)
-    if not options or root is None:
+    if root is None or not (options := flow_settings.format_flow_options(saved, root)):
         return ""
     data = data_option(root)
     flow = shell("vsodpipe", "flow", dataset, *data)
     update = shell("vsodpipe", "manifest", *data)
     if source.local_file is not None:
         update = manifest_commands.format_update(source.local_file, root)
-    return f"Run: {flow}{options}, then {update}"
+    return f"Run: {flow}{options}{' --force' if force else ''}, then {update}"
+
+
+def _check_flow(saved: checkpoint.Checkpoint, files: FileReader) -> None:
+    """Raise DataError if the network would misread the existing flow of a dataset."""
+    dataset = files.origin
+    flow = _get_read_flow(saved, files)
+    if not flow or dataset.split.is_still:
+        return
+    if conflicts := flow_settings.find_training_conflicts(saved, flow):
+        remedy = ""
+        if not (dataset.is_stored or isinstance(files, stored.VectorReader) or is_given(flow)):
+            name = dataset.split.original_name
+            remedy = _suggest_flow_commands(saved, dataset.source, name, force=True)
+        options = spell_options(**{conflict.option: conflict.wanted for conflict in conflicts})
+        remedy = remedy or f"Test on a dataset whose flow was computed with {options}."
+        raise DataError(
+            f"{dataset.name}: its flow has {flow_settings.describe_conflicts(conflicts)} as in the "
+            f"training, so the network would misread it. {remedy}"
+        )
+
+
+def _get_read_flow(saved: checkpoint.Checkpoint, files: FileReader) -> Mapping[str, Any] | None:
+    """Return the record of the existing flow that the network reads, if it reads any."""
+    if isinstance(files, stored.VectorReader):
+        return files.get_record(saved.stage.data.flow)
+    if _computes_flow(saved, files) or not saved.stage.data.takes_flow:
+        return None
+    return files.split.flow
 
 
 def _describe_flow_changes(
@@ -231,13 +267,11 @@ def _make_records(
     source, split = dataset.source, dataset.split
     settings = predictor.settings.copy()
     inputs = {key.removeprefix("ref_") for key in saved.stage.data.inputs} - {"img"}
-    flow: Mapping[str, Any] | None = split.flow if "flow" in inputs else None
+    flow = _get_read_flow(saved, files)
     vectors: dict[str, str] = {}
     if isinstance(files, stored.VectorReader):
-        flow = files.record
         vectors = files.fingerprint_clips(inputs)
     elif _computes_flow(saved, files) and predictor.flow is not None:
-        flow = None
         settings["engine"] = dict(predictor.flow.engine.fingerprint)
     if saved.stage.data.needs_vectors:
         inputs -= set(FLOW_KEYS)
@@ -246,11 +280,12 @@ def _make_records(
         inputs |= {array.kind, "gt"} if array.origin == "objects" else {array.kind}
     contents = dataset.fingerprint_videos(sorted(inputs))
     provenance: MapDetails = {"checkpoint_digest": compute_digests([saved.file])[0]}
-    if flow:
-        provenance["flow"] = flow["fingerprint"]
+    if recorded := files.record if isinstance(files, stored.VectorReader) else flow:
+        provenance["flow"] = recorded["fingerprint"]
     if "engine" in settings and predictor.flow is not None:
         flow = predictor.flow.record
     if flow and (differences := _describe_flow_changes(saved, files, flow)):
+        provenance["other_flow"] = differences
         reporter.warn(
             f"{split.dataset}: its flow was computed with other settings than in training: "
             f"{differences}."
@@ -522,7 +557,8 @@ def _open_reader(saved: checkpoint.Checkpoint, dataset: Dataset) -> FileReader:
         return FileReader(dataset)
     vectors = stored.open_vectors(dataset, data)
     if vectors is None and flow_settings.needs_own_file(saved):
-        remedy = remedies.propose_vectors(dataset, flow_settings.read_trained_flow(saved))
+        trained_flow = flow_settings.locate_trained_flow(saved, Path(dataset.root))
+        remedy = remedies.propose_vectors(dataset, trained_flow)
         raise DataError(
             f"{dataset.name}: has no store with flow vectors, and those of the training need your "
             f"file of the engine or its weights. {remedy}"

@@ -86,6 +86,8 @@ class MapDetails(InferenceCost, total=False):
     """The path of the manifest, relative to the folder of the maps; or its URL."""
     flow: str
     """The fingerprint of the settings of the stored flow that the network has read."""
+    other_flow: str
+    """How that flow differs from the training's, such as in its engine."""
     vectors: str
     """The result of `Dataset.fingerprint_vectors`, if the network has read vectors."""
     unfinished: str

@@ -246,6 +246,8 @@ def collect_notes(folder: Folder, reporter: Reporter) -> list[str]:
         reporter.warn(
             f"{folder.path}: the checkpoint was chosen on {count}: scores are optimistic."
         )
+    if any("other_flow" in entry for entry in details.values()):
+        remarks.append("other flow than in training")
     remarks += _describe_resizing(folder)
     flow_record = folder.dataset.find_flow_record(of_vectors=VECTOR_INPUT in first.inputs)
     used_flows = [entry["flow"] for entry in details.values() if "flow" in entry]

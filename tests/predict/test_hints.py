@@ -1,12 +1,17 @@
 """What `vsodpipe test` proposes and warns of fits the checkpoint and the data."""
 
-from dataclasses import replace
+import json
+import shutil
+from dataclasses import asdict, replace
+from pathlib import Path
 
 import pytest
 import torch
 from torchvision.models.optical_flow import raft_small
 
 from vsodpipe.errors import DataError
+from vsodpipe.io.derived import Record
+from vsodpipe.io.files import write_bytes
 from vsodpipe.predict import job, manifest_maps
 from vsodpipe.predict.flow import settings as flow_settings
 from vsodpipe.resolve.dataset import Dataset
@@ -43,8 +48,53 @@ def test_missing_flow_is_proposed_as_in_training(
 ):
     source = replace(source, manifest=source.manifest.updated(lambda _: {"flow": None}))
     weightless = replace(weightless, provenance={"flow_records": {"TINY_train": record}})
+    with pytest.raises(DataError, match="newer than the manifest. Run: vsodpipe manifest"):
+        manifest_maps.predict(weightless, source, ["TINY_test"], tmp_path / "maps", "cpu", quiet)
+    for folder in list(Path(source.root, "TINY_test").rglob("FLOW")):
+        shutil.rmtree(folder)
     with pytest.raises(DataError, match=f"has no flow.*vsodpipe flow TINY_test.* {options}"):
         manifest_maps.predict(weightless, source, ["TINY_test"], tmp_path / "maps", "cpu", quiet)
+
+
+def test_proposed_weights_have_the_path_of_the_training_flow(weightless, tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    engine = {"engine": "raft_small", "weights": "small.pth"}
+    trained = replace(weightless, provenance={"flow_records": {"A_train": {"engine": engine}}})
+    assert "--weights FOLDER/small.pth" in flow_settings.format_flow_options(trained, tmp_path)
+    write_bytes(tmp_path / "nets/small.pth", b"")
+    write_bytes(tmp_path / "A_train/v/RGB/00000.jpg", b"")
+    details = {"files": {"weights": str(tmp_path / "nets/small.pth")}}
+    record = Record("vsodpipe flow", {"engine": engine}, {}, details)
+    write_bytes(tmp_path / "A_train/v/FLOW/flow.json", json.dumps(asdict(record)).encode())
+    assert "--weights nets/small.pth" in flow_settings.format_flow_options(trained, tmp_path)
+
+
+def test_the_engine_of_the_training_keeps_its_options_if_it_is_named(weightless):
+    def choose(engine, name, **chosen):
+        trained = replace(weightless, provenance={"flow_records": {"A": {"engine": engine}}})
+        return flow_settings.choose_engine(trained, name, chosen)
+
+    dis = {"engine": "dis", "preset": "fast", "max_side": 320}
+    assert choose(dis, "dis", max_side=200) == ("dis", {"preset": "fast", "max_side": 200})
+    assert choose(dis, "raft_small") == ("raft_small", {})
+    own = {"engine": "mine", "source": "0", "max_side": 320}
+    assert choose(own, "mine.py") == ("mine.py", {"max_side": 320})
+    assert choose(own, "dis") == ("dis", {})
+
+
+def test_only_scale_gap_and_direction_are_conflicts():
+    trained = {"engine": {"engine": "dis"}, "colour": "frame", "gap": 1, "direction": "forward"}
+
+    def compare(takes_images=True, **changes):
+        conflicts = flow_settings.find_conflicts(
+            trained | changes, trained, takes_images=takes_images
+        )
+        return flow_settings.describe_conflicts(conflicts)
+
+    assert compare(engine={"engine": "raft_large"}, tail="zero") == ""
+    assert compare(colour="video", gap=2) == "--colour video instead of frame, --gap 2 instead of 1"
+    assert compare(direction="backward") == "--direction backward instead of forward"
+    assert compare(takes_images=False, colour="video") == compare(colour=None) == ""
 
 
 @pytest.mark.slow

@@ -1,4 +1,4 @@
-"""A network sees the same flow in training, validation, `test` and `predict`, or gets a warning."""
+"""A network sees the same flow in training, validation, `test` and `predict`, or is refused."""
 
 import json
 import shutil
@@ -130,11 +130,34 @@ def check_every_step(run, commands, data, form):
     assert take_flow(False) == expected
     err = run(f"{TEST} {data}")
     assert take_flow(False) == expected and "other settings" not in err
-    err = run(f"{PREDICT} --no-overlay {'--max-side 32' * ('--max-side' in commands[0])}")
+    err = run(f"{PREDICT} --no-overlay")
     if rate := json.loads(Path("run/run.json").read_text())["frame_rates"]["s"]:
         assert rate in commands[0] and f'frames "all" instead of "{rate}"' in err
     else:
         assert take_flow(False) == expected and "other settings" not in err
+
+
+@pytest.mark.parametrize(
+    "option", ["--colour radius:20", pytest.param("--gap 2", marks=SLOW)], ids=["scale", "gap"]
+)
+def test_flow_of_another_meaning_stops_test_with_a_remedy(run, option):
+    for command in (IMPORT, FLOW, "manifest", f"{TRAIN} s", f"{FLOW} {option} --force", "manifest"):
+        run(command.replace("exact.py", "dis"))
+    err = run(f"{TEST} manifests/s.json", code=2)
+    assert f"its flow has {option} instead of" in err and not Path("run/maps").exists()
+    for command in err.rpartition("Run: ")[2].split(", then "):
+        run(command.replace("vsodpipe", "", 1))
+    assert "other settings" not in run(f"{TEST} manifests/s.json")
+    assert "Remove --colour" in run(f"{PREDICT} --colour video", code=2)
+
+
+@SLOW
+def test_another_engine_is_marked_in_the_results(run, vsodpipe):
+    for command in (PACK, f"{TRAIN} s.zarr", IMPORT, "flow s --engine dis"):
+        run(command)
+    assert "tested with dis" in run(f"{TEST} s")
+    _, table, _ = vsodpipe("eval", "run/maps", "--manifest", "s", "--format", "csv")
+    assert "other flow than in training" in table
 
 
 @SLOW

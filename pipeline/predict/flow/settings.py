@@ -4,8 +4,9 @@ Checkpoints of `vsodpipe train` have metadata of the flow that they were trained
 such as published weights, the defaults of `vsodpipe flow` are used.
 """
 
-from collections.abc import Callable, Mapping
-from typing import Any
+from collections.abc import Callable, Mapping, Sequence
+from pathlib import Path
+from typing import Any, NamedTuple
 
 from vsodpipe import flows, models
 from vsodpipe.datasets.engine_options import (
@@ -21,11 +22,21 @@ from vsodpipe.flows.flow_options import FLOW_FORMATS, FlowOptions
 from vsodpipe.flows.records import record as flow_record
 from vsodpipe.flows.records.record import FlowAtCuts
 from vsodpipe.io import derived
+from vsodpipe.io.files import shorten_path
 from vsodpipe.io.precision import unify_precision
 from vsodpipe.manifest.schema import Split
 from vsodpipe.models.checkpoint import Checkpoint
+from vsodpipe.runtime import own_code
 from vsodpipe.runtime.option_fields import inherit_options
 from vsodpipe.runtime.python_call import name_option, spell_options
+
+
+class FlowConflict(NamedTuple):
+    """An option of `vsodpipe flow` whose two values give flow of different meanings."""
+
+    option: str
+    found: Any
+    wanted: Any
 
 
 def read_trained_flow(saved: Checkpoint) -> dict[str, Any]:
@@ -43,12 +54,29 @@ def read_trained_flow(saved: Checkpoint) -> dict[str, Any]:
     return first
 
 
-def format_flow_options(saved: Checkpoint) -> str:
-    """Return the options of `vsodpipe flow` for the flow that `saved` was trained on.
+def locate_trained_flow(saved: Checkpoint, root: Path) -> dict[str, Any]:
+    """Return `read_trained_flow` with the path of its weights, if these are a file of the user.
+
+    A checkpoint has only their name. The path is that of the flow in the data `root`, or else it
+    has a placeholder for the folder.
+    """
+    trained = read_trained_flow(saved)
+    engine = trained.get("engine", {})
+    if "weights" not in list_missing_files(engine):
+        return trained
+    dataset = next(iter(saved.provenance.get("flow_records") or [""]))
+    weights = find_weights_file(flow_hints.propose_settings(dataset, root).get("weights"))
+    if weights is None or weights.name != engine["weights"]:
+        weights = Path("FOLDER", str(engine["weights"]))
+    return {**trained, "engine": {**engine, "weights": shorten_path(weights)}}
+
+
+def format_flow_options(saved: Checkpoint, root: Path) -> str:
+    """Return the options of `vsodpipe flow` in the data `root` for the flow of the training.
 
     They are empty if that is not known, as for published weights and imported flow.
     """
-    trained = read_trained_flow(saved)
+    trained = locate_trained_flow(saved, root)
     settings = dict(trained.get("engine", {}))
     name = str(settings.get("engine"))
     if "engine" in list_missing_files(settings):
@@ -83,26 +111,61 @@ def name_frame_rate(split: Split) -> str:
     return " ".join(option for option in options if option.startswith(("--stride", "--fps")))
 
 
+def find_conflicts(
+    flow: Mapping[str, Any], reference: Mapping[str, Any], *, takes_images: bool
+) -> list[FlowConflict]:
+    """Return how two records of flow differ in scale, gap or direction.
+
+    A network misreads such flow, whereas that of another engine has the same meaning. The scale
+    matters only if the network `takes_images` of flow. A setting that a record lacks, as that
+    of supplied flow may, is no conflict.
+    """
+    options = ("colour", "gap", "direction") if takes_images else ("gap", "direction")
+    pairs = (FlowConflict(option, flow.get(option), reference.get(option)) for option in options)
+    return [pair for pair in pairs if None not in pair and pair.found != pair.wanted]
+
+
+def find_training_conflicts(saved: Checkpoint, flow: Mapping[str, Any]) -> list[FlowConflict]:
+    """Return the conflicts of a record of flow with the most similar flow of the training."""
+    if not read_trained_flow(saved) or chooses_own_flow(saved):
+        return []
+    takes_images = saved.stage.data.flow == "picture"
+    try:
+        conflicts = [
+            find_conflicts(flow, trained, takes_images=takes_images)
+            for trained in saved.provenance.get("flow_records", {}).values()
+        ]
+    except (TypeError, AttributeError) as error:
+        raise _make_metadata_error(saved) from error
+    return min(conflicts, key=len, default=[])
+
+
+def describe_conflicts(conflicts: Sequence[FlowConflict]) -> str:
+    """Return a text such as `--gap 2 instead of 1`."""
+    return ", ".join(
+        f"{spell_options(**{option: found})} instead of {wanted}"
+        for option, found, wanted in conflicts
+    )
+
+
 def describe_difference(saved: Checkpoint, record: Mapping[str, Any], frame_rate: str = "") -> str:
     """Return how the flow of `record` differs from all that `saved` is known to be trained on.
 
-    `frame_rate` is from `name_frame_rate`. The format of the files is no difference.
+    This covers what `find_conflicts` allows: the engine, the last frame, and the `frame_rate`,
+    which is from `name_frame_rate`. The format of the files is no difference.
     """
     if not read_trained_flow(saved) or not saved.provenance.get("flow_records"):
         known = saved.provenance.get("flow")
         return "" if not known or record.get("fingerprint") in known.values() else "its fingerprint"
 
     def select_settings(flow: Mapping[str, Any], rate: str) -> dict[str, Any]:
-        settings = {key: unify_precision(flow.get(key)) for key in ("engine", "direction", "gap")}
+        engine = unify_precision(flow.get("engine"))
         if chooses_own_flow(saved):
             # only options: the shipped weights do not record the versions of libraries
-            options = read_engine(settings["engine"] or {}).engine_arguments
-            return {"engine": {**options, "max_side": None}}
-        if saved.stage.data.flow == "picture":
-            settings["colour"] = flow.get("colour", FlowOptions.colour)
+            return {"engine": {**read_engine(engine or {}).engine_arguments, "max_side": None}}
         # The last frame repeats the given flow, which only some records mention.
         tail = "repeat" if flow_record.is_given(flow) else flow.get("tail")
-        return {**settings, "tail": tail, "frames": rate or "all"}
+        return {"engine": engine, "tail": tail, "frames": rate or "all"}
 
     tested = select_settings(record, frame_rate)
     rates = saved.provenance.get("frame_rates", {})
@@ -143,7 +206,8 @@ def describe_cut_difference(saved: Checkpoint, at_cuts: FlowAtCuts) -> str:
 def choose_options(saved: Checkpoint, colour: str | None, tail: str | None) -> FlowOptions:
     """Return the flow options of the training; `colour` and `tail` replace its values.
 
-    Raises UsageError for flow that cannot be computed during prediction.
+    Raises UsageError for flow that cannot be computed during prediction, and for a `colour` that
+    the network would misread.
     """
     trained = flow_hints.read_options(read_trained_flow(saved))
     default = FlowOptions()
@@ -155,6 +219,12 @@ def choose_options(saved: Checkpoint, colour: str | None, tail: str | None) -> F
         )
     if tail == "none":
         raise UsageError("--tail none: every frame needs flow. Use backward, repeat or zero.")
+    flow = {**read_trained_flow(saved), "colour": colour}
+    if colour and (conflicts := find_training_conflicts(saved, flow)):
+        raise UsageError(
+            f"{saved.file}: would misread flow with {describe_conflicts(conflicts)}, as in its "
+            "training. Remove --colour."
+        )
     takes_vectors = saved.stage.data.flow == "vectors"
     trained_tail = trained.get("tail", default.tail)
     if chooses_own_flow(saved):
@@ -184,27 +254,31 @@ def choose_engine(
 ) -> tuple[str, dict[str, Any]]:
     """Return the name of the flow engine for a checkpoint, and its options.
 
-    This is `name` with the `chosen` options, if given. Otherwise it is the engine of the training,
-    whose options `chosen` replaces; a file of RAFT's weights selects its network. Raises UsageError
-    if that engine needs a file from the user. After a training on given flow, it is the default.
+    The engine is `name`, and by default that of the training; a file of RAFT's weights selects its
+    network. The engine of the training keeps the options that are not `chosen`. Raises UsageError
+    if it needs a file from the user. After a training on given flow, it is the default engine.
     """
     trained = read_trained_flow(saved).get("engine")
     if name is None and (file := find_weights_file(chosen.get("weights"))) is not None:
         from vsodpipe.flows.engines.raft.weights import identify_engine
 
         name = identify_engine(file)
-        if trained and trained.get("engine") == name:
-            name = None  # with the options of the training
-    if name is not None or not trained or flow_record.is_given(read_trained_flow(saved)):
+    if not trained or flow_record.is_given(read_trained_flow(saved)):
         return name or DEFAULT_ENGINE, dict(chosen)
     missing_files = list_missing_files(trained)
     engine_options = read_engine(trained).engine_arguments
-    name = str(engine_options.pop("engine", DEFAULT_ENGINE))
-    if "engine" in missing_files:  # never run code because of a checkpoint
-        raise UsageError(
-            f"{saved.file}: was trained with flow from your own engine {name}. Add its file: "
-            f"{spell_options(engine='FILE.py')}."
-        )
+    trained_name = str(engine_options.pop("engine", DEFAULT_ENGINE))
+    if "engine" in missing_files:
+        if name is None:  # never run code because of a checkpoint
+            raise UsageError(
+                f"{saved.file}: was trained with flow from your own engine {trained_name}. Add its "
+                f"file: {spell_options(engine='FILE.py')}."
+            )
+        if not own_code.parse_file_spec(name):
+            return name, dict(chosen)
+    elif name not in (None, trained_name):
+        return name, dict(chosen)
+    name = name or trained_name
     if "weights" in missing_files and "weights" not in chosen:
         raise UsageError(
             f"{saved.file}: was trained with flow from {name} with the weights "

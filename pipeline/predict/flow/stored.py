@@ -28,6 +28,10 @@ class VectorReader(FileReader):
         super().__init__(dataset)
         self.record = record
 
+    def get_record(self, form: str) -> Mapping[str, Any]:
+        """Return how the flow of its clips was made, in the `form` picture or vectors."""
+        return self.record
+
     def fingerprint_clips(self, keys: Collection[str]) -> dict[str, str]:
         """Return video -> a hash of what clips with these `keys` get beyond the manifest."""
         return self.origin.fingerprint_vectors()
@@ -62,6 +66,10 @@ class StoredVectors(VectorReader):
         super().__init__(dataset, store.metadata["flow_vectors"]["record"] or {})
         self.store = store
         self._clips = StoreReader(view.select_frames(store, dataset.split))
+
+    def get_record(self, form: str) -> Mapping[str, Any]:
+        """See `VectorReader`."""
+        return self._clips.packing.flow_records[form] or self.record
 
     def fingerprint_clips(self, keys: Collection[str]) -> dict[str, str]:
         numbers = [self.store.video_numbers[name] for name in self.videos]
