@@ -1,0 +1,103 @@
+"""Messages as the web page shows them: with its own controls, and without paths of the server.
+
+The commands word their messages for a shell, and the log of a job keeps them so. On the page, a
+remedy for uploads names the step Videos, and any other names the form "Run a command".
+"""
+
+import re
+from collections.abc import Mapping
+from typing import Any
+
+from vsodpipe import record_files
+from vsodpipe.service.server.settings import MASKS, VIDEOS
+
+_SOURCES = re.escape(record_files.SOURCES_FOLDER)
+_UPLOADS = re.compile(rf"(?:[^\s'\"(]*/)?{_SOURCES}/\w[\w.-]*/({VIDEOS}|{MASKS})\b(/)?")
+"""The folder of a dataset's uploaded videos or masks, at the start of a path."""
+_SERVER_FOLDERS = re.compile(
+    rf"(?<![^\s'\"(=])(?:(?:[^\s'\"(]*/)?{_SOURCES}/\S*/|(?:\./)?(?:datasets|manifests)/)(?=\w)"
+)
+"""The folders before the name of a dataset, a manifest, or a mask that was drawn from labels."""
+_SENTENCE_END = re.compile(r"(?<=[.?]) (?=[A-Z])")
+_OPTION = re.compile(r"(?<![^\s(])--([a-z][a-z-]*)(=)?")
+_COMMAND = re.compile(r"(?:(?<=: )|(?<=&& )|(?<=with )|(?<=[Rr]un )|(?<=[Uu]se ))vsodpipe ([a-z]+)")
+_PROGRAM = re.compile(r"\b(?:ffmpeg -|pip install |torchrun |export [A-Z_]+=)|: (?:cp|mv|rm) ")
+"""What only a shell on the server could run."""
+
+_REMOVE_MASKS = "In the step Videos, remove these masks and drop the right ones."
+_UPLOAD_REMEDIES = {
+    "Get the file again": "In the step Videos, remove this video and drop an intact file.",
+    "Rename or remove these masks": _REMOVE_MASKS,
+    "Name one of them with --masks": _REMOVE_MASKS,
+    "--masks none": _REMOVE_MASKS,
+    "If the files count from|Or say what the names mean|If the other number is the frame": (
+        "Masks are numbered like their frames, from 0. If these are not, remove them in the step "
+        "Videos and drop them with other names."
+    ),
+    "--masks": "Each video needs a folder of masks with its name, as cat/00000.png for cat.mp4.",
+    "--skip-bad": "The step Videos can remove a video or its masks.",
+    "--remove": "Remove the video in the step Videos, and drop it again.",
+    "--where": "The filter in the step Dataset can leave frames out.",
+}
+"""What a remedy for the shell matches -> the sentence that replaces it; the first match counts."""
+_FORM_HINT = "These commands and options are under “Run a command”."
+_SHELL_HINT = "Whoever runs the server can mend this in a shell."
+
+
+def reword_message(text: str, *, is_about_uploads: bool = False) -> str:
+    """Return an error, a warning or a note for the page.
+
+    `is_about_uploads` is only needed for a text that names no uploaded file.
+    """
+    is_about_uploads = is_about_uploads or _UPLOADS.search(text) is not None
+    cause, *remedies = _SENTENCE_END.split(_shorten_paths(text))
+    sentences = [_cut_off_program(cause)]
+    for remedy in remedies:
+        if is_about_uploads and (replacement := _find_upload_remedy(remedy)):
+            if replacement != _UPLOAD_REMEDIES["--skip-bad"] or not _names_step(sentences):
+                sentences.append(replacement)
+        elif not _PROGRAM.search(remedy):
+            sentences.append(remedy)
+        elif not is_about_uploads:
+            sentences.append(_SHELL_HINT)
+    shown = " ".join(dict.fromkeys(sentences))
+    if _COMMAND.search(shown) or any(map(_OPTION.search, sentences[1:])):
+        shown = f"{shown.removesuffix('.')}. {_FORM_HINT}"
+    shown = _COMMAND.sub(r"“\1”", shown).replace(" && ", ", then ")
+    return _OPTION.sub(_name_field, shown)
+
+
+def reword_job(job: Mapping[str, Any]) -> dict[str, Any]:
+    """Return `page_message` and `page_warnings` of a job."""
+    has_uploads = _UPLOADS.search(str(job["arguments"].get("name"))) is not None
+    message = job["message"] and reword_message(job["message"], is_about_uploads=has_uploads)
+    warnings = [reword_message(text, is_about_uploads=has_uploads) for text in job["warnings"]]
+    return {"page_message": message, "page_warnings": warnings}
+
+
+def _shorten_paths(text: str) -> str:
+    """Name uploads as the user has dropped them, and datasets and manifests as the page does."""
+    text = _UPLOADS.sub(lambda folder: "" if folder[2] else f"the uploaded {folder[1]}", text)
+    return _SERVER_FOLDERS.sub("", text)
+
+
+def _cut_off_program(cause: str) -> str:
+    """Return the first sentence without the clause that has a command of another program."""
+    if (program := _PROGRAM.search(cause)) is None:
+        return cause
+    clause_ends = [end.start() for end in re.finditer("[:;,] ", cause[: program.start() + 2])]
+    return f"{cause[: max(clause_ends, default=program.start())]}. {_SHELL_HINT}"
+
+
+def _find_upload_remedy(remedy: str) -> str | None:
+    matches = (new for old, new in _UPLOAD_REMEDIES.items() if re.search(old, remedy))
+    return next(matches, None)
+
+
+def _names_step(sentences: list[str]) -> bool:
+    return any("step Videos" in sentence for sentence in sentences)
+
+
+def _name_field(option: re.Match[str]) -> str:
+    """Return an option as the forms of the page label it."""
+    return f"“{option[1].replace('-', ' ')}”{' ' if option[2] else ''}"

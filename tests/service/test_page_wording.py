@@ -1,0 +1,56 @@
+"""Messages of the commands, as the web page shows them."""
+
+import pytest
+
+from vsodpipe.service.page_wording import reword_job, reword_message
+
+UPLOADS = "datasets/.sources/clips"
+
+
+@pytest.mark.parametrize(
+    ("text", "shown"),
+    [
+        (
+            f"{UPLOADS}/videos/cut.mp4: expected 30 frames, only 18 could be read. Get the file "
+            f"again, or re-encode the readable part: ffmpeg -i {UPLOADS}/videos/cut.mp4 -c:v "
+            "libx264 out.mp4 To go on without bad videos: --skip-bad.",
+            "cut.mp4: expected 30 frames, only 18 could be read. In the step Videos, remove this "
+            "video and drop an intact file.",
+        ),
+        (
+            f"{UPLOADS}/videos/cat.mp4: 1 mask matches no frame by number (first: {UPLOADS}/masks/"
+            "cat/00010.png). Rename or remove these masks. To go on without bad videos: "
+            "--skip-bad.",
+            "cat.mp4: 1 mask matches no frame by number (first: cat/00010.png). In the step "
+            "Videos, remove these masks and drop the right ones.",
+        ),
+        (
+            f"{UPLOADS}/masks/cat/0.png: is 8x8. To go on without bad videos: --skip-bad.",
+            "cat/0.png: is 8x8. The step Videos can remove a video or its masks.",
+        ),
+        (f"{UPLOADS}/masks: no masks found.", "the uploaded masks: no masks found."),
+        ("--where: unknown column 'x'.", "“where”: unknown column 'x'."),
+        (
+            "datasets/a.zarr: has no flow. Run: vsodpipe flow a --max-side=9 && vsodpipe pack a",
+            "a.zarr: has no flow. Run: “flow” a “max side” 9, then “pack” a. These commands and "
+            "options are under “Run a command”.",
+        ),
+        (
+            "crf is not installed: pip install pydensecrf",
+            "crf is not installed. Whoever runs the server can mend this in a shell.",
+        ),
+        ("wrote manifests/a.json, runs/b--c/d.html", "wrote a.json, runs/b--c/d.html"),
+    ],
+)
+def test_a_message_names_what_the_page_offers(text, shown):
+    assert reword_message(text) == shown
+
+
+@pytest.mark.parametrize(
+    ("name", "remedy"),
+    [(".sources/clips/videos", "Remove the video in the step Videos"), ("clips", "“remove”")],
+)
+def test_only_uploads_are_removed_in_the_step_videos(name, remedy):
+    warning = "the labels no longer have masks of cat. To drop them, take it out with --remove."
+    shown = reword_job({"arguments": {"name": name}, "message": None, "warnings": [warning]})
+    assert shown["page_message"] is None and remedy in shown["page_warnings"][0]
