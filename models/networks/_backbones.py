@@ -138,9 +138,7 @@ def fetch_timm(model: str) -> Path:
     try:
         return _hub.fetch(model)
     except DownloadError as error:
-        url = f"{_hub.get_endpoint()}/{model}/resolve/main/{_hub.HUB_FILE}"
         raise WeightsError(
-            f"cannot download ImageNet weights, {_hub.HUB_FILE} of the timm model "
-            f"{model.removeprefix('timm/')}: {error}. {error.remedy} Or get {url} yourself and use "
-            "--backbone-weights FILE, or start from random weights with --backbone-weights none."
+            f"{error} Or use --backbone-weights FILE with its {_hub.HUB_FILE}, or start from "
+            "random weights with --backbone-weights none."
         ) from error

@@ -1,15 +1,10 @@
 """The frozen networks that are downloaded from Hugging Face, pinned by commit and checksum."""
 
-import logging
-from collections.abc import Iterable
-from functools import cache, partial
 from pathlib import Path
 
 from vsodpipe.errors import WeightsError
 from vsodpipe.models.networks import _hub
 from vsodpipe.runtime.downloads import DownloadError
-
-log = logging.getLogger(__name__)
 
 DINO = "facebook/dinov2-small"
 SAM = "facebook/sam2.1-hiera-tiny"
@@ -27,28 +22,19 @@ SHA256 = {
 
 def get_pin(hub_id: str) -> _hub.Pin:
     """Return the version of a network that vsodpipe's weights were trained with."""
-    return _hub.Pin(COMMITS[hub_id], SHA256[hub_id])
+    return _hub.Pin(COMMITS[hub_id], SHA256[hub_id], f"{MEGABYTES[hub_id]} MB, Apache-2.0")
 
 
-def describe_missing(hub_ids: Iterable[str] = ALL) -> str:
-    """Return names and sizes of the networks that are not intact here; empty if all are."""
-    absent = (hub_id for hub_id in hub_ids if _hub.find_cached(hub_id, get_pin(hub_id)) is None)
-    return " and ".join(f"{hub_id} ({MEGABYTES[hub_id]} MB)" for hub_id in absent)
+def is_cached(hub_id: str) -> bool:
+    """Return whether the weights of a network are on this machine, and intact."""
+    pin = get_pin(hub_id)
+    file = _hub.find_cached(hub_id, pin)
+    return file is not None and _hub.matches_pin(file, pin)
 
 
 def fetch_weights(*hub_ids: str) -> list[Path]:
-    """Return the verified files of weights. The first use downloads them, and says so.
-
-    Raises WeightsError with the cause and its remedy.
-    """
-    # without a handler of the program, Python shows warnings on stderr
-    text = "Downloading %s from %s, once (Apache-2.0)"
-    announce_once = cache(
-        partial(log.warning, text, describe_missing(hub_ids), _hub.get_endpoint())
-    )
+    """Return the verified files of weights; downloads them on first use. Raises WeightsError."""
     try:
-        return [_hub.fetch(hub_id, announce_once, get_pin(hub_id)) for hub_id in hub_ids]
+        return [_hub.fetch(hub_id, get_pin(hub_id)) for hub_id in hub_ids]
     except DownloadError as error:
-        raise WeightsError(
-            f"cannot download {describe_missing(hub_ids)}: {error}. {error.remedy}"
-        ) from error
+        raise WeightsError(str(error)) from error

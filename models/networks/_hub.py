@@ -1,32 +1,19 @@
 """Weights of backbones: from files, and from the Hugging Face hub."""
 
-import logging
-import re
-import warnings
-from collections.abc import Callable, Iterator, Mapping
-from contextlib import contextmanager
+from collections.abc import Mapping
 from pathlib import Path
 from typing import Any, NamedTuple
 
 import huggingface_hub
 import huggingface_hub.constants
-import huggingface_hub.utils
 from safetensors.torch import load_file
 from torch import Tensor, nn
 
 from vsodpipe.errors import WeightsError
 from vsodpipe.io import torch_file
-from vsodpipe.runtime import downloads
-from vsodpipe.runtime.downloads import DownloadError
-
-log = logging.getLogger(__name__)
+from vsodpipe.runtime.downloads import compute_sha256, report_download
 
 HUB_FILE = "model.safetensors"
-HUB_TIMEOUTS = (5.0, 15.0, 45.0)
-"""Seconds to wait for the hub in each attempt: a machine without internet soon goes on, and a slow
-mirror gets its time."""
-_NO_SUCH_COMMIT = (400, 403, 404)
-"""What mirrors answer that only have `main`."""
 
 
 class Pin(NamedTuple):
@@ -34,6 +21,8 @@ class Pin(NamedTuple):
 
     commit: str
     sha256: str
+    description: str
+    """Its size and licence, for the line that announces the download."""
 
 
 def read_state_dict(path: Path) -> dict[str, Tensor]:
@@ -72,122 +61,34 @@ def load_strictly(module: nn.Module, state: Mapping[str, Tensor], where: str) ->
     torch_file.load_checked_state_dict(module, state, f"cannot load {where}", remedy)
 
 
-def get_endpoint() -> str:
-    """Return the address of the hub, which HF_ENDPOINT may replace by that of a mirror."""
-    return str(huggingface_hub.constants.ENDPOINT)
-
-
 def find_cached(hub_id: str, pin: Pin | None = None) -> Path | None:
-    """Return the weights of a model on the hub if they are on this machine, and intact."""
-    return next((file for file in _list_cached_files(hub_id, pin) if _is_intact(file, pin)), None)
+    """Return the weights of a model on the hub if they are on this machine, intact or not."""
+    revision = pin.commit if pin else None
+    file = huggingface_hub.try_to_load_from_cache(hub_id, HUB_FILE, revision=revision)
+    return Path(file) if isinstance(file, str) else None
 
 
-def fetch(hub_id: str, announce: Callable[[], None] | None = None, pin: Pin | None = None) -> Path:
+def fetch(hub_id: str, pin: Pin | None = None) -> Path:
     """Return the local path of the weights of a model on the hub; downloads them on first use.
 
-    A corrupt file in the cache is downloaded again. With `announce`, which is called before a
-    download, a progress bar is shown. Raises DownloadError.
+    A cached file without the pinned SHA-256 is downloaded again. Raises DownloadError.
     """
-    file = find_cached(hub_id, pin)
-    if file is not None:  # works offline
-        return file
-    corrupt = _list_cached_files(hub_id, pin)
-    forces_download = bool(corrupt)
-
-    def download(attempt: int) -> Path:
-        nonlocal forces_download
-        options = _choose_revision(hub_id, pin, HUB_TIMEOUTS[min(attempt, len(HUB_TIMEOUTS) - 1)])
-        if forces_download:
-            options["force_download"] = True
-        log.info("fetching %s from %s", hub_id, get_endpoint())
-        if announce is not None:
-            announce()
-        with _silence_hub(bars=announce is not None):
-            file = Path(huggingface_hub.hf_hub_download(hub_id, HUB_FILE, **options))
-        if not _is_intact(file, pin):
-            forces_download = True
-            raise _checksum_error(hub_id, downloads.compute_sha256(file), attempts=2)
-        return file
-
-    folder = Path(huggingface_hub.constants.HF_HUB_CACHE)
-    try:
-        return downloads.retry_download(download, get_endpoint(), folder, "HF_HUB_CACHE")
-    except DownloadError as error:
-        if not corrupt:
-            raise
-        cause = f"{corrupt[0]} has a wrong SHA-256, and {error}"
-        raise DownloadError(cause, error.remedy) from error
-
-
-def _list_cached_files(hub_id: str, pin: Pin | None) -> list[Path]:
-    """Return the files in the cache: of the pinned commit, and of `main`."""
-    paths = [huggingface_hub.try_to_load_from_cache(hub_id, HUB_FILE)]
-    if pin is not None:
-        paths.insert(0, huggingface_hub.try_to_load_from_cache(hub_id, HUB_FILE, None, pin.commit))
-    return [Path(path) for path in paths if isinstance(path, str)]
-
-
-def _is_intact(file: Path, pin: Pin | None) -> bool:
-    """Return whether a file has the pinned SHA-256, or else the one that the hub named it by."""
-    expected = pin.sha256 if pin else file.resolve().name
-    return not _is_sha256(expected) or downloads.compute_sha256(file) == expected
-
-
-def _is_sha256(text: str) -> bool:
-    return re.fullmatch("[0-9a-f]{64}", text) is not None
-
-
-def _choose_revision(hub_id: str, pin: Pin | None, timeout: float) -> dict[str, Any]:
-    """Return the options of the download: the pinned commit, if the server has it.
-
-    This HEAD request also checks the connection, for which the hub's own retries take a minute.
-    """
-
-    def head(revision: str | None) -> Any:
-        url = huggingface_hub.hf_hub_url(
-            hub_id, HUB_FILE, revision=revision, endpoint=get_endpoint()
+    cached = find_cached(hub_id, pin)
+    if cached and matches_pin(cached, pin):
+        return cached
+    name = f"{hub_id} ({pin.description})" if pin else hub_id
+    with report_download(name, huggingface_hub.constants.ENDPOINT):
+        file = huggingface_hub.hf_hub_download(
+            hub_id, HUB_FILE, revision=pin.commit if pin else None, force_download=bool(cached)
         )
-        with _silence_hub():
-            return huggingface_hub.get_hf_file_metadata(url, timeout=timeout)
-
-    if pin is None:
-        head(None)
-        return {}
-    try:
-        head(pin.commit)
-        return {"revision": pin.commit}
-    except Exception as error:  # depends on the HTTP library of the hub
-        if downloads.find_http_status(error) not in _NO_SUCH_COMMIT:
-            raise
-    etag = head(None).etag or ""
-    if _is_sha256(etag) and etag != pin.sha256:
-        raise _checksum_error(hub_id, etag, attempts=1)
-    return {}
+        if not matches_pin(Path(file), pin):
+            raise ValueError("the file has a wrong SHA-256")
+    return Path(file)
 
 
-def _checksum_error(hub_id: str, sha256: str, attempts: int) -> DownloadError:
-    cause = f"{get_endpoint()} sends a file with the wrong SHA-256 {sha256[:16]}... for {hub_id}"
-    return DownloadError(cause, "Choose another server with HF_ENDPOINT.", attempts, 0.0)
-
-
-@contextmanager
-def _silence_hub(bars: bool = False) -> Iterator[None]:
-    """Silence the log and warnings of the hub during the block, and its progress unless `bars`."""
-    logger = logging.getLogger("huggingface_hub")
-    level = logger.level
-    no_bars = huggingface_hub.utils.are_progress_bars_disabled()
-    logger.setLevel(logging.CRITICAL)
-    hides_bars = not bars and not no_bars
-    if hides_bars:
-        huggingface_hub.utils.disable_progress_bars()
-    try:
-        with warnings.catch_warnings():
-            warnings.simplefilter("ignore")
-            yield
-    finally:
-        logger.setLevel(level)
-        if hides_bars:
-            huggingface_hub.utils.enable_progress_bars()
+def matches_pin(file: Path, pin: Pin | None) -> bool:
+    """Return whether the content of `file` has the pinned SHA-256, if there is one."""
+    return pin is None or compute_sha256(file) == pin.sha256
 
 
 def _describe_content(state: object) -> str:

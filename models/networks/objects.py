@@ -150,7 +150,7 @@ class Objects(nn.Module):
     def fixed_networks(self) -> tuple[nn.Module, ...]:
         """Return the frozen networks that work with the head; they are no part of a checkpoint."""
         try:
-            _downloads.fetch_weights(*_downloads.ALL)  # one line names both
+            _downloads.fetch_weights(*_downloads.ALL)
         except WeightsError as error:
             raise WeightsError(
                 f"{error} Or use --checkpoint motion, which needs no download."

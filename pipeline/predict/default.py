@@ -13,7 +13,7 @@ FALLBACK = "motion"
 
 def is_available_offline(network: str) -> bool:
     """Return whether a `network` that comes with vsodpipe works offline."""
-    return network != BEST or not _downloads.describe_missing()
+    return network != BEST or all(map(_downloads.is_cached, _downloads.ALL))
 
 
 def choose_network(warn: Callable[[str], None]) -> str:

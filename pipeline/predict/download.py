@@ -40,10 +40,10 @@ def run(options: DownloadOptions, reporter: Reporter) -> Outcome:
     failures = {}
     for item in items:
         try:
-            file = _fetch(item, reporter)
+            file = _fetch(item)
         except DownloadError as error:
-            failures[item] = f"{error}. {error.remedy}"
-            reporter.warn(f"{item}: {failures[item]}")
+            failures[item] = str(error)
+            reporter.warn(failures[item])
             continue
         if options.out is not None:
             file = _copy(item, file, options.out)
@@ -86,14 +86,11 @@ def list_downloads(names: Sequence[str]) -> list[str]:
     return list(dict.fromkeys(items))
 
 
-def _fetch(item: str, reporter: Reporter) -> Path:
+def _fetch(item: str) -> Path:
     """Return the verified file in this machine's cache. Raises DownloadError."""
     if item in raft_weights.DEFAULT_WEIGHTS:
         return raft_weights.download_pretrained(raft_weights.DEFAULT_WEIGHTS[item])
-    pin = _downloads.get_pin(item) if item in _downloads.ALL else None
-    return _hub.fetch(
-        item, lambda: reporter.say(f"downloading {item} from {_hub.get_endpoint()}"), pin
-    )
+    return _hub.fetch(item, _downloads.get_pin(item) if item in _downloads.ALL else None)
 
 
 def _copy(item: str, file: Path, out: Path) -> Path:

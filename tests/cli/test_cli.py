@@ -132,16 +132,13 @@ def test_flow_options(vsodpipe: Run, data_root: Path, tmp_path: Path) -> None:
 def test_no_weights_and_no_network(
     vsodpipe: Run, data_root: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    from vsodpipe.runtime import downloads
-
     def fail(*_: object, **__: object) -> None:
         raise OSError("no network")
 
-    monkeypatch.setattr(downloads, "urlopen", fail)
+    monkeypatch.setattr("torch.hub.download_url_to_file", fail)
     monkeypatch.setenv("TORCH_HOME", str(tmp_path / "torch"))
     result = vsodpipe("flow", "TINY_train")
     refused(result, "raft_large_C_T_SKHT_V2-ff5fadd5.pth", "--weights FILE", "--engine dis")
-    assert str(tmp_path / "torch") in result[2]
     assert not (data_root / "TINY_train/ball/FLOW").exists()
 
 

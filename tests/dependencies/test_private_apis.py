@@ -20,10 +20,8 @@ from typer.core import TyperCommand, TyperGroup
 import vsodpipe as vp
 from helpers.stores import pack_train
 from helpers.systems import needs_posix
-from helpers.web import serve_site
 from vsodpipe.io import remote, torch_file
 from vsodpipe.models import optimisers
-from vsodpipe.runtime import connections
 from vsodpipe.store.reader import Store
 from vsodpipe.stream.transforms import fast_types
 
@@ -148,12 +146,3 @@ def test_fsspec_opens_a_name_with_two_colons(tmp_path):
 def test_typer_has_the_methods_that_the_help_pages_override():
     assert callable(TyperGroup.list_commands)
     assert callable(TyperGroup.format_help) and callable(TyperCommand.format_help)
-
-
-def test_http_client_connects_through_our_function(tmp_path, monkeypatch):
-    (tmp_path / "file").write_text("text")
-    hosts = []
-    connect = connections._connect
-    monkeypatch.setattr(connections, "_connect", lambda *a: hosts.append(a[0]) or connect(*a))
-    with serve_site(tmp_path) as site, connections.urlopen(f"{site.url}/file", 60) as answer:
-        assert answer.read() == b"text" and len(hosts) == 1

@@ -69,8 +69,9 @@ def test_every_dependency_is_used_and_every_import_declared() -> None:
 
 
 @pytest.mark.parametrize("requirement", REQUIRED, ids=str)
-def test_every_dependency_has_a_minimum_version_only(requirement: Requirement) -> None:
-    assert [each.operator for each in requirement.specifier] == [">="]
+def test_only_typer_has_an_upper_bound(requirement: Requirement) -> None:
+    expected = {">=", "<"} if requirement.name == "typer" else {">="}
+    assert {each.operator for each in requirement.specifier} == expected
 
 
 def test_the_tested_versions_satisfy_the_requirements() -> None:

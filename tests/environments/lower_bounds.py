@@ -11,4 +11,4 @@ if __name__ == "__main__":
     project = tomllib.loads(text)["project"]
     extras = [line for extra in EXTRAS for line in project["optional-dependencies"][extra]]
     for line in (*project["dependencies"], *extras):
-        print(re.sub(r"\[.*\]", "", line).replace(">=", "=="))
+        print(re.sub(r"\[.*\]|,<[\d.]+", "", line).replace(">=", "=="))

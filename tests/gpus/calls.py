@@ -4,9 +4,15 @@ Each process begins without a CUDA context, and a fault of the runtime ends only
 """
 
 import importlib
+import os
 import pickle
 from pathlib import Path
+from unittest import mock
 
+import pytest
+
+from gpus import simulate
+from helpers.zygote import Zygote
 from vsodpipe.cli.main import app
 
 DEVICES = ("cuda:0", "cuda:1")
@@ -14,6 +20,16 @@ DEVICES = ("cuda:0", "cuda:1")
 
 class Crashed(AssertionError):
     """A process has ended with an error or a signal; the message is what it has printed."""
+
+
+def start_zygote(folder, environment):
+    """Return a zygote with the simulated GPUs and `environment`, or skip the test."""
+    if obstacle := simulate.find_obstacle():
+        pytest.skip(obstacle)
+    simulated = simulate.make_environment()
+    changes = {name: value for name, value in simulated.items() if os.environ.get(name) != value}
+    with mock.patch.dict(os.environ, environment | changes, clear=True):
+        return Zygote(folder, imports=("pytest", "timm"))
 
 
 class Gpus:

@@ -2,27 +2,20 @@
 
 import os
 import shutil
-from unittest import mock
 
 import pytest
-
-from gpus import simulate
 
 
 @pytest.fixture(scope="session")
 def gpu_zygote(tmp_path_factory):
-    from helpers.zygote import Zygote
+    from gpus.calls import start_zygote
 
-    if obstacle := simulate.find_obstacle():
-        pytest.skip(obstacle)
-    variables = simulate.make_environment() | {
+    environment = os.environ | {
         "HF_HUB_OFFLINE": "1",
         "HF_HOME": str(tmp_path_factory.mktemp("hub")),
         "TORCH_HOME": str(tmp_path_factory.mktemp("torch")),
     }
-    with mock.patch.dict(os.environ, variables):
-        zygote = Zygote(tmp_path_factory.mktemp("gpus"), imports=("pytest", "timm"))
-    with zygote:
+    with start_zygote(tmp_path_factory.mktemp("gpus"), environment) as zygote:
         yield zygote
 
 

@@ -3,26 +3,25 @@
 import atexit
 import hashlib
 import json
-import os
 import shlex
 from dataclasses import replace
 
-import huggingface_hub.constants
 import pytest
 import timm
 import torch
 from safetensors.torch import save_file
 from torchvision.models import optical_flow
 
-from gpus.calls import Gpus
+from gpus.calls import Gpus, start_zygote
 from helpers import ROOT, write_video
+from helpers.hub import make_default_environment, serve_hub
 from helpers.raft_clips import network
 from helpers.web import serve_site
 from vsodpipe.models.networks import dbsnet
 
 pytestmark = pytest.mark.cuda
 
-MOBILEVIT = "timm/mobilevit_s.cvnets_in1k/resolve/main/model.safetensors"
+MOBILEVIT = "timm/mobilevit_s.cvnets_in1k"
 USED_GPU = "results came from the GPU"
 VIDEOS = {"train": {"bear": 5, "bus": 4}, "val": {"dog": 4}}
 
@@ -47,8 +46,8 @@ def write_davis(folder):
 
 def write_weights(folder):
     """Write random weights; return the name of RAFT's, which has their hash, as torchvision's."""
-    (folder / MOBILEVIT).parent.mkdir(parents=True)
-    save_file(timm.create_model("mobilevit_s").state_dict(), folder / MOBILEVIT)
+    folder.mkdir()
+    save_file(timm.create_model("mobilevit_s").state_dict(), folder / "mobilevit.safetensors")
     file = folder / "raft.pth"
     torch.save(network("raft_large").state_dict(), file)
     digest = hashlib.sha256(file.read_bytes()).hexdigest()
@@ -62,38 +61,37 @@ def report_use_of_gpu():
         print(USED_GPU, flush=True)
 
 
-def prepare_process(home, url, raft_file):
-    """Redirect the downloads to `url`, and make the recipe short and its frames small."""
+def prepare_process(raft_url):
+    """Redirect the download of RAFT, and make the recipe short and its frames small."""
     atexit.register(report_use_of_gpu)
-    os.environ.update(HOME=home, TORCH_HOME=f"{home}/torch")
-    optical_flow.Raft_Large_Weights.DEFAULT.value.url = f"{url}/{raft_file}"
-    vars(huggingface_hub.constants).update(
-        ENDPOINT=url,
-        HUGGINGFACE_CO_URL_TEMPLATE=url + "/{repo_id}/resolve/{revision}/{filename}",
-        HF_HUB_CACHE=f"{home}/hub",
-        HF_HUB_OFFLINE=False,
-    )
+    optical_flow.Raft_Large_Weights.DEFAULT.value.url = raft_url
     dbsnet.STAGES = tuple(
         replace(stage, epochs=1, steps_per_epoch=1, data=replace(stage.data, size=(64, 64)))
         for stage in dbsnet.STAGES
     )
 
 
-def test_raft_then_a_store_then_streaming_then_metrics(gpu_zygote, tmp_path):
+def test_raft_then_a_store_then_streaming_then_metrics(tmp_path, tmp_path_factory):
     write_davis(tmp_path / "Downloads/DAVIS")
     raft_file = write_weights(tmp_path / "site")
     work = tmp_path / "work"
     work.mkdir()
-    gpus = Gpus(gpu_zygote, work)
 
     def run_as_typed(*words):
         before = "from gpus.test_three_commands import prepare_process\n"
-        before += f"prepare_process({str(tmp_path)!r}, {site.url!r}, {raft_file!r})"
+        before += f"prepare_process('{site.url}/{raft_file}')"
         words = [word.replace("~", str(tmp_path)) for word in words]  # as a shell does
         gpus.run(*words, given="cuda:0", before=before)
         return gpus.printed
 
-    with serve_site(tmp_path / "site", headers={"X-Repo-Commit": 40 * "a"}) as site:
+    with (
+        serve_site(tmp_path / "site") as site,
+        serve_hub(MOBILEVIT, tmp_path / "site/mobilevit.safetensors") as hub,
+        start_zygote(
+            tmp_path_factory.mktemp("gpus"), make_default_environment(tmp_path, hub.url)
+        ) as zygote,
+    ):
+        gpus = Gpus(zygote, work)
         printed = {words[0]: run_as_typed(*words) for words in read_readme_commands()}
         (run,) = (work / "runs").iterdir()
         manifest = ("--manifest", "manifests/davis.json")
@@ -103,8 +101,7 @@ def test_raft_then_a_store_then_streaming_then_metrics(gpu_zygote, tmp_path):
         metrics = run_as_typed("eval", str(run / "maps"), *manifest)
 
     assert list(printed) == ["import", "flow", "manifest", "train", "test"]
-    downloads = [path for path, _ in site.requests if not path.startswith("/api/")]
-    assert downloads == [f"/{raft_file}", f"/{MOBILEVIT}"]
+    assert [path for path, _ in site.requests] == [f"/{raft_file}"] and hub.downloads == 1
     assert [name for name, text in printed.items() if USED_GPU in text] == ["flow", "train", "test"]
     assert "Engine: raft_large" in printed["flow"]
     metadata = json.loads((run / "run.json").read_text())

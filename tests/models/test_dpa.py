@@ -406,7 +406,7 @@ def test_vgg_files_load_into_both_encoders(tmp_path: Path, monkeypatch: pytest.M
         models.create("dpa_pretrain", width=8, backbone_weights=str(tmp_path / "part.pth"))
     file, asked = str(tmp_path / "vgg16-397923af.pth"), []
 
-    def cached(repo: str, _: str) -> str:
+    def cached(repo: str, _: str, revision: None) -> str:
         asked.append(repo)
         return file
 

@@ -3,12 +3,11 @@
 import ast
 import dataclasses
 import inspect
-import logging
 import re
 import subprocess
 import sys
 import tomllib
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
@@ -320,28 +319,19 @@ def test_pickled_code_does_not_run(tmp_path: Path) -> None:
 
 
 @pytest.fixture
-def hub(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[dict[str, Any]]:
-    """A hub without cached files; `asked` and `said` record calls, `error` or `file` answers."""
-    state: dict[str, Any] = {"asked": [], "said": [], "error": None, "file": None}
-    handler = logging.Handler()
-    monkeypatch.setattr(handler, "emit", state["said"].append)
-    logging.getLogger("huggingface_hub").addHandler(handler)
+def hub(monkeypatch: pytest.MonkeyPatch) -> dict[str, Any]:
+    """A hub without cached files; `asked` records the downloads, `error` or `file` answers."""
+    state: dict[str, Any] = {"asked": [], "error": None, "file": None}
 
-    def head(url: str, timeout: float) -> None:
-        state["asked"].append((url, timeout))
-        logging.getLogger("huggingface_hub").warning("Retrying in 1s")
+    def download(repo: str, file: str, **_: Any) -> str:
+        state["asked"].append((repo, file))
         if state["error"]:
             raise state["error"]
-
-    def download(repo: str, file: str) -> str:
-        state["asked"].append((repo, file))
         return str(state["file"])
 
-    monkeypatch.setattr(huggingface_hub, "try_to_load_from_cache", lambda repo, file: None)
-    monkeypatch.setattr(huggingface_hub, "get_hf_file_metadata", head)
+    monkeypatch.setattr(huggingface_hub, "try_to_load_from_cache", lambda *_, **__: None)
     monkeypatch.setattr(huggingface_hub, "hf_hub_download", download)
-    yield state
-    logging.getLogger("huggingface_hub").removeHandler(handler)
+    return state
 
 
 @pytest.mark.slow
@@ -351,7 +341,7 @@ def test_imagenet_weights_come_from_the_hub(
     hub["file"] = tmp_path / "model.safetensors"
     save_file(checkpoint, hub["file"])
     assert loaded(tiny(backbone_weights="imagenet"), checkpoint)
-    assert hub["asked"][1] == ("timm/mobilevit_xxs.cvnets_in1k", "model.safetensors")
+    assert hub["asked"] == [("timm/mobilevit_xxs.cvnets_in1k", "model.safetensors")]
 
 
 @pytest.mark.slow
@@ -363,29 +353,23 @@ def test_imagenet_weights_in_the_cache_need_no_network(
 ) -> None:
     path = str(tmp_path / "model.safetensors")
     save_file(checkpoint, path)
-    monkeypatch.setattr(huggingface_hub, "try_to_load_from_cache", lambda repo, file: path)
+    monkeypatch.setattr(huggingface_hub, "try_to_load_from_cache", lambda *_, **__: path)
     assert loaded(tiny(backbone_weights="imagenet"), checkpoint)
     assert hub["asked"] == []
 
 
 @pytest.mark.slow
-def test_failed_download_is_an_error_not_a_random_start(
-    hub: dict[str, Any], capfd: pytest.CaptureFixture[str]
-) -> None:
+def test_failed_download_is_an_error_not_a_random_start(hub: dict[str, Any]) -> None:
     hub["error"] = OSError("[Errno -2] Name or service not known")
-    level = logging.getLogger("huggingface_hub").level
     with pytest.raises(WeightsError) as caught:
         models.create("dbsnet", backbone_weights="imagenet")
     message = str(caught.value)
     for part in (
-        "model.safetensors of the timm model mobilevit_s.cvnets_in1k",
+        "timm/mobilevit_s.cvnets_in1k",
         "Name or service not known",
-        "https://huggingface.co/timm/mobilevit_s.cvnets_in1k/resolve/main/model.safetensors",
+        "vsodpipe download --out",
         "--backbone-weights FILE",
         "--backbone-weights none",
     ):
         assert part in message
     assert "\n" not in message and caught.value.exit_code == 2
-    assert len(hub["asked"]) == 1 and hub["asked"][0][1] <= 5  # one request, a short wait
-    assert hub["said"] == [] and capfd.readouterr() == ("", "")
-    assert logging.getLogger("huggingface_hub").level == level

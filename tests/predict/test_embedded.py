@@ -54,8 +54,8 @@ def dog(davis: Path) -> tuple[Frames, list[NDArray[np.bool_]]]:
 def offline(monkeypatch: pytest.MonkeyPatch) -> None:
     """Neither the backbone of `objects` nor a way to get it."""
 
-    def fetch(*_: object) -> Path:
-        raise DownloadError("no connection", "Connect.")
+    def fetch(hub_id: str, *_: object) -> Path:
+        raise DownloadError(f"cannot download {hub_id}: no connection. Connect.")
 
     monkeypatch.setattr(_hub, "fetch", fetch)
     monkeypatch.setattr(_hub, "find_cached", lambda *_: None)
@@ -71,7 +71,6 @@ def test_without_the_backbone_the_small_network_answers(
     write_mp4(tmp_path / "dog.mp4", frames[:10])
     code, _, err = vsodpipe("predict", "dog.mp4")
     assert code == 0 and err.count("warning: using motion, which segments only what moves") == 1
-    assert "facebook/dinov2-small (88 MB) and facebook/sam2.1-hiera-tiny (156 MB)" in err
     assert err.count("warning") == 1 and ": no connection. Connect." in err
     found = [io_images.read_map(tmp_path / f"dog_maps/{n:05d}.png") > 127 for n in range(10)]
     assert np.mean([overlap(a, b) for a, b in zip(found, masks, strict=False)]) > 0.75
@@ -82,9 +81,9 @@ def test_without_the_backbone_the_small_network_answers(
 
 @pytest.mark.usefixtures("offline")
 @pytest.mark.parametrize("at_once", [1, 2])
-def test_one_line_names_both_downloads(at_once, monkeypatch) -> None:
+def test_a_failed_download_names_the_network_that_needs_none(at_once, monkeypatch) -> None:
     backbone.set_traits(monkeypatch, parallel_clips=at_once)
-    with pytest.raises(WeightsError, match="dinov2-small .* and .*sam2.1-hiera-tiny"):
+    with pytest.raises(WeightsError, match="dinov2-small.*--checkpoint motion"):
         list(vp.Predictor("objects")([textured(0)] * 2))
 
 

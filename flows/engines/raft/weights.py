@@ -6,12 +6,12 @@ Both have the same tensors and differ only in their keys.
 """
 
 import hashlib
+import sys
 from collections.abc import Mapping
 from dataclasses import dataclass
 from functools import cache
 from pathlib import Path
 from typing import Any, TypeAlias
-from urllib.parse import urlsplit
 
 import torch
 from torchvision.models import WeightsEnum, optical_flow
@@ -129,7 +129,7 @@ def _locate_file(name: str, weights: str | Path | None) -> tuple[Path, str, str]
     records = type(DEFAULT_WEIGHTS[name])
     record = _find_pretrained(name, weights)
     weights = str(weights)
-    file = Path(weights).expanduser() if record is None else _fetch_pretrained(name, record)
+    file = Path(weights).expanduser() if record is None else _fetch_pretrained(record)
     try:
         digest = downloads.compute_sha256(file)
     except OSError as error:
@@ -165,16 +165,14 @@ def _get_hash_prefix(record: Any) -> str:
     return Path(record.url).stem.rpartition("-")[2]
 
 
-def _fetch_pretrained(name: str, record: Any) -> Path:
+def _fetch_pretrained(record: Any) -> Path:
     """Return the file of torchvision weights. Raises WeightsError with alternatives."""
     try:
         return download_pretrained(record)
     except DownloadError as error:
         raise WeightsError(
-            f"{name} weights {record.name}: {error}. {error.remedy} Or download {record.url} to "
-            f"{_get_cache_path(record)} yourself, use your own file with "
-            f"{spell_options(weights='FILE')}, or use {spell_options(engine='dis')}, which needs "
-            "no weights."
+            f"{error} Or use your own file with {spell_options(weights='FILE')}, or "
+            f"{spell_options(engine='dis')}, which needs no weights."
         ) from error
 
 
@@ -184,25 +182,11 @@ def download_pretrained(record: Any) -> Path:
     Raises DownloadError.
     """
     file = _get_cache_path(record)  # not by torchvision's loader, which would print to stdout
-    cached_sha256 = downloads.compute_sha256(file) if file.is_file() else ""
-    if cached_sha256.startswith(_get_hash_prefix(record)):
-        return file
-    address = urlsplit(record.url)
-    endpoint = f"{address.scheme}://{address.netloc}"
-
-    def try_download(_: int) -> None:
-        file.parent.mkdir(parents=True, exist_ok=True)
-        downloads.download_file(record.url, file, _get_hash_prefix(record))
-
-    try:
-        downloads.retry_download(try_download, endpoint, file.parent, "TORCH_HOME")
-    except DownloadError as error:
-        if not cached_sha256:
-            raise
-        fault = (
-            f"expected SHA-256 {_get_hash_prefix(record)}..., got {cached_sha256[:16]}... ({file})"
-        )
-        raise DownloadError(f"{fault}, and {error}", error.remedy) from error
+    prefix = _get_hash_prefix(record)
+    if not (file.is_file() and downloads.compute_sha256(file).startswith(prefix)):
+        with downloads.report_download(f"RAFT's weights {record.name}", record.url):
+            file.parent.mkdir(parents=True, exist_ok=True)
+            torch.hub.download_url_to_file(record.url, str(file), prefix, sys.stderr.isatty())
     return file
 
 

@@ -3,7 +3,6 @@
 import json
 import subprocess
 import sys
-import threading
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -24,7 +23,6 @@ from vsodpipe import flows
 from vsodpipe.errors import DataError, UsageError, VsodpipeError, WeightsError
 from vsodpipe.flows import engines
 from vsodpipe.flows.engines.raft import weights as raft_weights
-from vsodpipe.runtime import downloads
 from vsodpipe.service.jobs.conflicts import list_locks
 
 RAFT = ("raft_large", "raft_small")
@@ -495,7 +493,7 @@ def hub(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
         raise URLError("no network")
 
     monkeypatch.setenv("TORCH_HOME", str(tmp_path))
-    monkeypatch.setattr(downloads, "urlopen", unreachable)
+    monkeypatch.setattr(torch.hub, "download_url_to_file", unreachable)
     return tmp_path / "hub" / "checkpoints"
 
 
@@ -511,19 +509,8 @@ def test_failed_raft_download_names_the_alternatives(name: str, file: str, hub: 
         flows.create(name)
     message = str(caught.value)
     assert f"https://download.pytorch.org/models/{file}" in message
-    assert str(hub / file) in message
     assert "--weights FILE" in message and "--engine dis" in message
     assert caught.value.exit_code == 2
-
-
-def test_raft_download_has_a_timeout(hub: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    over = threading.Event()
-    monkeypatch.setattr(downloads, "urlopen", lambda *_, **__: over.wait(30))
-    monkeypatch.setattr(downloads, "SILENCE_SECONDS", 0.05)
-    with pytest.raises(WeightsError, match="no answer within 0.05 seconds"):
-        flows.create("raft_small")
-    assert not over.is_set()
-    over.set()
 
 
 @pytest.mark.slow
@@ -536,7 +523,7 @@ def test_raft_weights_are_downloaded_once(
     own = flows.create("raft_small", weights=weights["raft_small"])
     digest = str(own.fingerprint["weights_sha256"])
 
-    def download(url: str, file: Path, prefix: str) -> None:
+    def download(url: str, file: str, prefix: str, progress: bool) -> None:
         assert url.endswith("raft_small_C_T_V1-ad48884c.pth") and digest.startswith(prefix)
         Path(file).write_bytes(weights["raft_small"].read_bytes())
 
@@ -545,21 +532,10 @@ def test_raft_weights_are_downloaded_once(
         raft_weights, "_get_hash_prefix", lambda record: digest[:8] if "V1" in record.url else "-"
     )
     with monkeypatch.context() as online:
-        online.setattr(downloads, "download_file", download)
+        online.setattr(torch.hub, "download_url_to_file", download)
         first = flows.create("raft_small", weights="C_T_V1")
     again = flows.create("raft_small", weights="C_T_V1")
     by_path = flows.create("raft_small", weights=weights["raft_small"])
     assert first.fingerprint["weights"] == "C_T_V1"
     assert first.fingerprint == again.fingerprint == by_path.fingerprint
     assert capsys.readouterr().out == ""
-
-
-def test_raft_download_with_a_wrong_checksum_is_refused(
-    hub: Path, weights: dict[str, Path]
-) -> None:
-    hub.mkdir(parents=True)
-    file = hub / "raft_small_C_T_V2-01064c6d.pth"
-    file.write_bytes(weights["raft_small"].read_bytes())
-    with pytest.raises(WeightsError, match=r"expected SHA-256 01064c6d\.\.\., got") as caught:
-        flows.create("raft_small")
-    assert str(file) in str(caught.value)
