@@ -1,23 +1,31 @@
-"""Frames and recordings that are in the training data, and also in the data for evaluation."""
+"""Frames, recordings and subjects that are in the training data, and in the data for evaluation.
+
+`find_proven_leaks` finds what commands refuse. `LeakSearch` and `find_named_leaks` also find videos
+that only look alike or have similar names, of which commands warn.
+"""
 
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 
 import numpy as np
 
+from vsodpipe.datasets.card import find_card_among, load_cards
 from vsodpipe.manifest.schema import Split, Video
 from vsodpipe.resolve.dataset import Dataset
-from vsodpipe.runtime.progress import Reporter
+from vsodpipe.runtime.progress import Reporter, SilentReporter
 from vsodpipe.stats import duplicates, recordings
 from vsodpipe.stats.recordings import Relation
 from vsodpipe.stats.results import VideoResults
+from vsodpipe.stats.subjects import VideoKey, find_subjects
 from vsodpipe.stats.table import format_ranges
 from vsodpipe.stats.thumbnails import Thumbnails
+from vsodpipe.stats.video_attributes import VideoAttributes
 
 MAX_COMPARED_FRAMES = 5_000_000
 """Frames up to which a split looks for near-duplicates, which takes over 1 GB for each million."""
-VideoKey = tuple[str, str]
-"""The names of a dataset and of one of its videos."""
+MAX_SHARED_FILES = 0.5
+"""The share of a video's distinct frames that may be files of the training data without proving a
+leak. Unrelated videos can have a few equal frames, such as black ones."""
 
 
 @dataclass(frozen=True)
@@ -45,11 +53,15 @@ class Leak:
     evaluated: SharedFrames
     trained: SharedFrames
     is_copy: bool = True
-    """If not, they share no frame, but are of one recording."""
+    """If not, they share no frame, but are of one recording or of one `subject`."""
+    subject: str = ""
+    """Such as `patient P01`."""
 
     @property
     def relation(self) -> str:
         """What stands between the two sides in a message."""
+        if self.subject:
+            return f"have the {self.subject}, like"
         return "=" if self.is_copy else "are of the same recording as"
 
     def __str__(self) -> str:
@@ -110,6 +122,111 @@ class LeakSearch:
         by_video = {leak.evaluated.place: leak for leak in sorted(pieces, key=lambda p: p.is_copy)}
         copied = {leak.evaluated.place for leak in leaks}
         return leaks + [leak for place, leak in by_video.items() if place not in copied]
+
+
+def find_proven_leaks(training: Sequence[Dataset], evaluated: Sequence[Dataset]) -> list[Leak]:
+    """Return a leak for each evaluated video that provably overlaps the training data.
+
+    The proofs are equal content, a common recording, and a common subject of the manifest's `--by`.
+    Files are compared by their cached hashes, and stores by their checksums.
+    """
+    if not (training and evaluated):
+        return []
+    leaks: dict[str, Leak] = {}
+    for find_leaks in (_find_copies, _find_common_recordings, find_common_subjects):
+        for leak in find_leaks(training, evaluated):
+            leaks.setdefault(leak.evaluated.place, leak)
+    return list(leaks.values())
+
+
+def is_official_split(split: Split) -> bool:
+    """Return whether a dataset is a split of a benchmark, and no part that `--hold-out` made."""
+    return split.origin is None and find_card_among(split.dataset, load_cards()) is not None
+
+
+def _find_copies(training: Sequence[Dataset], evaluated: Sequence[Dataset]) -> Iterator[Leak]:
+    owners = {
+        digest: (dataset, video)
+        for dataset in training
+        for video, digests in _hash_contents(dataset)
+        for digest in digests
+    }
+    for dataset in evaluated:
+        for video, digests in _hash_contents(dataset):
+            shared = sorted(digest for digest in digests if digest in owners)
+            if len(shared) <= MAX_SHARED_FILES * len(digests):
+                continue
+            other_dataset, other = owners[shared[0]]
+            # Among thousands of still images, some have the same checksum of 32 bits by chance.
+            if dataset.is_stored and len(video.frames) == 1:
+                image = dataset.read_image(video.frames[0])
+                if not np.array_equal(image, other_dataset.read_image(other.frames[0])):
+                    continue
+            yield Leak(
+                _describe_video(dataset.split, video), _describe_video(other_dataset.split, other)
+            )
+
+
+def _hash_contents(dataset: Dataset) -> Iterator[tuple[Video, set[str]]]:
+    """Yield each video with the hashes of its local frames, or else with the one that is saved."""
+    if "://" in dataset.root or not dataset.is_available():
+        for video in dataset.videos:
+            if digest := (video.contents or {}).get("img"):
+                yield video, {digest}
+    else:
+        digests = dataset.hash_images_per_frame()
+        yield from ((video, set(digests[video.name].values())) for video in dataset.videos)
+
+
+def _find_common_recordings(
+    training: Sequence[Dataset], evaluated: Sequence[Dataset]
+) -> Iterator[Leak]:
+    """Cameras repeat their file names, so recordings of two datasets need equal checksums too."""
+    index = recordings.RecordingIndex(
+        ((dataset.split, video), recordings.place_video(dataset.split.original_name, video.extent))
+        for dataset in training
+        for video in dataset.videos
+    )
+    for split in (dataset.split for dataset in evaluated):
+        for video in split.videos:
+            placement = recordings.place_video(split.original_name, video.extent)
+            checksum = video.extent.checksum
+            for (other_split, other), relation in index.find_relatives(placement):
+                is_identified = other_split.original_name == split.original_name or (
+                    checksum is not None and checksum == other.extent.checksum
+                )
+                if relation >= Relation.RECORDING and is_identified:
+                    yield Leak(
+                        _describe_video(split, video),
+                        _describe_video(other_split, other),
+                        is_copy=relation is Relation.FRAMES,
+                    )
+
+
+def find_common_subjects(
+    training: Sequence[Dataset], evaluated: Sequence[Dataset]
+) -> Iterator[Leak]:
+    """Yield a leak for each evaluated video whose subject, by its manifest's `--by`, is trained."""
+    datasets = [*training, *evaluated]
+    all_arguments = (dataset.source.manifest.arguments for dataset in datasets)
+    for name in dict.fromkeys(given.by for given in all_arguments if given and given.by):
+        attributes = VideoAttributes(datasets, SilentReporter())
+        subjects = find_subjects((dataset.split for dataset in datasets), name, attributes)
+        owners = {
+            subjects[dataset.name, video.name]: (dataset.split, video)
+            for dataset in training
+            for video in dataset.videos
+            if (dataset.name, video.name) in subjects
+        }
+        for dataset in evaluated:
+            for video in dataset.videos:
+                if (subject := subjects.get((dataset.name, video.name))) in owners:
+                    yield Leak(
+                        _describe_video(dataset.split, video),
+                        _describe_video(*owners[subject]),
+                        is_copy=False,
+                        subject=f"{name} {subject}",
+                    )
 
 
 def find_named_leaks(training: Sequence[Split], evaluated: Sequence[Split]) -> Iterator[Leak]:
