@@ -12,7 +12,7 @@ import numpy as np
 from vsodpipe.datasets.card import find_card_among, load_cards
 from vsodpipe.manifest.schema import Split, Video
 from vsodpipe.resolve.dataset import Dataset
-from vsodpipe.runtime.progress import Reporter, SilentReporter
+from vsodpipe.runtime.progress import Reporter
 from vsodpipe.stats import duplicates, recordings
 from vsodpipe.stats.recordings import Relation
 from vsodpipe.stats.results import VideoResults
@@ -210,7 +210,7 @@ def find_common_subjects(
     datasets = [*training, *evaluated]
     all_arguments = (dataset.source.manifest.arguments for dataset in datasets)
     for name in dict.fromkeys(given.by for given in all_arguments if given and given.by):
-        attributes = VideoAttributes(datasets, SilentReporter())
+        attributes = VideoAttributes(datasets, Reporter(quiet=True))
         subjects = find_subjects((dataset.split for dataset in datasets), name, attributes)
         owners = {
             subjects[dataset.name, video.name]: (dataset.split, video)
