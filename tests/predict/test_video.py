@@ -446,9 +446,11 @@ def test_flow_is_computed_as_in_training(tmp_path: Path) -> None:
     saved = checkpoint.read(write_run(tmp_path / "a", "dbsnet", known), None)
     wanted = FlowOptions(tail="repeat", colour="radius:4", formats=("png",), gap=2)
     assert flow_settings.choose_options(saved, None, None) == wanted
-    assert flow_settings.choose_options(saved, "video", "zero") == replace(
-        wanted, colour="video", tail="zero"
-    )
+    assert flow_settings.choose_options(saved, "radius:4", "zero") == replace(wanted, tail="zero")
+    with pytest.raises(UsageError, match="--colour video instead of radius:4"):
+        flow_settings.choose_options(saved, "video", None)
+    published = replace(saved, provenance={})
+    assert flow_settings.choose_options(published, "video", None) == FlowOptions(colour="video")
     assert flow_settings.choose_engine(saved, None, {}) == ("dis", {"preset": "ultrafast"})
     assert flow_settings.choose_engine(saved, None, {"preset": "fast"}) == (
         "dis",
