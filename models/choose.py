@@ -1,7 +1,6 @@
 """Choose the stages of a training run, and apply changes from the command line."""
 
-import logging
-from collections.abc import Container, Iterator, Mapping, Sequence
+from collections.abc import Callable, Container, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
@@ -10,12 +9,11 @@ from typing import Any
 from vsodpipe import models
 from vsodpipe.errors import DataError, UsageError, few, shell, unknown
 from vsodpipe.io.text import read_toml
-from vsodpipe.models import recipe
+from vsodpipe.models import recipe, scaling, variants
 from vsodpipe.models.recipe import Stage
-from vsodpipe.runtime.progress import Reporter
+from vsodpipe.models.variants import choose_stage_names as choose_stage_names
+from vsodpipe.models.variants import name_variant as name_variant
 from vsodpipe.score.metrics.table import get_metric
-
-log = logging.getLogger(__name__)
 
 _FORMER_DEFAULTS = {
     ("dpa", "pretrain"): ["validate.split=DAVIS_test"],
@@ -34,8 +32,9 @@ _FORMER_DEFAULTS = {
     ("smcf", "cpu_pretrain_rgb"): ["min_steps=0", "optim.warmup_steps=10"],
 }
 """(network, stage) -> the settings in which its recipe differed in earlier versions."""
-_LENGTH_KEYS = ("epochs", "steps_per_epoch", "data.clips_per_video")
-"""The recipe keys with which a user says how long a stage is."""
+
+Scale = Callable[[Stage, Stage, Container[str]], Stage]
+"""A function of `scaling`."""
 
 
 def choose_stages(
@@ -51,20 +50,30 @@ def choose_stages(
     `names` are those of `--stage`, and `assignments` those of `--set`.
 
     The default is the model's `CHAIN`, or all stages of the recipe `file`. `backbone_weights`
-    applies to the first stage and to those that start from random weights. If only the number of
-    epochs changes, the steps of the learning rate schedule are scaled with it. Raises UsageError
-    for an unknown stage, key or loss term, and DataError for an invalid recipe file.
+    applies to the first stage and to those that start from random weights. The schedule is scaled
+    with the learning rate and the length; see `scaling`. Raises UsageError for an unknown stage,
+    key or loss term, and DataError for an invalid recipe file.
 
-    `begun` are the stages of a run that is continued. If the same options gave them with the
-    defaults of an earlier version, these defaults apply, so that the command still resumes its run.
+    `begun` are the stages of a run that is continued. If the same options gave them in an earlier
+    version, they still do, so that the command resumes its run.
     """
     choice = (model, names, assignments, backbone_weights, file)
-    if begun:
+    for has_former_defaults in (True, False) if begun else ():
         with suppress(UsageError):  # the options may need the present defaults
-            former = _build_stages(*choice, has_former_defaults=True)
-            if _list_settings(keep_precisions(former, begun)) == _list_settings(begun):
+            former = _build_stages(*choice, is_begun=True, has_former_defaults=has_former_defaults)
+            if _has_same_settings(former, begun):
                 return former
-    return _build_stages(*choice, has_former_defaults=False)
+    return _build_stages(*choice, is_begun=False, has_former_defaults=False)
+
+
+def change_stages(
+    stages: Sequence[Stage], assignments: Sequence[str], begun: Sequence[Stage] = ()
+) -> tuple[Stage, ...]:
+    """Return `stages` with the values of --set. `begun` is as for `choose_stages`."""
+    former = tuple(apply_changes(stage, assignments, scaling.scale_as_begun) for stage in stages)
+    if _has_same_settings(former, begun):
+        return former
+    return tuple(apply_changes(stage, assignments) for stage in stages)
 
 
 def keep_precisions(stages: Sequence[Stage], begun: Sequence[Stage]) -> tuple[Stage, ...]:
@@ -76,6 +85,10 @@ def keep_precisions(stages: Sequence[Stage], begun: Sequence[Stage]) -> tuple[St
         else stage
         for stage in stages
     )
+
+
+def _has_same_settings(stages: Sequence[Stage], begun: Sequence[Stage]) -> bool:
+    return _list_settings(keep_precisions(stages, begun)) == _list_settings(begun)
 
 
 def _list_settings(stages: Sequence[Stage]) -> list[dict[str, Any]]:
@@ -90,23 +103,25 @@ def _build_stages(
     backbone_weights: str | None,
     file: Path | None,
     *,
+    is_begun: bool,
     has_former_defaults: bool,
 ) -> tuple[Stage, ...]:
+    scale = scaling.scale_as_begun if is_begun else scaling.scale_schedule
     available = models.stages(model)
     if has_former_defaults:
         for name, stage in available.items():
             available[name] = recipe.override(stage, _FORMER_DEFAULTS.get((model, name), ()))
     if file is not None:
-        available = _read_recipe_file(file, model, available, has_former_defaults)
+        available = _read_recipe_file(
+            file, model, available, is_begun=is_begun, has_former_defaults=has_former_defaults
+        )
     for name in names:
         if name not in available:
             raise unknown(f"stage of {file or model}", name, available)
     default = list(available) if file is not None else models.load(model).CHAIN
-    keys = {text.partition("=")[0].strip() for text in assignments}
-    stages = [
-        _scale_step_epochs(available[name], apply_changes(available[name], assignments), keys)
-        for name in names or default
-    ]
+    stages = [apply_changes(available[name], assignments, scale) for name in names or default]
+    if not is_begun:
+        variants.refuse_full_network_settings(model, stages, backbone_weights)
     check_losses_and_metric(model, stages)
     _check_datasets(stages, [*models.stages(model).values(), *available.values(), *stages])
     if backbone_weights is not None:
@@ -118,53 +133,12 @@ def _build_stages(
     return tuple(stages)
 
 
-def apply_changes(stage: Stage, assignments: Sequence[str]) -> Stage:
+def apply_changes(
+    stage: Stage, assignments: Sequence[str], scale: Scale = scaling.scale_schedule
+) -> Stage:
     """Return `stage` with the values of --set. Raises UsageError for wrong ones."""
     keys = {text.partition("=")[0].strip() for text in assignments}
-    return _keep_given_length(recipe.override(stage, assignments), keys)
-
-
-def _keep_given_length(stage: Stage, keys: Container[str]) -> Stage:
-    """Return `stage` without its `min_steps` if the user's `keys` give it another length."""
-    is_given = "min_steps" not in keys and any(key in keys for key in _LENGTH_KEYS)
-    return replace(stage, min_steps=0) if is_given else stage
-
-
-def takes_cpu_stages(device: str, *, is_changed: bool, began_with: bool | None = None) -> bool:
-    """Return whether a training takes the small stages for a CPU, and not the full recipe.
-
-    Every command that trains, or packs for a training, asks here.
-
-    Args:
-        device: The resolved device.
-        is_changed: Whether an option addresses the full recipe: --backbone-weights, and in
-            `vsodpipe train` also --set and --init.
-        began_with: Whether the run has begun with the stages for a CPU; None for a new run. A run
-            keeps its choice on any device.
-    """
-    return device == "cpu" and not is_changed if began_with is None else began_with
-
-
-def choose_stage_names(
-    model: str, device: str, *, is_changed: bool = False, begun: Sequence[str] = ()
-) -> tuple[str, ...]:
-    """Return the stages of `model` that run without --stage; see `takes_cpu_stages`.
-
-    `begun` are the stages of a run that is continued.
-    """
-    on_cpu = name_cpu_stages(model)
-    full = tuple(models.load(model).CHAIN)
-    began_with = tuple(begun) == on_cpu if begun and tuple(begun) in (on_cpu, full) else None
-    is_small = takes_cpu_stages(device, is_changed=is_changed, began_with=began_with)
-    return on_cpu if on_cpu and is_small else full
-
-
-def warn_of_full_recipe(option: str, model: str, command: str, reporter: Reporter) -> None:
-    """Warn that `option` has selected the full recipe on a CPU; `command` takes the small one."""
-    reporter.warn(
-        f"with {option}, {model} trains its full recipe, which takes weeks on a CPU. For its small "
-        f"variant, which takes minutes to hours, stop it and run: {command}"
-    )
+    return scale(stage, recipe.override(stage, assignments), keys)
 
 
 def fit_stages(model: str, stages: Sequence[Stage], datasets: Container[str]) -> tuple[Stage, ...]:
@@ -183,25 +157,6 @@ def fit_stages(model: str, stages: Sequence[Stage], datasets: Container[str]) ->
         else stage
         for stage in stages
     )
-
-
-def name_variant(stage: str) -> str | None:
-    """Return `cpu` for a stage for a CPU, whose network is not that of the full recipe."""
-    return "cpu" if stage.partition("_")[0] == "cpu" else None
-
-
-def name_cpu_stages(model: str) -> tuple[str, ...]:
-    """Return the stages that take the place of a model's `CHAIN` on a CPU; empty if it has none."""
-    return tuple(getattr(models.load(model), "CPU_CHAIN", ()))
-
-
-def _scale_step_epochs(before: Stage, stage: Stage, keys: Container[str]) -> Stage:
-    """Return `stage` with its `step_epochs` scaled to the new epochs, unless `keys` has them."""
-    if "optim.step_epochs" in keys or stage.epochs == before.epochs:
-        return stage
-    drops = [drop * stage.epochs // before.epochs for drop in before.optim.step_epochs]
-    drops = [drop for drop in drops if drop]  # a drop at epoch 0 makes no sense
-    return replace(stage, optim=replace(stage.optim, step_epochs=tuple(drops)))
 
 
 def check_losses_and_metric(model: str, stages: Sequence[Stage]) -> None:
@@ -233,7 +188,12 @@ def _check_datasets(stages: Sequence[Stage], known: Sequence[Stage]) -> None:
 
 
 def _read_recipe_file(
-    file: Path, model: str, published: Mapping[str, Stage], has_former_defaults: bool
+    file: Path,
+    model: str,
+    published: Mapping[str, Stage],
+    *,
+    is_begun: bool,
+    has_former_defaults: bool,
 ) -> dict[str, Stage]:
     """Return the stages of a TOML file with one table per stage.
 
@@ -247,28 +207,29 @@ def _read_recipe_file(
             f"Print one: {shell('vsodpipe', 'recipe', model)}"
         )
     main_stages = [stage for name, stage in published.items() if name != "debug"]
+    scale = scaling.scale_as_begun if is_begun else scaling.scale_schedule
     stages = {}
     try:
         for name, table in tables.items():
             values = {**table, "name": name}
             if name in published:
-                stages[name] = _update_stage(published[name], values)
+                stages[name] = _update_stage(published[name], values, scale)
             elif len(main_stages) == 1 and not has_former_defaults:
-                stages[name] = _update_stage(_allow_clips(main_stages[0], table), values)
+                stages[name] = _update_stage(_allow_clips(main_stages[0], table), values, scale)
             else:
                 options = models.load(model).Options
                 stages[name] = recipe.stage_from_dict({"network": {}, **values}, options)
-                if not has_former_defaults:
-                    _warn_of_general_defaults(file, model, stages[name], values)
+                if not is_begun:
+                    _refuse_general_defaults(model, stages[name], values)
     except UsageError as error:
         raise UsageError(f"{file}: {error}") from error
     return stages
 
 
-def _update_stage(base: Stage, values: Mapping[str, Any]) -> Stage:
+def _update_stage(base: Stage, values: Mapping[str, Any], scale: Scale) -> Stage:
     stage = recipe.update(base, values)
     keys = {f"{group}.{key}" for group in ("data", "optim") for key in values.get(group, ())}
-    return _keep_given_length(_scale_step_epochs(base, stage, keys), {*values, *keys})
+    return scale(base, stage, {*values, *keys})
 
 
 def _allow_clips(base: Stage, table: Mapping[str, Any]) -> Stage:
@@ -279,15 +240,13 @@ def _allow_clips(base: Stage, table: Mapping[str, Any]) -> Stage:
     return base
 
 
-def _warn_of_general_defaults(
-    file: Path, model: str, stage: Stage, given: Mapping[str, Any]
-) -> None:
-    """Warn if a stage that starts from none of the model's leaves out keys that the model sets."""
+def _refuse_general_defaults(model: str, stage: Stage, given: Mapping[str, Any]) -> None:
+    """Raise UsageError if a stage that starts from none of the model's omits keys that it sets."""
     usual = models.stages(model)[models.load(model).CHAIN[-1]]
     settings = _list_omitted(given, recipe.to_dict(stage), recipe.to_dict(usual))
     if omitted := sorted(settings, key=lambda setting: "." in setting.partition("=")[0]):
-        log.warning(
-            f"{file}: {model} has several stages, and none is called {stage.name}, so missing keys "
+        raise UsageError(
+            f"{model} has several stages, and none is called {stage.name}, so missing keys would "
             f"have general defaults: {few(omitted)}. Call the table [{usual.name}], or start "
             f"from: {shell('vsodpipe', 'recipe', models.code(model).get('file', model))}"
         )

@@ -118,7 +118,7 @@ class Optim:
     """Learning rate schedule. cosine, poly and linear decay from `lr` to `min_lr`; step drops at
     `step_epochs`; constant stays at `lr`."""
     min_lr: float = 1e-6
-    """Final learning rate of cosine, poly and linear."""
+    """Final learning rate of cosine, poly and linear. It scales with `lr`, unless you set it."""
     power: float = 0.9
     """Exponent of the polynomial decay (poly)."""
     step_epochs: tuple[int, ...] = ()

@@ -275,8 +275,8 @@ class Stage:
     steps_per_epoch: int = 0
     """Maximum steps per epoch, with a random subset of the samples; 0: all."""
     min_steps: int = 0
-    """Minimum steps of the stage: an epoch repeats a small dataset, up to `steps_per_epoch`. It is
-    0 if you set `epochs`, `steps_per_epoch` or `data.clips_per_video` without it."""
+    """Minimum steps of the stage: an epoch repeats a small dataset, up to `steps_per_epoch`. It
+    scales with `epochs`, unless you set it too."""
     scales: tuple[float, ...] = (1.0,)
     """Multi-scale training: factors of `data.size`, rounded to multiples of 32."""
     scale_rule: Literal["each", "draw"] = "each"

@@ -136,8 +136,8 @@ def train(
 ) -> None:
     """Train a network with its built-in recipe or your own. Multi-GPU (DDP) with torchrun.
 
-    On a CPU, it trains a small variant of a built-in network. There, --set, --init and
-    --backbone-weights select the full network, which takes weeks, unless you add --stage cpu.
+    On a CPU, it trains a small variant of a built-in network. Only --stage selects the full
+    network there. With --init, it trains the variant of those weights.
     """
 
 

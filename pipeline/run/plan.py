@@ -93,7 +93,6 @@ def _plan_after_import(
     options: RunOptions, splits: Splits, root: Path, reporter: Reporter
 ) -> list[PlanStep]:
     networks = training.choose_networks(options, splits)
-    training.warn_of_full_recipes(networks, options, reporter)
     steps = list(_plan_flow(options, splits, root))
     source = None
     if root == options.root and all(step.state == "done" for step in steps):

@@ -7,7 +7,7 @@ from dataclasses import dataclass, replace
 from rich.table import Table
 
 from vsodpipe.errors import counted
-from vsodpipe.models import checkpoint, choose, frozen
+from vsodpipe.models import checkpoint, frozen, variants
 from vsodpipe.report.scores import read_cost
 from vsodpipe.run import papers, training
 from vsodpipe.run.evaluation import Evaluation
@@ -78,7 +78,7 @@ def describe_network(network: Network, evaluation: Evaluation) -> ResultRow:
     cost = read_cost(evaluation.folder)
     return replace(
         describe_baseline(evaluation),
-        variant=choose.name_variant(weights.stage.name),
+        variant=variants.name_variant(weights.stage.name),
         backbone=_name_backbone(module, weights.stage.network),
         trained_parameters=trained,
         frozen_parameters=cost["parameters"] - trained if "parameters" in cost else None,

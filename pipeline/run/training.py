@@ -1,15 +1,13 @@
 """Choose the networks of a comparison, read the state of their run folders, and train them."""
 
 import json
-from collections.abc import Sequence
 from contextlib import suppress
 from pathlib import Path
 
 from vsodpipe import models, record_files
-from vsodpipe.datasets import catalogue
 from vsodpipe.errors import DataError, UsageError, shell, unknown
 from vsodpipe.manifest.source import Source
-from vsodpipe.models import choose, own_file, weights_io
+from vsodpipe.models import choose, own_file, variants, weights_io
 from vsodpipe.models.provenance import RunRecord, read_run_json
 from vsodpipe.pack import for_stage
 from vsodpipe.pack import job as pack_job
@@ -63,6 +61,9 @@ def _choose_network(word: str, options: RunOptions, splits: Splits) -> Network:
         if task not in TASKS:
             raise unknown("task", task, TASKS)
         run = options.folder / word
+        if not (options.stage or run.exists()) and devices.resolve_device(options.device) == "cpu":
+            small_stage = models.stages("a2s")["cpu"]
+            variants.refuse_full_network_settings("a2s", [small_stage], options.backbone_weights)
         maps = run / f"stage2-{task}" / "maps"
         return Network(name=word, model=word, run=run, maps=maps, task=task)
     if own_code.parse_file_spec(word) is None and word not in models.names():
@@ -84,28 +85,8 @@ def _choose_network(word: str, options: RunOptions, splits: Splits) -> Network:
 
 def _choose_stage_names(model: str, run: Path, options: RunOptions) -> tuple[str, ...]:
     """Return the stages for the device; --set applies to them, whichever they are."""
-    return choose.choose_stage_names(
-        model,
-        devices.resolve_device(options.device),
-        is_changed=options.backbone_weights is not None,
-        begun=read_metadata(run).get("stages", ()),
-    )
-
-
-def warn_of_full_recipes(
-    networks: Sequence[Network], options: RunOptions, reporter: Reporter
-) -> None:
-    """Warn of new runs for which --backbone-weights selects the full recipe on a CPU."""
-    if options.backbone_weights is None or options.stage or options.networks:
-        return
-    if devices.resolve_device(options.device) != "cpu":
-        return
-    for network in networks:
-        if network.stages and read_origin(network) is None and choose.name_cpu_stages(network.name):
-            changes = [word for change in options.assignments for word in ("--set", change)]
-            words = (options.name, "--network", network.model, *changes)
-            command = shell("vsodpipe", "run", *words, *catalogue.data_option(options.root))
-            choose.warn_of_full_recipe("--backbone-weights", network.name, command, reporter)
+    begun = read_metadata(run).get("stages", ())
+    return variants.choose_stage_names(model, devices.resolve_device(options.device), begun)
 
 
 def list_runs(network: Network) -> list[Path]:
@@ -213,16 +194,11 @@ def pack_stores(network: Network, source: Source, options: RunOptions, reporter:
 
 def train(network: Network, source: Source, options: RunOptions, reporter: Reporter) -> None:
     """Train `network`, or continue its run. A finished run is checked and kept."""
-    stage = options.stage
-    device = devices.resolve_device(options.device)
-    is_small = choose.takes_cpu_stages(device, is_changed=options.backbone_weights is not None)
-    if not stage and options.assignments and is_small:
-        stage = ("cpu",)  # by itself, a2s-v2 applies --set to its full recipe
     job = train_job.TrainOptions(
         model=network.model,
         manifest=source,
         recipe=network.stages,
-        stage=stage if network.task else (),
+        stage=options.stage if network.task else (),
         assignments=options.assignments if network.task else (),
         backbone_weights=options.backbone_weights if network.task else None,
         task=network.task,

@@ -181,7 +181,8 @@ def _time_network(
 def _shorten_stage(stage: Stage) -> Stage:
     """Return `stage` with `STEPS` epochs of one step, as the sample may fill only one batch."""
     validate = replace(stage.validate, split="none")
-    return replace(stage, epochs=STEPS, steps_per_epoch=1, min_steps=0, validate=validate)
+    shortened = replace(stage, epochs=STEPS, steps_per_epoch=1, min_steps=0, validate=validate)
+    return replace(shortened, optim=replace(stage.optim, warmup_steps=0), ema_from_start=False)
 
 
 def _count_steps(stage: Stage, datasets: Sequence[catalogue.DatasetFolder]) -> int:

@@ -1,4 +1,4 @@
-"""What stops a training: missing or outdated inputs, nodes with other recipes, and NaN.
+"""What stops a training: missing or outdated inputs, a useless schedule, unequal nodes, and NaN.
 
 Nothing here affects the weights, so a first reading can skip this file.
 """
@@ -11,12 +11,13 @@ import torch
 
 from vsodpipe import __version__, attribute_names, models, record_files
 from vsodpipe.arrays import is_sparse_key
-from vsodpipe.errors import DataError, UsageError, VsodpipeError, shell
+from vsodpipe.errors import DataError, UsageError, VsodpipeError, counted, shell
 from vsodpipe.flows.records.remedy import format_flow_remedy
 from vsodpipe.io.files import shorten_location, write_bytes
 from vsodpipe.manifest import freshness
 from vsodpipe.manifest.source import Source
 from vsodpipe.models import recipe
+from vsodpipe.models.optimisers import SCHEDULES
 from vsodpipe.models.recipe import Stage
 from vsodpipe.resolve.choice import choose_store
 from vsodpipe.resolve.dataset import Dataset
@@ -25,8 +26,11 @@ from vsodpipe.runtime.python_call import spell_options
 from vsodpipe.stream import loader
 from vsodpipe.stream.reading.readers import FileReader, Reader, Sample, find_sparse_maps
 from vsodpipe.train.distributed import check_agreement
-from vsodpipe.train.settings import Job, Position, StageData
+from vsodpipe.train.settings import Job, Position, StageData, StageRun
 from vsodpipe.train.state import MIN_LOSS_SCALE, TrainState
+
+MAX_INITIAL_SHARE = 0.9
+"""The share of the initial weights in the final moving average above which a run is refused."""
 
 
 def check_inputs(stage: Stage, training: Sequence[Dataset], validation: Sequence[Dataset]) -> None:
@@ -136,6 +140,27 @@ def check_same_recipe(job: Job) -> None:
         values = recipe.to_dict(stage)
         values["network"].pop("backbone_weights", None)  # each node may keep them elsewhere
         check_agreement(job.ranks, f"recipe of stage {stage.name}", values, remedy)
+
+
+def check_schedule(run: StageRun) -> None:
+    """Raise UsageError if a stage would not decay, or is too short for its warm-up or its EMA."""
+    stage = run.stage
+    optim = stage.optim
+    steps = run.clips.steps() * stage.epochs
+    length = f"has only {counted(steps, 'step')}"
+    warmup_steps = optim.count_warmup_steps(steps)
+    if optim.min_lr > optim.lr and SCHEDULES[optim.schedule].uses_min_lr:
+        problem = f"its learning rate would rise from {optim.lr:g} to its min_lr {optim.min_lr:g}"
+        setting = f"optim.min_lr={optim.lr / 100:g}"
+    elif steps <= warmup_steps:
+        problem = f"{length}, so it would end within its warm-up of {warmup_steps}"
+        setting = f"optim.warmup_steps={steps // 10}"
+    elif stage.ema_from_start and stage.ema**steps > MAX_INITIAL_SHARE:
+        problem = f"{length}, so its result would be {stage.ema**steps:.0%} the initial weights"
+        setting = "ema_from_start=false"
+    else:
+        return
+    raise UsageError(f"stage {stage.name}: {problem}. Use {spell_options(set=setting)}")
 
 
 def check_loss(job: Job, state: TrainState, batch: Sample, position: Position, loss: float) -> None:

@@ -133,7 +133,7 @@ class StageTrainer:
         if warning := self.gradients.check_step(
             is_last=stage_step + 1 == steps_per_epoch * stage.epochs
         ):
-            self.run.reporter.warn(f"stage {stage.name}: {job.add_stage_options(warning)}")
+            self.run.reporter.warn(f"stage {stage.name}: {warning}")
         self.log.log_pending()  # the previous step, while the GPU computes this one
         if was_mixed_precision and not state.is_mixed_precision:
             self.run.reporter.warn(f"{describe_fp16_failure(state)}; continuing in fp32.")

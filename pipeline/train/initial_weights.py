@@ -22,9 +22,9 @@ from vsodpipe import models
 from vsodpipe.errors import UsageError, unknown
 from vsodpipe.io import torch_file
 from vsodpipe.models import checkpoint, frozen, recipe, weights_io
-from vsodpipe.models.choose import name_cpu_stages
 from vsodpipe.models.networks import _downloads
 from vsodpipe.models.networks._dinov2_features import NetworkWithDino
+from vsodpipe.models.variants import name_cpu_stages
 from vsodpipe.runtime.python_call import spell_options
 from vsodpipe.train import (
     distributed,
@@ -139,12 +139,13 @@ def prefetch_later_weights(job: Job, stage_index: int, network: nn.Module) -> No
 
 
 def _read_init(job: Job) -> list[checkpoint.Checkpoint]:
-    """Return the checkpoints of `--init`, without their state for resuming."""
-    compatible_models = getattr(models.load(job.model), "TAKES", ())
-    files = locate_initial_weights(job)
-    return [
-        replace(checkpoint.read(file, job.model, compatible_models), training={}) for file in files
-    ]
+    return [read_init(job.model, file) for file in locate_initial_weights(job)]
+
+
+def read_init(model: str, path: Path) -> checkpoint.Checkpoint:
+    """Return a checkpoint of `--init`, without its state for resuming."""
+    compatible_models = getattr(models.load(model), "TAKES", ())
+    return replace(checkpoint.read(path, model, compatible_models), training={})
 
 
 def restore_network(job: Job, stage_index: int, saved: checkpoint.Checkpoint) -> nn.Module:

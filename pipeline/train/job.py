@@ -96,7 +96,9 @@ def train(job: Job, reporter: Reporter, *, resume: bool = False) -> Path:
             _restore_progress(saved, state, clips[start.stage])
         stage_runs = _create_stage_runs(job, data, clips, saved, reporter)
         for stage_run in stage_runs[start.stage :]:
-            review.review_schedule(stage_run)
+            review.report_limited_repeats(stage_run)
+            if saved is None:
+                checks.check_schedule(stage_run)
 
         # 4. Loop over the stages and their epochs. Until here, the run folder is untouched.
         with run_folder.open_run_folder(stage_runs[0], state, start, resume=resume) as loggers:

@@ -40,7 +40,7 @@ def report_training_j(run: StageRun, state: TrainState) -> None:
         "less on other videos."
     )
     if j < MIN_LEARNED_J:
-        run.reporter.warn(run.job.add_stage_options(_describe_failure(run, j)))
+        run.reporter.warn(_describe_failure(run, j))
 
 
 def _measure_overlaps(run: StageRun, state: TrainState) -> list[float]:

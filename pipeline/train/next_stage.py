@@ -6,7 +6,7 @@ from pathlib import Path
 from vsodpipe import models
 from vsodpipe.errors import DataError
 from vsodpipe.io.files import shorten_path
-from vsodpipe.models import choose, recipe
+from vsodpipe.models import choose, recipe, variants
 from vsodpipe.models.recipe_toml import list_assignments
 from vsodpipe.train import continuing
 from vsodpipe.train.settings import Job
@@ -24,7 +24,7 @@ def list_train_arguments(job: Job, model_argument: str) -> list[str]:
     model = _PRETRAINS.get(job.model, job.model)
     stages = models.stages(model)
     finished = job.stages[-1]
-    cpu_chain = [name for name in stages if choose.name_variant(name)]
+    cpu_chain = [name for name in stages if variants.name_variant(name)]
     successors = dict([*pairwise(cpu_chain), *pairwise(models.load(model).CHAIN)])
     if finished.name not in successors:
         return []

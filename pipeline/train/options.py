@@ -18,7 +18,7 @@ from vsodpipe.errors import Interrupted, UsageError, VsodpipeError, WeightsError
 from vsodpipe.io import sync
 from vsodpipe.manifest import progress
 from vsodpipe.manifest.source import Source
-from vsodpipe.models import choose, own_file, weights_io
+from vsodpipe.models import choose, own_file, variants, weights_io
 from vsodpipe.models.recipe import Stage
 from vsodpipe.pack.features.add_features import ComputeResources
 from vsodpipe.resolve.dataset import list_datasets
@@ -34,6 +34,7 @@ from vsodpipe.train import (
     checks,
     continuing,
     distributed,
+    initial_weights,
     next_stage,
     run_folder,
 )
@@ -54,9 +55,7 @@ class TrainOptions:
     """Changes to the recipe from --set, such as "optim.lr=1e-4"."""
     backbone_weights: str | None = None
     recipe: tuple[Stage, ...] = ()
-    """Complete stages; replaces `stage`, `file`, `assignments` and `backbone_weights`."""
-    implied_stages: tuple[str, ...] = ()
-    """The stages for a CPU, if the calling job has put them into `recipe` without a --stage."""
+    """Complete stages; replaces `stage`, `file` and `backbone_weights`."""
     task: str | None = None
     """Only for A2S-v2: its task letters, such as "o" for video."""
     init: Sequence[Path] = ()
@@ -84,33 +83,6 @@ class TrainOptions:
     def has_explicit_stages(self) -> bool:
         """Whether an option says which stages to run."""
         return any((self.stage, self.file, self.recipe))
-
-    @property
-    def recipe_option(self) -> str:
-        """The first of --backbone-weights, --set and --init that was given; empty if none.
-
-        Without --stage, such an option selects the full recipe even on a CPU.
-        """
-        values = {
-            "--backbone-weights": self.backbone_weights,
-            "--set": self.assignments,
-            "--init": self.init,
-        }
-        return next((option for option, value in values.items() if value), "")
-
-    def list_changes(self) -> list[str]:
-        """Return --set, --init and --run for the command that trains the small variant instead.
-
-        It gets another folder, since the full recipe has begun in this one.
-        """
-        words = []
-        for assignment in self.assignments:
-            words += ["--set", assignment]
-        for path in self.init:
-            words += ["--init", str(path)]
-        if self.run:
-            words += ["--run", f"{self.run}-cpu"]
-        return words
 
     @property
     def conflicts_with_resume(self) -> bool:
@@ -206,8 +178,12 @@ def prepare_job(
     saved_stages: tuple[Stage, ...] = ()
     if is_started:
         saved_stages, source = run_folder.share_saved_run(ranks, folder, name, source, reporter)
+    trained = ranks.run_on_main(lambda: [] if is_started else _list_init_stages(options, name))
     with ranks.fail_together():
-        stages = _build_recipe(options, name, source, device, reporter, saved_stages)
+        names = _choose_stage_names(options, name, device, saved_stages, trained)
+        stages = _build_recipe(options, name, source, names, saved_stages)
+    if device == "cpu" and names and not (options.stage or options.init):
+        _announce_small_variant(options, name, names, reporter)
     job = Job(
         name,
         source,
@@ -224,7 +200,6 @@ def prepare_job(
         compute=ComputeResources(options.device if options.cluster else device, options.cluster),
         cache=options.cache_dir,
         cache_bytes=int(options.cache_size * 2**30),
-        implied_stages=_find_implied_stages(options, name, stages),
     )
     checks.check_same_recipe(job)
     if is_started:
@@ -234,15 +209,6 @@ def prepare_job(
         if (interrupted := continuing.find_interrupted(job)) is not None:
             options.warn_of_interrupted_run(interrupted, reporter)
     return job, False
-
-
-def _find_implied_stages(
-    options: TrainOptions, model: str, stages: Sequence[Stage]
-) -> tuple[str, ...]:
-    """Return the names of `stages` if they are those for a CPU, and no option has chosen them."""
-    names = tuple(stage.name for stage in stages)
-    is_implied = not options.has_explicit_stages and names == choose.name_cpu_stages(model)
-    return names if is_implied else options.implied_stages
 
 
 def _find_run(options: TrainOptions, model: str, reservation: ExitStack) -> tuple[Path, bool]:
@@ -255,8 +221,7 @@ def _build_recipe(
     options: TrainOptions,
     model: str,
     source: Source,
-    device: str,
-    reporter: Reporter,
+    names: Sequence[str],
     saved_stages: tuple[Stage, ...],
 ) -> tuple[Stage, ...]:
     """Return the stages to train, with all their settings.
@@ -266,12 +231,12 @@ def _build_recipe(
     """
     if options.resume:
         return saved_stages
-    names = _choose_stage_names(options, model, device, reporter, saved_stages)
-    stages = options.recipe or choose.choose_stages(
-        model, names, options.assignments, options.backbone_weights, options.file, saved_stages
-    )
-    if device == "cpu" and not saved_stages:
-        _warn_of_full_recipe(options, model, reporter)
+    if options.recipe:
+        stages = choose.change_stages(options.recipe, options.assignments, saved_stages)
+    else:
+        stages = choose.choose_stages(
+            model, names, options.assignments, options.backbone_weights, options.file, saved_stages
+        )
     if options.strict_data:
         return stages
     return choose.fit_stages(model, stages, source.names())
@@ -291,50 +256,45 @@ def _check_same_command(options: TrainOptions, job: Job, saved_stages: Sequence[
     raise UsageError(f"{job.run} has other settings ({difference}). {remedy}.")
 
 
+def _list_init_stages(options: TrainOptions, model: str) -> list[str]:
+    """Return the stages that have trained the weights of --init, if they choose the variant."""
+    has_variants = variants.name_cpu_stages(model) or not models.is_own(model)
+    if options.has_explicit_stages or not has_variants:
+        return []
+    return [initial_weights.read_init(model, path).stage.name for path in options.init]
+
+
 def _choose_stage_names(
     options: TrainOptions,
     model: str,
     device: str,
-    reporter: Reporter,
     saved_stages: Sequence[Stage] = (),
+    trained: Sequence[str] = (),
 ) -> Sequence[str]:
-    """Return the names from --stage, or else the default for the device; announce CPU stages.
+    """Return the names from --stage, or else those for --init or the device.
 
-    A run that has `saved_stages` keeps its choice, also on another device.
+    A run that has `saved_stages` keeps its choice, also on another device. `trained` are the
+    stages that the weights of --init come from.
     """
-    cpu_stages = choose.name_cpu_stages(model)
-    if options.has_explicit_stages or not cpu_stages:
+    if options.has_explicit_stages or options.resume:
         return options.stage
-    is_changed = bool(options.recipe_option)
     saved_names = [stage.name for stage in saved_stages]
-    names = choose.choose_stage_names(model, device, is_changed=is_changed, begun=saved_names)
-    if device == "cpu" and names == cpu_stages:
-        full_command = options.format_command(
-            "train", options.model, *_format_stage_options(models.load(model).CHAIN)
-        )
+    if options.init and saved_names:  # a started run no longer needs the files of --init
+        return saved_names
+    if trained:
+        return variants.choose_stages_for_weights(model, device, trained)
+    return variants.choose_stage_names(model, device, saved_names)
+
+
+def _announce_small_variant(
+    options: TrainOptions, model: str, names: Sequence[str], reporter: Reporter
+) -> None:
+    if names == variants.name_cpu_stages(model):
+        full_stages = variants.format_stage_options(models.load(model).CHAIN)
         reporter.say(
             f"No GPU in use, so {model} trains its stage {', '.join(names)}. The full recipe takes "
-            f"weeks on a CPU: {full_command}"
+            f"weeks on a CPU: {options.format_command('train', options.model, *full_stages)}"
         )
-    return names
-
-
-def _warn_of_full_recipe(options: TrainOptions, model: str, reporter: Reporter) -> None:
-    """Warn if an option has selected the full recipe for a new run on a CPU."""
-    cpu_stages = choose.name_cpu_stages(model)
-    if cpu_stages and options.recipe_option and not options.has_explicit_stages:
-        words = (
-            "train",
-            options.model,
-            *_format_stage_options(cpu_stages),
-            *options.list_changes(),
-        )
-        command = options.format_command(*words)
-        choose.warn_of_full_recipe(options.recipe_option, model, command, reporter)
-
-
-def _format_stage_options(stages: Sequence[str]) -> list[str]:
-    return [word for stage in stages for word in ("--stage", stage)]
 
 
 @contextmanager
@@ -350,10 +310,6 @@ def explain_errors(options: TrainOptions, job: Job, is_started: bool) -> Iterato
         if is_started or options.from_python or not _has_offline_stage(job):
             raise
         raise options.add_offline_hint(error) from error.__cause__
-    except VsodpipeError as error:
-        if job.implied_stages and "--set " in str(error):
-            error.args = (job.add_stage_options(str(error)),)
-        raise
     except KeyError as error:  # a function of the network's file may have looked into a sample
         keys = [key for key in error.args if isinstance(key, str)]
         checks.refuse_attributes(list_datasets(job.source), keys)
@@ -380,7 +336,7 @@ def _explain_out_of_memory(job: Job, cause: BaseException) -> VsodpipeError:
         remedy = f"{cuda.propose_free_gpu()}, or use {spell_options(device='cpu')}."
     if job.ranks.world > 1:
         init_option = f" and --init {shell(job.run)}" if job.last.is_file() else ""
-        remedy = job.add_stage_options(
+        remedy = (
             f"Start a new run with {spell_options(set='gradient_checkpointing=true')}, or with "
             f"smaller micro-batches, such as {spell_options(set='accumulate=2')}{init_option}."
         )

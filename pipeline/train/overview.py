@@ -21,7 +21,7 @@ def format_overview(run: StageRun, state: TrainState) -> list[str]:
         "device": [f"{state.device}, {_name_precision(state)}{ranks}"],
         "data": [*_describe_datasets(run), *describe_aux_inputs(run.data)],
         "store": [f"streams from {store}" for store in stores] or ["none"],
-        "validation": [job.add_stage_options(line) for line in describe_validation(run.data)],
+        "validation": describe_validation(run.data),
         "steps": _describe_steps(run),
         "run folder": [str(shorten_path(job.run))],
     }

@@ -131,12 +131,13 @@ def fit(
     size = size or _choose_size([*training_data, *validation_data])
     assignments = [f"data.size=[{size[0]}, {size[1]}]", f"optim.lr={float(lr)}"]
     assignments += [f"epochs={epochs}", f"batch={batch_size}"]
-    stage = recipe.override(stage, [*assignments, *settings])
-    check_losses_and_metric(name, [stage])
+    assignments += settings
+    check_losses_and_metric(name, [recipe.override(stage, assignments)])
     options = job.TrainOptions(
         model=name,
         manifest=manifest,
         recipe=(stage,),
+        assignments=assignments,
         run=None if run is None else Path(run),
         from_python=True,
         workers=threads,

@@ -4,7 +4,6 @@ Nothing here affects the weights, so a first reading can skip this file.
 """
 
 import math
-from collections import Counter
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 
@@ -18,8 +17,8 @@ from vsodpipe.errors import DataError, counted, few, shell
 from vsodpipe.io.files import shorten_location
 from vsodpipe.manifest import mask_encodings
 from vsodpipe.manifest.mask_encodings import sample_annotated_frames
-from vsodpipe.models import choose, contract, data_hooks
-from vsodpipe.models.optimisers import SCHEDULES, find_group, find_group_module
+from vsodpipe.models import contract, data_hooks, variants
+from vsodpipe.models.optimisers import find_group, find_group_module
 from vsodpipe.models.provenance import TrainingProvenance
 from vsodpipe.models.recipe import Data, Optim, Stage
 from vsodpipe.provenance import changes
@@ -42,13 +41,9 @@ from vsodpipe.train.stage_data import (
 )
 from vsodpipe.train.state import TrainState, find_updating_layers, lacks_precision
 
-FEW_VIDEOS = 500
-"""Videos or still images below which a recipe that lacks some of its datasets gets a warning."""
 FEW_LABELS = 5000
 """Annotated frames below which a pretrained variant is proposed instead of the full network. With
 the 2,079 of DAVIS-2016, that of DBSNet has the higher J in docs/benchmarks.md."""
-MAX_INITIAL_SHARE = 0.9
-"""The share of the initial weights in the final moving average above which a run gets a warning."""
 WATCHED_STEPS = 3
 """Steps after which a parameter must have had a gradient; a branch may be skipped in some."""
 
@@ -119,7 +114,7 @@ def announce_stage(run: StageRun, state: TrainState) -> None:
     is_built_in = not models.is_own(job.model)
     note = describe_changing_statistics(state.network, stage.optim, is_built_in=is_built_in)
     if note:
-        reporter.say(f"stage {stage.name}: {job.add_stage_options(note)}")
+        reporter.say(f"stage {stage.name}: {note}")
     warn_of_narrow_batch_norm(run, state.network)
     if job.ranks.is_main:
         _warn_of_test_data(stage, run.data, reporter)
@@ -172,7 +167,7 @@ def _review_cpu_bf16(job: Job, reporter: Reporter) -> None:
             torch_precision.warn_of_emulated_bf16(job.device)
         return
     # The small variants gain almost nothing, and the gain of other networks is unknown.
-    full_stages = models.load(job.model).CHAIN if choose.name_cpu_stages(job.model) else ()
+    full_stages = models.load(job.model).CHAIN if variants.name_cpu_stages(job.model) else ()
     is_full = any(stage.name in full_stages for stage in job.stages)
     if is_full and job.device == "cpu" and torch_precision.has_fast_cpu_bf16():
         reporter.say(
@@ -191,7 +186,7 @@ def _note_late_drops(stage: Stage, reporter: Reporter) -> None:
 
 
 def report_missing_datasets(job: Job, data: Sequence[StageData], reporter: Reporter) -> None:
-    """Say if built-in stages lack datasets of their recipe; warn if little data is left."""
+    """Say if the manifest has none of the datasets of the built-in stages."""
     built_in = models.stages(job.model)
     recipe_datasets: dict[str, None] = {}  # an ordered set
     for stage in job.stages:
@@ -201,33 +196,17 @@ def report_missing_datasets(job: Job, data: Sequence[StageData], reporter: Repor
                 recipe_datasets |= dict.fromkeys(default_datasets)
     used_datasets = dict.fromkeys(name for stage_data in data for name in stage_data.datasets)
     lacking = ", ".join(list_lacking(recipe_datasets, used_datasets))
-    if not lacking:
-        return
-    if recipe_datasets.keys().isdisjoint(job.source.names()):
+    if lacking and recipe_datasets.keys().isdisjoint(job.source.names()):
         reporter.say(
             f"note: the manifest has none of the recipe's datasets ({lacking}), so {job.model} "
             f"trains on {', '.join(used_datasets)}"
         )
-    splits = [job.source.split(name) for name in used_datasets]
-    cpu_stages = choose.name_cpu_stages(job.model)
-    is_full = cpu_stages and job.stages[0].name in models.load(job.model).CHAIN
-    if not is_full or sum(len(split.videos) for split in splits) >= FEW_VIDEOS:
-        return
-    counts: Counter[str] = Counter()
-    for split in splits:
-        counts["image" if split.is_still else "video"] += len(split.videos)
-    amount = " and ".join(counted(count, noun) for noun, count in counts.items())
-    epochs = counted(sum(stage.epochs for stage in job.stages), "epoch")
-    reporter.warn(
-        f"the recipe of {job.model} is meant for more data: without {lacking}, it runs "
-        f"{epochs} on {amount}, and may overfit."
-    )
 
 
 def propose_fine_tuning(job: Job, data: StageData, reporter: Reporter) -> None:
     """Name the stage with pretrained weights, if the full network starts anew on few labels."""
     built_in = models.stages(job.model)
-    names = [name for name in choose.name_cpu_stages(job.model) if built_in[name].pretrained]
+    names = [name for name in variants.name_cpu_stages(job.model) if built_in[name].pretrained]
     if job.init or not names or data.stage.name not in models.load(job.model).CHAIN:
         return
     videos = (video for dataset in data.training for video in dataset.videos)
@@ -242,52 +221,16 @@ def propose_fine_tuning(job: Job, data: StageData, reporter: Reporter) -> None:
         )
 
 
-def review_schedule(run: StageRun) -> None:
-    """Say what is wrong with the schedule of a stage, before any stage starts."""
-    optim = run.stage.optim
-    if optim.min_lr > optim.lr and SCHEDULES[optim.schedule].uses_min_lr:
-        warning = (
-            f"stage {run.stage.name}: the learning rate rises from {optim.lr:g} to its min_lr of "
-            f"{optim.min_lr:g}. For a decay, start a run with "
-            f"{spell_options(set=f'optim.min_lr={optim.lr / 100:g}')}"
-        )
-        run.reporter.warn(run.job.add_stage_options(warning))
-    _review_length(run)
-
-
-def _review_length(run: StageRun) -> None:
-    """Say if a stage is too short for its warm-up, its moving average or its `min_steps`."""
+def report_limited_repeats(run: StageRun) -> None:
+    """Say if `steps_per_epoch` keeps a stage below its `min_steps`."""
     stage = run.stage
     steps = run.clips.steps() * stage.epochs
-    length = f"stage {stage.name}: has only {counted(steps, 'step')}"
-    warmup_steps = stage.optim.count_warmup_steps(steps)
-    if steps <= warmup_steps:
-        warning = (
-            f"{length}, so it ends within its warm-up of {warmup_steps}, below the full learning "
-            f"rate. Start a run with {spell_options(set=f'optim.warmup_steps={steps // 10}')}"
-        )
-        run.reporter.warn(run.job.add_stage_options(warning))
-    if stage.ema_from_start and stage.ema**steps > MAX_INITIAL_SHARE:
-        warning = (
-            f"{length}, so the initial weights make up {stage.ema**steps:.0%} of its moving "
-            "average, which is the result. Start a run with "
-            f"{spell_options(set='ema_from_start=false')}"
-        )
-        run.reporter.warn(run.job.add_stage_options(warning))
-    default_steps = models.stages(run.job.model).get(stage.name, stage).min_steps
-    is_cut_short = run.clips.steps() == stage.steps_per_epoch
     if steps < stage.min_steps:
-        note = (
-            f"{length}, because steps_per_epoch limits min_steps. For {stage.min_steps}, start a "
-            f"run with {spell_options(set=['steps_per_epoch=0', f'min_steps={stage.min_steps}'])}"
+        settings = spell_options(set=["steps_per_epoch=0", f"min_steps={stage.min_steps}"])
+        run.reporter.say(
+            f"stage {stage.name}: has only {counted(steps, 'step')}, because steps_per_epoch "
+            f"limits min_steps. For {stage.min_steps}, start a run with {settings}"
         )
-        run.reporter.say(run.job.add_stage_options(note))
-    elif steps < default_steps and not (stage.min_steps or is_cut_short):
-        note = (
-            f"{length}, which may be too few to learn. To repeat the samples, start a run with "
-            f"{spell_options(set=f'min_steps={default_steps}')}"
-        )
-        run.reporter.say(run.job.add_stage_options(note))
 
 
 def report_masks(stage: Stage, clips: Clips, data: StageData, reporter: Reporter) -> None:
@@ -322,12 +265,11 @@ def _report_unused_datasets(run: StageRun) -> None:
     unnamed = [dataset.name for dataset in data.left_out] if stage.data.datasets else []
     if unnamed:
         reason = reasons[unnamed[0]] if len(unnamed) == 1 else _explain_unnamed(stage, data)
-        reason = run.job.add_stage_options(reason)
         reporter.say(f"stage {stage.name}: does not use {', '.join(unnamed)}: {reason}")
     names_by_reason: dict[str, list[str]] = {}
     for name, reason in reasons.items():
         if name not in unnamed:
-            names_by_reason.setdefault(run.job.add_stage_options(reason), []).append(name)
+            names_by_reason.setdefault(reason, []).append(name)
     for reason, names in names_by_reason.items():
         reporter.warn(f"stage {stage.name}: does not use {', '.join(names)}: {reason}")
 
@@ -457,7 +399,7 @@ def warn_of_narrow_batch_norm(run: StageRun, network: nn.Module) -> None:
         run.reporter.warn(
             f"stage {run.stage.name}: batch norm sees few videos, as each micro-batch comes from "
             f"{shard_count} shards. For {min_shards}, start a run with "
-            f"{run.job.add_stage_options(setting)}."
+            f"{setting}."
         )
 
 

@@ -49,8 +49,6 @@ class Job:
     """Where stores are packed and features computed."""
     claims: ExitStack = field(default_factory=ExitStack, compare=False, repr=False)
     """Keeps other trainings from repacking this run's stores; closed when `job.train` ends."""
-    implied_stages: tuple[str, ...] = ()
-    """The stages for a CPU, if the command runs them without naming them with --stage."""
 
     @property
     def result(self) -> Path:
@@ -66,11 +64,6 @@ class Job:
     def events(self) -> Path:
         """The event log; only rank 0 writes it."""
         return self.run / record_files.EVENTS if self.ranks.is_main else Path(os.devnull)
-
-    def add_stage_options(self, advice: str) -> str:
-        """Return `advice` with --stage before its --set, if that alone selects the full recipe."""
-        options = "".join(f"--stage {name} " for name in self.implied_stages)
-        return advice.replace("--set ", f"{options}--set ", 1)
 
     def open_store(self, url: str) -> Store:
         """Open a store; a remote one is read through the cache of the run."""

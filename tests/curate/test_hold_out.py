@@ -14,9 +14,7 @@ from vsodpipe.errors import DataError, UsageError
 from vsodpipe.manifest.extent import Extent
 from vsodpipe.manifest.source import read_manifest
 from vsodpipe.runtime.progress import Reporter
-from vsodpipe.train import options as train_options
 from vsodpipe.train import run_folder
-from vsodpipe.train.options import TrainOptions
 
 NETWORK = """
 from torch import nn
@@ -168,10 +166,3 @@ def test_video_files_lead_to_pack(vsodpipe, name):
     Path("clips/cat.mp4").touch()
     with pytest.raises(UsageError, match=r"vsodpipe pack .* --engine \w+ --out datasets/\w+\.zarr"):
         VideoDataset(name)
-
-
-def test_an_option_that_selects_the_full_recipe_on_a_cpu_is_warned_of(capsys):
-    options = TrainOptions(model="dbsnet", manifest="m.json", assignments=["epochs=12"])
-    train_options._warn_of_full_recipe(options, "dbsnet", Reporter(quiet=True))
-    meant = "vsodpipe train dbsnet --stage cpu --set epochs=12 --manifest m.json"
-    assert meant in " ".join(capsys.readouterr().err.split())

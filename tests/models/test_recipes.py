@@ -141,7 +141,7 @@ def test_init_takes_the_result_of_a_run_of_smcf(
 ):
     """The weights of each stage are filled with its index."""
     smcf = models.load("smcf")
-    chosen = choose_stages("smcf", getattr(smcf, chain), [], "none")
+    chosen = choose_stages("smcf", getattr(smcf, chain), ["network.backbone_weights=none"], None)
     network = smcf.build(chosen[0].network)
     earlier_run = tmp_path / "earlier"
     for name, index in stage_by_file.items():

@@ -12,6 +12,7 @@ import pytest
 from helpers import write_video
 from helpers.map_sets import read_quoted
 from vsodpipe import models
+from vsodpipe.errors import UsageError
 from vsodpipe.flows import colour
 from vsodpipe.io import images
 from vsodpipe.manifest.source import Source
@@ -122,15 +123,15 @@ def test_a_network_that_lacks_its_data_is_an_error_of_data(vsodpipe: Run) -> Non
 
 
 @pytest.mark.parametrize(
-    ("given", "stages", "a2s_stages"),
+    ("given", "stages"),
     [
-        ({}, ["cpu"], ()),  # a2s-v2 chooses it itself
-        ({"assignments": ("epochs=1",)}, ["cpu"], ("cpu",)),
-        ({"backbone_weights": "resnet.pth"}, list(models.load("ianet").CHAIN), ()),
+        ({}, ["cpu"]),
+        ({"assignments": ("epochs=1",)}, ["cpu"]),
+        ({"backbone_weights": "resnet.pth", "stage": ("debug",)}, ["debug"]),
     ],
 )
-def test_a_cpu_takes_its_stages_unless_a_backbone_is_given(
-    source: Source, monkeypatch: pytest.MonkeyPatch, tmp_path: Path, given, stages, a2s_stages
+def test_a_cpu_takes_its_stages_unless_others_are_named(
+    source: Source, monkeypatch: pytest.MonkeyPatch, tmp_path: Path, given, stages
 ) -> None:
     monkeypatch.chdir(tmp_path)
     Path("resnet.pth").touch()
@@ -140,8 +141,15 @@ def test_a_cpu_takes_its_stages_unless_a_backbone_is_given(
     for network in training.choose_networks(options, find_splits(options, Path(source.root))):
         training.train(network, source, options, Reporter(quiet=True))
     ianet, a2s = jobs
-    assert [stage.name for stage in ianet.recipe] == stages and a2s.stage == a2s_stages
+    assert [stage.name for stage in ianet.recipe] == stages and a2s.stage == given.get("stage", ())
     assert a2s.backbone_weights == given.get("backbone_weights")
+
+
+@pytest.mark.parametrize("network", ["ianet", "a2s-v2"])
+def test_a_backbone_is_refused_for_a_small_variant(source: Source, network: str) -> None:
+    options = RunOptions(name="tiny", network=(network,), backbone_weights="imagenet")
+    with pytest.raises(UsageError, match="applies only to the full network"):
+        training.choose_networks(options, find_splits(options, Path(source.root)))
 
 
 @pytest.mark.slow

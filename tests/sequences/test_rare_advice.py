@@ -183,16 +183,6 @@ def test_leaks_among_too_many_frames_are_searched_later(monkeypatch):
     assert "leak: A_val/copy" in refuse(check).text
 
 
-def test_the_small_variant_gets_another_folder_than_the_full_recipe(monkeypatch):
-    def stop(*_, **__):
-        raise DataError("stopped")
-
-    succeed(FLOW), succeed("manifest")
-    monkeypatch.setattr("vsodpipe.models.choose.fit_stages", stop)
-    text = refuse(f"train dbsnet {MANIFEST} --device cpu --set batch=1 --run runs/first").text
-    assert "--stage cpu --set batch=1 --run runs/first-cpu " in text
-
-
 def test_a_copied_manifest_leads_to_one_with_the_new_video():
     files.add_clip("a", Video(7))
     succeed("pack clips --size 16 --out s.zarr")
@@ -234,18 +224,6 @@ def test_a_training_that_needs_a_store_names_the_pack():
     train = f"{TRAINING} {MANIFEST} --set data.source=store"
     follow(refuse(train).error, "Run: ")
     succeed(train)
-
-
-@pytest.mark.slow
-def test_a_run_is_sent_to_the_small_variant(monkeypatch):
-    def stop(*_, **__):
-        raise DataError("stopped")
-
-    files.add_video("datasets/A_test", "w", Video(20))
-    monkeypatch.setattr("vsodpipe.run.manifests.write_manifest", stop)
-    text = refuse("run a --network dbsnet --backbone-weights none --device cpu").text
-    (command,) = re.findall("stop it and run: vsodpipe (.*)", text)
-    assert "weeks" not in succeed(f"{command} --dry-run").text
 
 
 @pytest.mark.slow

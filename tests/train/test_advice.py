@@ -6,10 +6,9 @@ from unittest.mock import Mock
 
 import pytest
 
-from vsodpipe.errors import UsageError
 from vsodpipe.train import review
 from vsodpipe.train.distributed import Distributed
-from vsodpipe.train.options import TrainOptions, explain_errors, prepare_job, summarise_run
+from vsodpipe.train.options import TrainOptions, prepare_job, summarise_run
 from vsodpipe.train.stage_data import select_data
 
 
@@ -25,33 +24,23 @@ def prepare(source, model, *stages, **values):
 
 
 @pytest.mark.parametrize(
-    ("stages", "added"), [((), "--stage cpu_pretrain --stage cpu "), (("cpu_pretrain", "cpu"), "")]
-)
-def test_a_setting_comes_with_the_stages_that_the_command_lacks(source, stages, added):
-    options, job = prepare(source, "dpa", *stages)
-    with pytest.raises(UsageError) as raised, explain_errors(options, job, is_started=False):
-        raise UsageError("Use --set a=1 --set b=2.")
-    assert str(raised.value) == f"Use {added}--set a=1 --set b=2."
-
-
-@pytest.mark.parametrize(
     ("words", "init", "limit", "is_advised"),
     [
-        ("dbsnet", [], 10, True),
-        ("dbsnet", [], 9, False),
-        ("dbsnet", [Path("runs/a")], 10, False),
+        ("dbsnet pretrain", [], 10, True),
+        ("dbsnet pretrain", [], 9, False),
+        ("dbsnet pretrain", [Path("runs/a")], 10, False),
         ("dbsnet cpu", [], 10, False),
-        ("ianet", [], 10, False),
+        ("ianet train", [], 10, False),
     ],
 )
 def test_few_labels_lead_to_the_pretrained_variant(
     source, monkeypatch, words, init, limit, is_advised
 ):
     monkeypatch.setattr(review, "FEW_LABELS", limit)
-    _, job = prepare(source, *words.split(), backbone_weights="none", init=init)
+    _, job = prepare(source, *words.split(), init=init)
     reporter = Mock()
     review.review_new_run(job, [select_data(job.stages[0], source)], reporter)
-    assert ("on 2 videos" in str(reporter.warn.mock_calls)) == ("cpu" not in words)
+    assert not reporter.warn.called
     said = str(reporter.say.mock_calls)
     assert ("only 9 annotated frames" in said and "train dbsnet --stage cpu" in said) == is_advised
 

@@ -2,6 +2,7 @@
 
 import json
 import shlex
+from contextlib import ExitStack
 from pathlib import Path
 
 import pytest
@@ -9,9 +10,12 @@ import torch
 
 import vsodpipe as vp
 from helpers import backbone
-from vsodpipe.models import checkpoint
+from vsodpipe.errors import UsageError
+from vsodpipe.models import checkpoint, variants
 from vsodpipe.train import job as train_job
 from vsodpipe.train import options as train_options
+from vsodpipe.train.a2s import chain_options, chain_recipes
+from vsodpipe.train.distributed import Distributed
 
 BEFORE = """
 import os, signal
@@ -92,14 +96,61 @@ def test_the_three_commands_survive_a_kill_and_lead_to_the_report(forks, data_ro
         ({"stage": ["cpu"]}, "cuda", ["cpu"]),
         ({"stage": ["finetune"]}, "cpu", ["finetune"]),
         ({"file": Path("mine.toml")}, "cpu", ()),
-        ({"assignments": ["batch=2"]}, "cpu", ("pretrain", "finetune")),
-        ({"init": [Path("runs/a")]}, "cpu", ("pretrain", "finetune")),
-        ({"backbone_weights": "none"}, "cpu", ("pretrain", "finetune")),
+        ({"assignments": ["batch=2"]}, "cpu", ("cpu",)),
     ],
 )
-def test_only_the_plain_command_on_a_cpu_leaves_the_recipe(options, device, expected, quiet):
+def test_only_a_named_stage_selects_the_full_network_on_a_cpu(options, device, expected):
     chosen = train_job.TrainOptions(model="dbsnet", manifest="m.json", **options)
-    assert train_options._choose_stage_names(chosen, "dbsnet", device, quiet) == expected
+    assert train_options._choose_stage_names(chosen, "dbsnet", device) == expected
+
+
+@pytest.mark.parametrize(
+    ("model", "device", "trained", "expected"),
+    [
+        ("dbsnet", "cuda", ["cpu"], ("cpu",)),
+        ("dbsnet", "cuda", ["cpu_pretrain"], ("cpu",)),
+        ("dbsnet", "cuda", ["finetune"], ("pretrain", "finetune")),
+        ("dbsnet", "cpu", ["debug"], ("debug",)),
+        ("dpa", "cpu", ["cpu"], ("cpu",)),
+        ("smcf", "cpu", ["cpu_pretrain_rgb", "cpu_pretrain_flow"], ("cpu",)),
+        ("midnet", "cuda", ["cpu"], ("cpu",)),
+        ("objects", "cpu", ["crowds"], ("train", "crowds")),
+    ],
+)
+def test_initial_weights_select_their_variant(model, device, trained, expected):
+    assert variants.choose_stages_for_weights(model, device, trained) == expected
+
+
+def test_init_is_read_for_its_variant(source, quiet, tmp_path):
+    options = train_job.TrainOptions(
+        model="dbsnet", manifest=source, init=[Path("dbsnet")], run=tmp_path / "run"
+    )
+    job, _ = train_options.prepare_job(options, "cuda", Distributed(), quiet, ExitStack())
+    assert [stage.name for stage in job.stages] == ["cpu"]
+    with pytest.raises(UsageError, match="add: --stage finetune$"):
+        variants.choose_stages_for_weights("dbsnet", "cpu", ["finetune"])
+
+
+@pytest.mark.parametrize(
+    ("words", "stages"),
+    [
+        ("dbsnet --backbone-weights imagenet", "--stage pretrain --stage finetune"),
+        ("dbsnet --set network.backbone=resnet18", "--stage pretrain --stage finetune"),
+        ("ianet --backbone-weights none", "--stage train"),
+        ("ianet --set optim.momentum=0.5", "--stage train"),
+        ("ianet --set optim.step_epochs=[2]", "--stage train"),
+        ("a2s-v2 --task o --backbone-weights none", "--stage cdot"),
+    ],
+)
+def test_settings_of_the_full_network_are_refused_on_a_cpu(vsodpipe, source, words, stages):
+    code, _, err = vsodpipe("train", *words.split(), "--manifest", source.file, "--device", "cpu")
+    assert code == 2 and "applies only to the full network" in err and err.endswith(f"{stages}\n")
+    assert not Path("runs").exists()
+
+
+def test_the_joint_stage_selects_the_published_stage_2_of_each_task():
+    options = chain_options.ChainOptions("co", stage="cdot")
+    assert [chain_recipes.choose_stage2(options, task).name for task in "co"] == ["c", "o"]
 
 
 def test_the_weights_are_small_and_never_saw_davis(monkeypatch):
@@ -114,7 +165,7 @@ def test_the_weights_are_small_and_never_saw_davis(monkeypatch):
 def test_another_width_is_told_how_to_start(vsodpipe, source, monkeypatch):
     backbone.use(monkeypatch)
     small = ("--set", "network.dim=8", "--set", "data.size=[32, 64]", "--set", "epochs=1")
-    words = (*TRAIN, "--stage", "cpu", *small)
+    words = (*TRAIN, *small, "--set", "min_steps=0")
     code, _, err = vsodpipe(*words)
     assert code == 2 and "--set from_scratch=true" in err
     assert vsodpipe(*words, "--set", "from_scratch=true")[0] == 0

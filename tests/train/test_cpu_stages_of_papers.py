@@ -13,7 +13,6 @@ from vsodpipe.errors import UsageError
 from vsodpipe.models import checkpoint
 from vsodpipe.models.networks import a2s
 from vsodpipe.models.networks._dinov2_features import FEATURE_CHANNELS
-from vsodpipe.train import job as train_job
 from vsodpipe.train import stage_data as train_data
 from vsodpipe.train.a2s import chain
 
@@ -47,28 +46,6 @@ def test_the_plain_command_trains_all_cpu_stages(name, vsodpipe, source, tmp_pat
 def test_a_later_stage_does_not_start_from_random_weights(vsodpipe, source):
     code, _, err = vsodpipe("train", "dpa", "--manifest", source.file, "--stage", "cpu")
     assert code == 2 and "--stage cpu_pretrain --stage cpu" in err
-
-
-@pytest.mark.parametrize(
-    ("words", "stages"),
-    [
-        ("dpa", "--stage cpu_pretrain --stage cpu "),
-        ("dpa --stage cpu_pretrain --stage cpu", ""),
-        ("a2s-v2 --task o", "--stage cpu "),
-        ("a2s-v2 --task o --stage cpu", ""),
-    ],
-)
-def test_advice_names_the_stages_that_the_command_left_out(
-    vsodpipe, source, monkeypatch, words, stages
-):
-    """Without them, --set would select the full network."""
-
-    def refuse(*arguments, **keywords):
-        raise UsageError("Use --set batch=4.")
-
-    monkeypatch.setattr(train_job, "train", refuse)
-    _, _, err = vsodpipe("train", *words.split(), "--manifest", source.file)
-    assert err.endswith(f"Use {stages}--set batch=4.\n")
 
 
 class _Fed(torch.nn.Module):

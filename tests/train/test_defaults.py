@@ -52,14 +52,12 @@ def test_a_stage_of_any_name_has_the_defaults_of_the_class(call):
     assert choose.choose_stages(name, [], [], None, file, begun) == begun
 
 
-def test_a_stage_that_could_start_from_several_gets_a_warning(call, caplog):
+def test_a_stage_that_could_start_from_several_is_refused(call):
     printed = call("recipe dpa --stage finetune")
     Path("mine.toml").write_text(printed.replace("finetune", "mine"))
     call("recipe dpa --recipe mine.toml")
-    assert not caplog.text
     Path("mine.toml").write_text("[mine]\ndata.size = [32, 32]\n")
-    call("recipe dpa --recipe mine.toml")
-    assert "general defaults: epochs=1, batch=1" in caplog.text
+    assert "general defaults: epochs=1, batch=1" in call("recipe dpa --recipe mine.toml", 2)
 
 
 @pytest.mark.parametrize("name", ["dpa", "dpa_pretrain"])

@@ -142,7 +142,8 @@ def test_the_chain_from_files_to_maps(vsodpipe: Run, source: Source, tmp_path: P
     sets = [*SLIM, *small_too, 'data.datasets=["TINY_train"]', "data.references=2"]
     options = [x for text in sets for x in ("--set", text)]
     given = ("--manifest", source.file, "--backbone-weights", "none", "--device", "cpu")
-    code, _, err = vsodpipe("train", "dpa", *given, *options, "--run", tmp_path / "a")
+    full = ("--stage", "pretrain", "--stage", "finetune")
+    code, _, err = vsodpipe("train", "dpa", *given, *full, *options, "--run", tmp_path / "a")
     assert code == 0, err
     again = ("--manifest", source.file, "--stage", "finetune", "--init", tmp_path / "b")
     images = ("--stage", "pretrain", "--run", tmp_path / "b")

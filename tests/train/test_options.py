@@ -56,7 +56,14 @@ def fit(train):
 
 def test_each_option_reaches_the_job(run):
     same = {"workers": 5, "init": (Path("a"),), "strict_data": True, "compiled": True}
-    job = run(**same, log=["wandb"], cache_dir=Path("c"), cache_size=0.5, cluster="local:3")
+    job = run(
+        **same,
+        stage=["debug"],
+        log=["wandb"],
+        cache_dir=Path("c"),
+        cache_size=0.5,
+        cluster="local:3",
+    )
     assert {key: getattr(job, key) for key in same} == same
     assert (job.logs, job.cache, job.cache_bytes) == (("wandb",), Path("c"), 2**29)
     assert (job.compute, run().compute) == (

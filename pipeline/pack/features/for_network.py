@@ -10,8 +10,9 @@ import torch
 from vsodpipe import models
 from vsodpipe.errors import UsageError, shell
 from vsodpipe.models import checkpoint, frozen, own_file
-from vsodpipe.models.choose import choose_stage_names, choose_stages, name_cpu_stages
+from vsodpipe.models.choose import choose_stages
 from vsodpipe.models.recipe import Stage
+from vsodpipe.models.variants import choose_stage_names, format_stage_options, name_cpu_stages
 from vsodpipe.pack.features.add_features import ComputeResources, add_features
 from vsodpipe.runtime import devices
 from vsodpipe.runtime.global_state import keep_global_state
@@ -37,7 +38,7 @@ def list_stage_flags(network: str, stage: Stage) -> list[str]:
     for chain in (models.load(model).CHAIN, name_cpu_stages(model)):
         if stage.name in chain and not (stage.from_scratch or stage.pretrained):
             names = chain[: chain.index(stage.name) + 1]
-    return [word for name in names for word in ("--stage", name)]
+    return format_stage_options(names)
 
 
 @keep_global_state()

@@ -23,11 +23,7 @@ from vsodpipe.manifest.schema import Split, Video
 from vsodpipe.manifest.source import Source, read_manifest
 from vsodpipe.models import checkpoint, recipe
 from vsodpipe.models.checkpoint import Checkpoint
-from vsodpipe.models.choose import (
-    check_losses_and_metric,
-    takes_cpu_stages,
-    warn_of_full_recipe,
-)
+from vsodpipe.models.choose import check_losses_and_metric
 from vsodpipe.models.networks import _a2s_tasks as a2s_tasks
 from vsodpipe.pack import job as pack_job
 from vsodpipe.predict import job as predict_job
@@ -59,6 +55,7 @@ from vsodpipe.train.a2s.chain_recipes import (
     check_second_input,
     choose_stage1,
     choose_stage2,
+    name_full_stage,
     select_tasks,
 )
 from vsodpipe.train.options import TrainOptions
@@ -123,7 +120,6 @@ def _run_in_folder(
         train_network,
         tuple(options.log),
         options.cluster,
-        implied_stages=(CPU_STAGE,) if settings.stage == CPU_STAGE and not options.stage else (),
     )
     if not (options.resume or options.run) and (interrupted := find_interrupted_chain(chain)):
         options.warn_of_interrupted_run(interrupted, reporter)
@@ -147,24 +143,21 @@ def _choose_default_stage(
 ) -> ChainOptions:
     """Choose between the full recipe and the small `CPU_STAGE`, if the user has named no stage.
 
-    A new run takes `CPU_STAGE` on a CPU, unless an option changes the recipe. A started run keeps
-    its choice on any device. Returns `settings` with that choice.
+    A new run takes `CPU_STAGE` on a CPU. A started run keeps its choice on any device. Returns
+    `settings` with that choice.
     """
-    option = options.recipe_option
-    is_new = not (run / record_files.A2S_CHAIN).is_file()
-    began_on_cpu = None if is_new else read_options(run).stage == CPU_STAGE
-    uses_cpu_stage = takes_cpu_stages(device, is_changed=bool(option), began_with=began_on_cpu)
-    words = ("train", NAME, "--task", settings.task)
-    if is_new and uses_cpu_stage:
-        command = options.format_command(*words, "--backbone-weights", MOCO)
-        reporter.say(
-            f"No GPU in use, so {NAME} trains its stage {CPU_STAGE}, behind a frozen DINOv2. The "
-            f"full recipe is meant for a GPU: {command}"
-        )
-    elif is_new and device == "cpu":
-        command = options.format_command(*words, "--stage", CPU_STAGE, *options.list_changes())
-        warn_of_full_recipe(option, NAME, command, reporter)
-    return replace(settings, stage=CPU_STAGE) if uses_cpu_stage else settings
+    if (run / record_files.A2S_CHAIN).is_file():
+        began_on_cpu = read_options(run).stage == CPU_STAGE
+        return replace(settings, stage=CPU_STAGE) if began_on_cpu else settings
+    if device != "cpu":
+        return settings
+    full_recipe = ("--stage", name_full_stage(settings.task), "--backbone-weights", MOCO)
+    command = options.format_command("train", NAME, "--task", settings.task, *full_recipe)
+    reporter.say(
+        f"No GPU in use, so {NAME} trains its stage {CPU_STAGE}, behind a frozen DINOv2. The "
+        f"full recipe is meant for a GPU: {command}"
+    )
+    return replace(settings, stage=CPU_STAGE)
 
 
 def run_parts(chain: Chain, reporter: Reporter) -> dict[str, TaskScores]:
@@ -266,13 +259,14 @@ def _train_stage(
     """Train a stage in the folder `run`, unless it is finished, and return its checkpoint."""
     if (run / record_files.RUN).is_file():  # it may have begun with an earlier version's schedule
         begun = run_folder.read_recipe(run, model)[0]
-        optim = replace(stage.optim, warmup_steps=begun.optim.warmup_steps)
-        stage = replace(stage, min_steps=begun.min_steps, optim=optim)
+        optim = replace(
+            stage.optim, min_lr=begun.optim.min_lr, warmup_steps=begun.optim.warmup_steps
+        )
+        stage = replace(stage, min_steps=begun.min_steps, ema=begun.ema, optim=optim)
     options = TrainOptions(
         model=model,
         manifest=source,
         recipe=(stage,),
-        implied_stages=chain.implied_stages,
         run=run,
         from_python=True,
         log=chain.logs,

@@ -29,7 +29,7 @@ class ChainOptions:
     task: str
     """Task letters; several train stage 1 jointly."""
     stage: str | None = None
-    """Replaces the stage of the task: cpu, msra or debug."""
+    """Replaces the stage of the task, as cpu, msra and debug do; cdot is that of each task."""
     assignments: tuple[str, ...] = ()
     """Recipe changes for both stages, as for --set."""
     backbone_weights: str | None = None
@@ -49,15 +49,13 @@ class Chain:
     logs: tuple[str, ...] = ()
     cluster: str | None = None
     """Where the stages pack their stores and compute features."""
-    implied_stages: tuple[str, ...] = ()
-    """The stage for a CPU, if the command runs it without naming it with --stage."""
 
 
 def parse_options(options: TrainOptions) -> ChainOptions:
     """Extract the options of a new A2S-v2 run from those of `vsodpipe train`."""
     if len(options.stage) > 1:
         stages = ", ".join(options.stage)
-        raise UsageError(f"--stage: a2s-v2 takes one of cpu, msra and debug, got {stages}.")
+        raise UsageError(f"--stage: a2s-v2 takes one stage, such as cpu, got {stages}.")
     if options.task is None:
         raise UsageError(
             "a2s-v2 needs --task: c (RGB), d (RGB-D), o (video), t (RGB-T), or cdot for all."

@@ -27,6 +27,8 @@ DATASETS_KEY = "data.datasets"
 """Recipe key that chooses the data of stage 1, and so the data that gets pseudo labels."""
 RELABEL_KEY = "relabel_from"
 """Recipe key that only applies to stage 2, since stage 1 has no labels."""
+JOINT_STAGE = "cdot"
+"""The published stage 1 for any tasks. In stage 2, each task has its own."""
 
 
 def select_tasks(chain: Chain, reporter: Reporter) -> task_data.TaskDatasets:
@@ -50,13 +52,18 @@ def select_tasks(chain: Chain, reporter: Reporter) -> task_data.TaskDatasets:
     return tasks
 
 
+def name_full_stage(task: str) -> str:
+    """Return the published stage of `a2s` for one or several task letters."""
+    return JOINT_STAGE if len(task) > 1 else task
+
+
 def choose_stage1(options: ChainOptions, tasks: task_data.TaskDatasets) -> recipe.Stage:
     """Return the recipe of stage 1, which trains without labels on the data of all tasks.
 
     The second input of each task (depth, flow or thermal) only goes to the loss.
     """
-    default_name = "cdot" if len(options.task) > 1 else options.task
-    (stage,) = choose_stages("a2s", [options.stage or default_name], [], options.backbone_weights)
+    name = options.stage or name_full_stage(options.task)
+    (stage,) = choose_stages("a2s", [name], [], options.backbone_weights)
     sets = tuple(name for names in tasks.values() for name in names)
     second_inputs = {a2s_tasks.TASKS[letter].second for letter in tasks}
     all_aux_inputs = models.stages("a2s")["cdot"].data.aux_inputs
@@ -71,7 +78,8 @@ def choose_stage1(options: ChainOptions, tasks: task_data.TaskDatasets) -> recip
 def choose_stage2(options: ChainOptions, letter: str) -> recipe.Stage:
     """Return the recipe of stage 2 for one task, whose network also takes the second input."""
     task = a2s_tasks.TASKS[letter]
-    (stage,) = choose_stages(task.network, [options.stage or letter], [], options.backbone_weights)
+    name = letter if options.stage == JOINT_STAGE else options.stage or letter
+    (stage,) = choose_stages(task.network, [name], [], options.backbone_weights)
     inputs = ("img", task.second) if task.second else ("img",)
     stage = replace(stage, data=replace(stage.data, inputs=inputs))
     return apply_changes(stage, options.assignments)

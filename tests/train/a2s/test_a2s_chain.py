@@ -448,7 +448,16 @@ def start(mini: Source, vsodpipe: Run, monkeypatch: pytest.MonkeyPatch) -> Run:
 
 def test_the_options_of_a_chain_reach_stage_1(start: Run, tmp_path: Path) -> None:
     Path("moco.pth").touch()
-    options = ("--backbone-weights", "moco.pth", "--workers", 5, "--log", "wandb")
+    options = (
+        "--backbone-weights",
+        "moco.pth",
+        "--workers",
+        5,
+        "--log",
+        "wandb",
+        "--stage",
+        "cdot",
+    )
     assert start("--task", "cd", *options, "--cluster", "local:2", "--set", "epochs=3")[0] == 130
     job = train_job.train.call_args.args[0]
     (stage,) = job.stages

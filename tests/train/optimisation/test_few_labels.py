@@ -89,13 +89,15 @@ def test_a_begun_stage_of_a2s_keeps_its_schedule(tmp_path, monkeypatch):
     ("changes", "min_steps"),
     [
         (["batch=2"], 200),
-        (["epochs=5"], 0),
-        (["steps_per_epoch=70"], 0),
-        (["data.clips_per_video=3"], 0),
+        (["epochs=5"], 200),
+        (["epochs=10"], 400),
+        (["steps_per_epoch=70"], 200),
+        (["steps_per_epoch=7"], 35),
+        (["data.clips_per_video=3"], 200),
         (["min_steps=30", "epochs=2"], 30),
     ],
 )
-def test_a_given_length_is_taken_literally(tmp_path, changes, min_steps):
+def test_an_epoch_keeps_its_length(tmp_path, changes, min_steps):
     file = tmp_path / "mine.toml"
     file.write_text("\n".join(["[cpu]", *changes]))
     options = Mock(stage="cpu", assignments=changes, backbone_weights=None)
@@ -105,6 +107,34 @@ def test_a_given_length_is_taken_literally(tmp_path, changes, min_steps):
         chain_recipes.choose_stage2(options, "o"),
     )
     assert [stage.min_steps for stage in stages] == [min_steps] * 3
+
+
+@pytest.mark.parametrize(
+    ("model", "name", "changes", "scaled"),
+    [
+        ("dbsnet", "cpu", ["seed=1"], []),
+        ("dbsnet", "cpu", ["optim.lr=1e-5"], ["optim.min_lr=3e-7"]),
+        ("dbsnet", "cpu", ["optim.lr=1e-4", "optim.min_lr=3e-5"], []),
+        ("dbsnet", "cpu", ["epochs=2"], ["min_steps=100", "ema=0.990025"]),
+        ("dbsnet", "cpu", ["epochs=2", "ema=0.995", "min_steps=200"], []),
+        ("motion", "train", ["epochs=10", "ema=0"], ["optim.warmup_steps=120"]),
+        ("motion", "train", ["steps_per_epoch=4"], ["optim.warmup_steps=2"]),
+        ("motion", "train", ["steps_per_epoch=4", "optim.warmup_steps=9"], []),
+        ("objects", "crowds", ["steps_per_epoch=25"], ["optim.warmup_steps=15", "ema=0.9801"]),
+    ],
+)
+def test_the_schedule_follows_rate_and_length(model, name, changes, scaled):
+    expected = recipe.override(models.stages(model)[name], [*changes, *scaled])
+    assert choose.choose_stages(model, [name], changes, None) == (expected,)
+
+
+def test_a_run_that_began_without_scaling_keeps_its_schedule():
+    stage = models.stages("dbsnet")["cpu"]
+    changes = ["epochs=8", "optim.lr=1e-5"]
+    begun = (recipe.override(stage, [*changes, "min_steps=0"]),)
+    assert choose.choose_stages("dbsnet", ["cpu"], changes, None, begun=begun) == begun
+    assert choose.change_stages([stage], changes, begun) == begun
+    assert choose.change_stages([stage], changes)[0].min_steps == 400
 
 
 def test_a_warm_up_is_whole_steps_or_a_fraction():
@@ -142,18 +172,19 @@ def test_repeats_add_no_validation_and_reach_the_learning_rate(source, tmp_path)
     [
         (["optim.warmup_steps=4"], "--set optim.warmup_steps=0"),
         (["ema=0.99", "ema_from_start=true"], "--set ema_from_start=false"),
-        (["min_steps=6", "steps_per_epoch=2"], "--set steps_per_epoch=0 --set min_steps=6"),
         (["optim.min_lr=0.02"], "--set optim.min_lr=0.0001"),
-        (["min_steps=0"], "--set min_steps=5"),
     ],
 )
-def test_a_short_run_names_the_setting_that_helps(source, tmp_path, monkeypatch, changes, advice):
-    module = models.load("plainnet")
-    monkeypatch.setattr(module, "STAGES", (replace(module.STAGES[0], min_steps=5),))
-    changes = ["min_steps=1", *changes]
-    assert advice in "".join(train(make_job(source, tmp_path, *changes)))
-    advised = make_job(source, tmp_path / "again", *changes, *advice.split()[1::2])
-    assert "tart a run with" not in "".join(train(advised))
+def test_a_useless_schedule_is_refused_with_its_remedy(source, tmp_path, changes, advice):
+    with pytest.raises(UsageError, match=f"{advice}$"):
+        train(make_job(source, tmp_path, *changes))
+    assert not (tmp_path / "run").exists()
+    train(make_job(source, tmp_path, *changes, advice.split()[1]))
+
+
+def test_a_limit_of_the_repeats_is_named(source, tmp_path):
+    said, _ = train(make_job(source, tmp_path, "min_steps=6", "steps_per_epoch=2"))
+    assert "--set steps_per_epoch=0 --set min_steps=6" in said
 
 
 @pytest.mark.parametrize(
