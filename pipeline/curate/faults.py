@@ -12,7 +12,7 @@ from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from itertools import pairwise
-from pathlib import Path, PurePosixPath
+from pathlib import Path
 from typing import Any
 
 import cv2
@@ -24,7 +24,7 @@ from vsodpipe.datasets import array_files
 from vsodpipe.datasets.card import Card
 from vsodpipe.datasets.masks import mask_decoding, mask_survey
 from vsodpipe.datasets.masks.mask_decoding import MaskEncoding
-from vsodpipe.datasets.naming import frame_names, frame_pairing
+from vsodpipe.datasets.naming import alignment, frame_names
 from vsodpipe.errors import DataError, counted
 from vsodpipe.flows.records import record as flow_record
 from vsodpipe.io import images
@@ -83,6 +83,7 @@ class DatasetCheck:
 
     def check_names(self) -> Iterator[Fault]:
         """Yield the faults that show without opening images: in names, duplicates and flow.json."""
+        yield from self._check_alignment()
         seen_paths: set[str] = set()
         first_flow_by_folder: dict[tuple[str, str], tuple[str, str]] = {}
         for video in self.dataset.videos:
@@ -108,9 +109,8 @@ class DatasetCheck:
                 yield from _check_flow_metadata(location, flow_file, self.dataset.split.flow)
 
     def check_video(self, video: Video) -> Iterator[Fault]:
-        """Yield faults in the names of a video's files: mismatches, order, gaps, missing flow."""
+        """Yield faults in the names of a video's files: order, gaps, missing flow."""
         is_still = self.card.kind == "image" if self.card else len(video.frames) == 1
-        yield from self._check_alignment(video, is_still)
         if not is_still:
             yield from self._check_numbering(video)
         flow_metadata = self.dataset.split.flow
@@ -126,34 +126,16 @@ class DatasetCheck:
                 text = "has flow, but the manifest has no record"
                 yield Fault("flow", self.format_location(video, frame), text)
 
-    def _check_alignment(self, video: Video, is_still: bool) -> Iterator[Fault]:
-        """Yield a fault for each file that belongs to another frame or video."""
-        names = [frame.name for frame in video.frames]
-        folder = f"/{video.name}/"
-        flow_folder = f"/{video.name}_FLOW"  # also VIDEO_FLOW_COLOUR
-        for kind in video.list_kinds():
-            paths = {f.name: path for f in video.frames if (path := f.get_file(kind)) is not None}
-            if kind == "flow" and len(names) > 1:  # with N - 1 flows, two frames share one
-                for end, neighbour in ((0, 1), (-1, -2)):
-                    if paths.get(names[end]) == paths.get(names[neighbour]):
-                        paths.pop(names[end], None)
-            stems = {frame: PurePosixPath(path).stem for frame, path in paths.items()}
-            # In a video, a file may also match its frame by number, as mask_7 matches 00007.
-            match_exactly = is_still or all(frame == stem for frame, stem in stems.items())
-            frame_by_stem = (
-                {} if match_exactly else frame_pairing.match_names(names, stems.values()).frames
-            )
-            for frame in video.frames:
-                path = paths.get(frame.name, "")
-                stem = stems.get(frame.name, frame.name)
-                is_in_video = folder in f"/{path}" or flow_folder in f"/{path}"
-                if frame_by_stem.get(stem, stem) != frame.name:
-                    yield Fault(
-                        "alignment", self.format_location(video, frame), f"its {kind} is {path}"
-                    )
-                elif path and folder in f"/{frame.img}" and not is_in_video:
-                    text = f"its {kind} belongs to another video: {path}"
-                    yield Fault("alignment", self.format_location(video, frame), text)
+    def _check_alignment(self) -> Iterator[Fault]:
+        """Yield a fault for each file that is named after another frame or video."""
+        videos = self.dataset.videos
+        by_image = {frame.img: (video, frame) for video in videos for frame in video.frames}
+        for kind in self.dataset.split.list_kinds():
+            column = {image: frame.get_file(kind) for image, (_, frame) in by_image.items()}
+            for entry in alignment.find_misplaced(column, kind, self.dataset.locate_file):
+                verb = "belongs to another video:" if entry.is_of_other_video else "is"
+                location = self.format_location(*by_image[entry.image])
+                yield Fault("alignment", location, f"its {kind} {verb} {entry.file}")
 
     def _check_numbering(self, video: Video) -> Iterator[Fault]:
         """Yield a fault if the frame numbers are out of order, have gaps or an unusual step."""

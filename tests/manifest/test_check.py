@@ -161,10 +161,11 @@ def test_gt_of_another_frame(source: Source) -> None:
 
 
 def test_flow_of_another_video(source: Source) -> None:
-    shutil.copytree(source.path("TINY_train/ball"), source.path("OTHER/coin"))
+    name = source.manifest.datasets[0].videos[1].name
+    shutil.copytree(source.path("TINY_train/ball"), source.path(f"OTHER/{name}"))
 
     def other(frame: Frame) -> Frame:
-        return replace(frame, flow=str(frame.flow).replace("TINY_train/ball", "OTHER/coin"))
+        return replace(frame, flow=str(frame.flow).replace("TINY_train/ball", f"OTHER/{name}"))
 
     assert "belongs to another video" in the_one(checked(changed(source, 1, other)), "alignment")
 

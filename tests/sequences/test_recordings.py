@@ -320,7 +320,8 @@ def test_void_pixels_count_for_runs_and_lists():
 
     succeed("import --own mine rec --masks masks --class 255 --void 85")
     assert succeed("manifest mine").names("cannot carry void pixels")
-    assert succeed("manifest manifests/mine.txt --out listed").names("count as background")
+    succeed("manifest manifests/mine.txt --out listed")
+    assert "IGNORED_PIXELS" in Path("listed/mine.json").read_text()
 
 
 @pytest.mark.slow

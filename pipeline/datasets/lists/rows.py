@@ -10,15 +10,17 @@ title is any row above the first row with an image, and the header is one of the
 
 import os
 import re
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from pathlib import Path
 from typing import NamedTuple
 
 from vsodpipe.datasets.discovery.locations import is_image_file
 from vsodpipe.datasets.lists import columns as list_columns
 from vsodpipe.datasets.lists.paths import PathResolver
+from vsodpipe.datasets.naming import alignment
 from vsodpipe.errors import DataError, counted, few, shell
 from vsodpipe.io import images, table_rows, text
+from vsodpipe.io.files import shorten_path
 from vsodpipe.io.table_rows import Row as TextRow
 from vsodpipe.io.text import shown
 from vsodpipe.runtime import hints
@@ -50,7 +52,7 @@ class Row(NamedTuple):
 
 
 def read_rows(file: Path, roots: Sequence[Path], reporter: Reporter) -> list[Row]:
-    """Parse a list of frames. Raises DataError for invalid rows and missing files.
+    """Parse a list of frames. Raises DataError for invalid or mispaired rows, and missing files.
 
     Args:
         file: The list.
@@ -83,7 +85,26 @@ def read_rows(file: Path, roots: Sequence[Path], reporter: Reporter) -> list[Row
             raise _make_row_error(file, line)
         img, gt, flow = (paths.pop(kind, "") for kind in list_columns.USUAL_ORDER)
         rows.append(Row(img, gt, flow, tuple(paths.items())))
+    _check_alignment(file, rows, [line.number for line in lines], columns)
     return rows
+
+
+def _check_alignment(
+    file: Path, rows: Sequence[Row], row_numbers: Sequence[int], kinds: Iterable[str]
+) -> None:
+    """Raise DataError if the name of a file proves that it belongs to another row's frame."""
+    number_by_image = {row.img: number for row, number in zip(rows, row_numbers, strict=True)}
+    for kind in (kind for kind in kinds if kind != "img"):
+        column = {row.img: row.files().get(kind) for row in rows}
+        if misplaced := alignment.find_misplaced(column, kind):
+            image, path, owner, is_of_other_video = misplaced[0]
+            raise DataError(
+                f"{file}: row {number_by_image[image]}: {shorten_path(Path(image))} has the {kind} "
+                f"{shorten_path(Path(path))}, which is named after the "
+                f"{'video' if is_of_other_video else 'frame'} of row {number_by_image[owner]} "
+                f"({len(misplaced)} of {len(rows)} rows are like this). Write each row from the "
+                "name of its frame, with - for a missing file."
+            )
 
 
 def _report_titles(

@@ -13,6 +13,7 @@ from dataclasses import dataclass, replace
 from functools import cache, lru_cache
 from pathlib import Path
 
+from vsodpipe import arrays
 from vsodpipe.datasets import card, scanning, video_layouts
 from vsodpipe.datasets.file_model import DatasetFolder, FrameFiles, VideoFiles
 from vsodpipe.datasets.lists.flow_locations import locate_video
@@ -125,7 +126,7 @@ def read_list(
             from the list's folder, the folders above it, and the working folder.
     """
     roots = [start] if start is not None else list_start_folders(file)
-    rows = read_rows(file, roots, reporter)
+    rows = _add_void(read_rows(file, roots, reporter))
     official_datasets = {}
     for dataset_card in card.load_cards(data).values():
         for split in dataset_card.splits:
@@ -134,6 +135,24 @@ def read_list(
     name, kind = official_datasets.get(file.stem.lower(), (file.stem, ""))
     videos = group_rows(file, rows, reporter, are_stills=kind == "image")
     return FrameList(name, _find_common_folder(file, rows), videos)
+
+
+def _add_void(rows: list[Row]) -> list[Row]:
+    """Add the void pixels that `import` or `unpack` has written beside the listed masks."""
+    if any(kind == "ignore" for row in rows for kind, _ in row.maps):  # a column has them
+        return rows
+
+    @cache
+    def index_void(mask_folder: str) -> dict[str, str]:
+        folder = Path(mask_folder).parent / arrays.TABLE["ignore"].folder
+        return {file.stem: file.as_posix() for file in folders.list_images(folder)}
+
+    def complete_row(row: Row) -> Row:
+        mask_folder, mask_name = os.path.split(row.gt)
+        void = index_void(mask_folder).get(os.path.splitext(mask_name)[0]) if row.gt else None
+        return row._replace(maps=(*row.maps, ("ignore", void))) if void else row
+
+    return list(map(complete_row, rows))
 
 
 def read_whole_videos(file: Path, data: Path, reporter: Reporter) -> DatasetFolder:

@@ -5,6 +5,7 @@ import pytest
 
 from helpers.moving_discs import KeptLines, save_image
 from vsodpipe.datasets.lists.videos import read_list
+from vsodpipe.errors import DataError
 from vsodpipe.io.files import write_bytes
 
 
@@ -68,3 +69,62 @@ def test_three_sizes_in_the_longest_video_mean_still_images(read, tmp_path, widt
     for number, width in enumerate(widths):
         save_image(tmp_path / f"x/b_{number}.png", np.zeros((1, width), np.uint8))
     assert len(read("x/a_0 x/a_1 x/b_0 x/b_1 x/b_2").videos) == count
+
+
+def zip_rows(images, files):
+    return " ".join(map(",".join, zip(images.split(), files.split(), strict=True)))
+
+
+@pytest.mark.parametrize(
+    ("images", "files", "owner"),
+    [
+        ("a/0 a/1 a/2", "GT/0 GT/2 GT/1", "frame of row 3"),
+        ("a/0 a/1 a/2 a/3", "GT/0 GT/2 GT/3 GT/4", "frame of row 3"),  # a mask is missing
+        ("a/0 a/2 a/3", "GT/0 GT/1 GT/2", "frame of row 2"),  # a frame is missing; GT/3 exists
+        ("a/00 a/01 a/02", "GT/mask_2 GT/mask_0 GT/mask_1", "frame of row 3"),
+        ("i/a/0 i/a/1 i/b/0 i/b/1", "GT/b/0 GT/b/1 GT/a/0 GT/a/1", "video of row 3"),
+        ("i/a/0 i/a/1 i/b/0 i/b/1", "GT/a/0 GT/a/1 GT/a/0 GT/a/1", "video of row 1"),
+        ("i/a/0 i/a/1 i/b/0 i/b/1", "GT/b_0 GT/b_1 GT/a_0 GT/a_1", "video of row 3"),
+        ("a/RGB/0 b/RGB/0", "b/GT/0 a/GT/0", "video of row 2"),
+        ("i/x/1/0 i/y/1/0", "GT/y/1/0 GT/x/1/0", "video of row 2"),
+        ("i/a_0 i/a_1 i/b_0 i/b_1", "GT/a_0 GT/b_0 GT/b_1 GT/c_0", "video of row 3"),
+        ("i/cat i/dog i/elk", "GT/dog_gt GT/cat_gt GT/elk_gt", "frame of row 2"),
+    ],
+)
+def test_a_file_that_is_named_after_another_row_stops(read, tmp_path, images, files, owner):
+    write_bytes(tmp_path / "GT/3.png", b"")
+    with pytest.raises(DataError, match=f"named after the {owner} "):
+        read(zip_rows(images, files))
+
+
+@pytest.mark.parametrize(
+    ("images", "files"),
+    [
+        ("a/0 a/1 a/2", "GT/1 GT/2 GT/3"),
+        ("a/0 a/2 a/4", "GT/0 GT/1 GT/2"),
+        ("a/0 a/1 a/2", "GT/id_417 GT/id_0 GT/id_93"),
+        ("a/0 a/1 a/2", "GT/x GT/z GT/y"),
+        ("i/a/0 i/b/0", "GT/first/0 GT/second/0"),
+        ("i/train/0 i/b/0", "train/GT/first/0 train/GT/second/0"),
+        ("i/a/0 i/a_blurred/0", "GT/a/0 GT/a/0"),
+        ("a/0 a/1 a/2", "FLOW/0 FLOW/1 FLOW/1"),
+        ("a/0 a/1 a/2", "FLOW/1 FLOW/2 FLOW/2"),
+        ("a/0 a/1 a/2", "FLOW/0 FLOW/0 FLOW/1"),
+        ("a/1 a/2", "FLOW/2 FLOW/3"),  # a part of a video whose flow is named after the next frame
+    ],
+)
+def test_columns_may_have_names_and_numbers_of_their_own(read, tmp_path, images, files):
+    for name in ("a/0", "FLOW/1"):
+        write_bytes(tmp_path / f"{name}.png", b"")
+    rows = [row for v in read(zip_rows(images, files)).videos for row in v.rows.values()]
+    expected = [f"{tmp_path.as_posix()}/{file}.png" for file in files.split()]
+    assert [row.gt or row.flow for row in rows] == expected
+
+
+def test_void_pixels_beside_the_masks_are_kept(read, tmp_path):
+    write_bytes(tmp_path / "a/IGNORED_PIXELS/1.png", b"")
+    (video,) = read("a/RGB/0,a/GT/0 a/RGB/1,a/GT/1").make_listed_dataset().videos
+    assert [frame.maps for frame in video.frames] == [
+        {},
+        {"ignore": tmp_path / "a/IGNORED_PIXELS/1.png"},
+    ]
