@@ -11,7 +11,7 @@ Files are paired by video and frame number, never by their position in a sorted 
 
 from collections.abc import Callable, Iterable
 from contextlib import suppress
-from functools import partial
+from dataclasses import replace
 from pathlib import Path
 
 from vsodpipe import arrays, record_files
@@ -24,6 +24,7 @@ from vsodpipe.datasets.video_layouts import (
     VideoLayout,
     check_single_layout,
     detect_layout,
+    list_class_videos,
     list_video_names,
 )
 from vsodpipe.errors import DataError, shell
@@ -63,8 +64,8 @@ def scan_dataset(
         names = list_video_names(folder, layout)
         _check_is_one_dataset(folder, names)
         check_single_layout(folder, layout, names)
-        read = partial(scan_video, folder, layout, matched=pair_masks)
-        return DatasetFolder(name, folder, _scan_videos_noting_faults(names, read, faults))
+        videos = _scan_nested_videos(folder, layout, names, pair_masks, faults)
+        return DatasetFolder(name, folder, videos)
     if frames := folders.index_frames(folder):
         return make_one_video_dataset(folder, frames, name)
     for layout in LAYOUTS:  # one video of a dataset, such as DAVIS_train/bear
@@ -104,6 +105,26 @@ def scan_video(folder: Path, layout: VideoLayout, name: str, matched: bool = Tru
     flow_base, flow_inner = layout.flow_place(folder, name)
     files = _pair_frame_files(frames, masks_and_maps, _list_flow_files(flow_base / flow_inner))
     return VideoFiles(name, flow_base, flow_inner, files, masks=tuple(masks))
+
+
+def _scan_nested_videos(
+    folder: Path,
+    layout: VideoLayout,
+    names: Iterable[str],
+    pair_masks: bool,
+    faults: dict[str, str] | None,
+) -> tuple[VideoFiles, ...]:
+    """Return the videos in the folders `names`. One in the folder of a class is CLASS_VIDEO."""
+    paths: dict[str, str] = {}
+    for name in names:
+        for path in list_class_videos(folder, layout, name) or [name]:
+            if (other := paths.setdefault(path.replace("/", "_"), path)) != path:
+                raise DataError(f"{folder}: {other} and {path} would get one name. Rename one.")
+
+    def read(name: str) -> VideoFiles:
+        return replace(scan_video(folder, layout, paths[name], pair_masks), name=name)
+
+    return _scan_videos_noting_faults(paths, read, faults)
 
 
 def _scan_flat_videos(

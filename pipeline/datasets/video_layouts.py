@@ -59,6 +59,8 @@ class VideoLayout:
 
 LAYOUTS = tuple(VideoLayout(**layout) for layout in NAMES["layouts"])
 """The common layouts; vsodpipe writes the first."""
+(CLASS_LAYOUT,) = (layout for layout in LAYOUTS if layout.img == "JPEGImages/{video}")
+"""The layout whose videos may lie in a folder for each class."""
 
 
 def detect_layout(folder: Path) -> VideoLayout | None:
@@ -86,6 +88,26 @@ def list_video_names(folder: Path, layout: VideoLayout) -> list[str]:
     """Return the names of the videos of `layout` in `folder`, in natural order."""
     names = _list_video_folders(folder, layout)
     return [n for n in names if layout.img.format(video=n) not in RESOLUTIONS]
+
+
+def list_class_videos(folder: Path, layout: VideoLayout, name: str) -> list[str]:
+    """Return `NAME/VIDEO` for each video, if the folder `name` is that of a class; else nothing.
+
+    YouTube-Objects has its frames in `JPEGImages/CLASS/VIDEO`, where others have JPEGImages/VIDEO.
+    """
+    class_folder = folder / layout.img.format(video=name)
+    entries = list_entries(class_folder) if layout == CLASS_LAYOUT else []
+    if any(map(io_images.is_image_file, entries)):
+        return []
+    videos = (path for path in entries if list_images(path) and not folders.has_record(path))
+    return sorted(filter(None, map(get_class_path, videos)), key=io_images.natural_key)
+
+
+def get_class_path(frames: Path) -> str:
+    """Return `CLASS/VIDEO` for the folder of frames `JPEGImages/CLASS/VIDEO`; else empty."""
+    top, class_name = frames.parent.parent.name, frames.parent.name
+    is_class = top == "JPEGImages" and f"{top}/{class_name}" not in RESOLUTIONS
+    return f"{class_name}/{frames.name}" if is_class and not folders.guess_kind(frames) else ""
 
 
 def locate_in_layout(frames: Path) -> tuple[Path, VideoLayout, str] | None:

@@ -129,6 +129,11 @@ def _search_one_level_down(
 ) -> list[DatasetFolder]:
     """Return the videos in the subfolders of a folder whose own `entries` are no videos."""
     subfolders = [path for path in entries if folders.is_folder(path)]
+    layout = video_layouts.CLASS_LAYOUT
+    if folder.name == "JPEGImages" and any(
+        video_layouts.list_class_videos(folder.parent, layout, path.name) for path in subfolders
+    ):
+        return [scanning.scan_dataset(folder.parent, folder.parent.name, pair_masks=False)]
     if len(subfolders) == 1:  # as in most archives
         _report_ignored(folder, entries, subfolders, reporter)
         return find_in_folder(subfolders[0], subfolders[0].name, reporter)

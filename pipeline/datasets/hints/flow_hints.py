@@ -188,8 +188,9 @@ def _list_flow_locations(folder: Path) -> Iterator[_FlowLocation]:
                 yield _FlowLocation(files.flow_base, files.flow_inner)
         yield from _list_flow_locations(Path(frame_list.root))  # the videos of its other splits
     elif layout := video_layouts.detect_layout(folder):
-        for video in video_layouts.list_video_names(folder, layout):
-            yield _FlowLocation(*layout.flow_place(folder, video))
+        for name in video_layouts.list_video_names(folder, layout):
+            for video in video_layouts.list_class_videos(folder, layout, name) or [name]:
+                yield _FlowLocation(*layout.flow_place(folder, video))
     elif frame_folder := flat.find_frame_folder(folder):
         flow_folder = flat.find_flow_folder(folder)
         for video in flat.index_frames_by_video(frame_folder):

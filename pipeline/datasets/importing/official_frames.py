@@ -42,23 +42,27 @@ def collect_split(
             download_dir / split_files.list_file, split_files.videos
         )
     videos = {}
+    strays: list[str] = []
     dense_videos, notes = _choose_dense_videos(card, split_files, stride)
     for video in names:
         if video not in split_files.videos:
             continue
-        files_by_kind = split_files.videos[video]
+        files_by_kind, video_strays = _drop_stray_jpegs(split_files.videos[video])
+        strays += video_strays
         if video in dense_videos:
             files_by_kind = {
                 **files_by_kind,
                 "img": files_by_kind["img"] | dense_videos[video]["img"],
             }
         if card.kind == "image":
-            frames, video_notes = _collect_stills(files_by_kind, download_dir)
+            frames, video_notes = _collect_stills(rule, files_by_kind, download_dir)
         else:
             frames, video_notes = _collect_frames(rule, video, files_by_kind, download_dir, stride)
         notes += video_notes
         if frames:
             videos[video] = frames
+    if strays:
+        notes.append(f"ignored, as PNG files have the same names: {few(strays)}")
     if split_files.excluded:
         notes.append(
             f"left out, because of the card or missing masks: {few(list(split_files.excluded))}"
@@ -77,6 +81,24 @@ def collect_split(
         expected = split if stride == card.step == 1 else replace(split, frames=None)
         notes = [*_describe_card_differences(card, expected, videos), *notes]
     return videos, tuple(notes)
+
+
+def _drop_stray_jpegs(files_by_kind: dict[str, Files]) -> tuple[dict[str, Files], list[str]]:
+    """Return the files of a video without JPEG masks and maps that lie beside a PNG of their name.
+
+    Older downloads of DUTS have such files. They are returned too.
+    """
+    kept = dict(files_by_kind)
+    strays = []
+    for kind in sorted(files_by_kind.keys() - {"img"}):
+        kept[kind] = {}
+        for stem, paths in files_by_kind[kind].items():
+            pngs = {path[:-4] for path in paths if path.lower().endswith(".png")}
+            jpegs = (path for path in paths if path.lower().endswith((".jpg", ".jpeg")))
+            twins = [path for path in jpegs if path.rpartition(".")[0] in pngs]
+            kept[kind][stem] = tuple(path for path in paths if path not in twins)
+            strays += twins
+    return kept, strays
 
 
 def _choose_dense_videos(
@@ -148,16 +170,18 @@ def _collect_frames(
 
 
 def _collect_stills(
-    files_by_kind: dict[str, Files], download_dir: Path
+    rule: str, files_by_kind: dict[str, Files], download_dir: Path
 ) -> tuple[list[ImportFrame], list[str]]:
     """Return still images with masks and other inputs, paired by file stem, and notes."""
     stills = []
     mismatches = []
     for stem, paths in files_by_kind["img"].items():
-        if len(paths) > 1:
-            raise DataError(
-                f"{download_dir / paths[1]}: appears twice (also {paths[0]}). Remove one."
-            )
+        for kind, files in files_by_kind.items():
+            is_per_object = kind == "gt" and rule == "union"
+            if len(twins := files.get(stem, ())) > 1 and not is_per_object:
+                raise DataError(
+                    f"{download_dir / twins[1]}: appears twice (also {twins[0]}). Remove one."
+                )
         masks = tuple(download_dir / path for path in files_by_kind["gt"].get(stem, ()))
         maps = {
             kind: download_dir / files[stem][0]

@@ -35,6 +35,11 @@ def locate_video(
         folder, layout, name = layout_match
         flow_base, flow_subfolder = layout.flow_place(folder, name)
         return VideoFiles(name, flow_base, flow_subfolder)
+    class_path = video_layouts.get_class_path(frame_folder)
+    # Flow lies beside the frames if the user has named their folder.
+    if class_path and not folders.locate_flow_beside(frame_folder).is_dir():
+        place = video_layouts.CLASS_LAYOUT.flow_place(frame_folder.parents[2], class_path)
+        return VideoFiles(frame_folder.name, *place)
     video_folder = (
         frame_folder.parent if folders.guess_kind(frame_folder) == "img" else frame_folder
     )

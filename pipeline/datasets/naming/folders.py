@@ -180,6 +180,13 @@ def is_flow_name(name: str) -> bool:
     return bool(_FLOW_NAME.search(name)) and not _OWN_FLOW_SUFFIX.search(name)
 
 
+def list_flow_suffixes(base: Path) -> list[str]:
+    """Return what the folders with other formats of the flow in `base` add to its name, as _FLO."""
+    suffixes = ("_FLO", "_KITTI", "_RAW", "_OCCLUSION")
+    candidates = (*suffixes, *(f"_BACKWARD{suffix}" for suffix in ("", *suffixes)))
+    return [suffix for suffix in candidates if is_folder(base.with_name(base.name + suffix))]
+
+
 def is_store(path: Path) -> bool:
     """Return whether `path` exists and has the name of a store."""
     return path.name.endswith(STORE_SUFFIXES) and os.path.exists(path)

@@ -7,8 +7,10 @@ import pytest
 from PIL import Image
 
 from helpers import files_below
+from helpers.moving_discs import save_image
 from vsodpipe import record_files
 from vsodpipe.datasets import catalogue
+from vsodpipe.datasets.importing.import_types import ImportSettings
 from vsodpipe.datasets.importing.official import import_dataset
 from vsodpipe.datasets.masks import mask_decoding
 from vsodpipe.datasets.masks.mask_decoding import WHITE_ON_BLACK
@@ -195,3 +197,62 @@ def test_a_painted_mask_leaves_with_the_copied_frames_that_it_shows(official: Pa
     import_dataset("davis", official, root, quiet)
     assert not painted.read_bytes().endswith(b"painted")
     assert [file.read_bytes() for file in root.glob(".set-aside/files-*/*/GT/*")] == [content]
+
+
+def write_flow(official: Path, *videos: str) -> None:
+    for video in videos:
+        write_bytes(official / f"JPEGFlows/480p/{video}/00000.jpg", FRAME)
+
+
+def test_flow_of_the_download_is_linked_and_follows_a_move(official: Path, quiet: Reporter) -> None:
+    root = official.parent / "datasets"
+    write_flow(official, "bear", "bus")
+    import_dataset("davis", official, root, quiet)
+    moved = official.rename(official.with_name("moved"))
+    import_dataset("davis", moved, root, quiet)
+    flow = root / "DAVIS_train/bus/FLOW/00000.jpg"
+    assert flow.samefile(moved / "JPEGFlows/480p/bus/00000.jpg")
+    (done,) = import_dataset("davis", moved, root, quiet, ImportSettings(stride=2))
+    assert "it leads to other frames" in done.notes[-1]
+    assert not flow.parent.exists()
+
+
+def test_flow_of_the_download_is_taken_whole_and_replaces_none(
+    official: Path, quiet: Reporter
+) -> None:
+    root = official.parent / "datasets"
+    write_flow(official, "bear")
+    (done,) = import_dataset("davis", official, root, quiet)
+    assert done.notes[-1].endswith("missing or incomplete for bus")
+    write_flow(official, "bus")
+    write_bytes(root / "DAVIS_train/bus/FLOW/00000.jpg", b"computed")
+    (done,) = import_dataset("davis", official, root, quiet)
+    assert done.notes[-1].endswith("the dataset has flow of its own")
+    assert [file.read_bytes() for file in root.glob("*/*/FLOW/*")] == [b"computed"]
+
+
+def test_flow_mirrors_the_folders_of_classes_and_is_imported(vsodpipe, tmp_path: Path) -> None:
+    videos = ("bird/0001", "bird/0002", "dog/0001")
+    for video in videos:
+        for number, frame in enumerate(np.random.default_rng(0).integers(0, 255, (2, 32, 48, 3))):
+            save_image(tmp_path / f"Y/JPEGImages/{video}/{number}.jpg", frame.astype(np.uint8))
+        save_image(tmp_path / f"Y/Annotations/{video}/0.png", np.eye(32, 48, dtype=np.uint8) * 255)
+    assert vsodpipe("flow", tmp_path / "Y/JPEGImages", "--engine", "dis")[0] == 0
+    assert vsodpipe("import", "ytobj", tmp_path / "Y", "--data", tmp_path / "data")[0] == 0
+    for name, root in (("YouTube-Objects_test", tmp_path / "data"), ("Y", tmp_path)):
+        flows = {v.name: v.frames[1].flow.resolve() for v in catalogue.find(name, root).videos}
+        assert flows == {v.replace("/", "_"): tmp_path / f"Y/JPEGFlows/{v}/1.jpg" for v in videos}
+
+
+def test_a_jpeg_beside_the_png_mask_of_an_image_is_ignored(tmp_path: Path, quiet: Reporter) -> None:
+    mask = np.eye(6, 8, dtype=np.uint8) * 255
+    for name, stray in (("same", FRAME), ("other", images.encode_jpeg(np.zeros((9, 9, 3), "u1")))):
+        write_bytes(tmp_path / f"DUTS-TE/DUTS-TE-Image/{name}.jpg", FRAME)
+        write_bytes(tmp_path / f"DUTS-TE/DUTS-TE-Mask/{name}.png", images.encode_png(mask))
+        write_bytes(tmp_path / f"DUTS-TE/DUTS-TE-Mask/{name}.jpg", stray)
+    (done,) = import_dataset("duts", tmp_path / "DUTS-TE", tmp_path / "data", quiet)
+    masks = [np.asarray(Image.open(file)) for file in done.folder.glob("GT/*.png")]
+    assert np.array_equal(masks, [mask, mask])
+    Image.fromarray(mask).save(tmp_path / "DUTS-TE/DUTS-TE-Mask/same.bmp")
+    with pytest.raises(DataError, match="appears twice"):
+        import_dataset("duts", tmp_path / "DUTS-TE", tmp_path / "data", quiet)
