@@ -92,7 +92,7 @@ def measure_followers(server: Server, clients: int) -> None:
     used = read_cpu_seconds(server)
     before = read_memory_mb(server)
     started = time.perf_counter()
-    heard = asyncio.run(_heard(server.url, job, clients))
+    heard = asyncio.run(_heard(server, job, clients))
     seconds = time.perf_counter() - started
     ends = [times[-1] for _, times in heard]
     wrong = sum(last != "done" for last, _ in heard)
@@ -105,12 +105,13 @@ def measure_followers(server: Server, clients: int) -> None:
     print(f"{before:.0f} -> {read_memory_mb(server):.0f} MB")
 
 
-async def _heard(url: str, job: int, clients: int) -> list[tuple[str, list[float]]]:
-    host, _, port = url.removeprefix("http://").partition(":")
+async def _heard(server: Server, job: int, clients: int) -> list[tuple[str, list[float]]]:
+    host, _, port = server.url.removeprefix("http://").partition(":")
+    headers = f"Host: {host}\r\nAuthorization: {server.headers['Authorization']}\r\n"
 
     async def client() -> tuple[str, list[float]]:
         reader, writer = await asyncio.open_connection(host, int(port))
-        writer.write(f"GET /api/events?job={job} HTTP/1.1\r\nHost: {host}\r\n\r\n".encode())
+        writer.write(f"GET /api/events?job={job} HTTP/1.1\r\n{headers}\r\n".encode())
         times = []
         state = ""
         while state not in ("done", "failed"):
@@ -148,7 +149,7 @@ def compare_downloads(server: Server, root: Path, file: Path, readers: int) -> N
     try:
         for _ in range(3):
             for name, (url, size) in places.items():
-                found[name].append(_measure_throughput(url, size, whole, readers))
+                found[name].append(_measure_throughput(url, size, whole, readers, server.headers))
     finally:
         other.terminate()
         other.wait()
@@ -156,7 +157,9 @@ def compare_downloads(server: Server, root: Path, file: Path, readers: int) -> N
         print(f"{readers} readers, {name}: {statistics.median(rates):.0f} MB/s")
 
 
-def _measure_throughput(url: str, size: int, whole: int, readers: int) -> float:
+def _measure_throughput(
+    url: str, size: int, whole: int, readers: int, headers: dict[str, str]
+) -> float:
     """Return the total MB/s of `readers` that each download the whole file."""
 
     def read(_: int) -> None:
@@ -165,7 +168,7 @@ def _measure_throughput(url: str, size: int, whole: int, readers: int) -> float:
         for start in range(0, whole, size):
             end = min(start + size, whole)
             ask = {} if size == whole else {"Range": f"bytes={start}-{end - 1}"}
-            connection.request("GET", f"/{path}", headers=ask)
+            connection.request("GET", f"/{path}", headers=headers | ask)
             with connection.getresponse() as answer:
                 taken = 0
                 while chunk := answer.read(2**18):

@@ -22,8 +22,8 @@ SERVER = Variable(
 )
 TOKEN = Variable(
     "VSODPIPE_TOKEN",
-    "The token that `vsodpipe serve` requires, and that clients send to it. Readers of stores and "
-    "manifests send it only to the address in `VSODPIPE_SERVER`.",
+    "The token that `vsodpipe serve` requires instead of making its own, and that clients send to "
+    "it. Readers of stores and manifests send it only to the address in `VSODPIPE_SERVER`.",
 )
 PROGRESS = Variable(
     "VSODPIPE_PROGRESS", "With the value `json`, progress is printed as JSON lines."
@@ -34,12 +34,17 @@ CACHE_HOME = Variable(
     "Its folder `vsodpipe` keeps the checksums of files, the results of `stats`, and what `train` "
     "derives from read-only stores (default: ~/.cache). You may delete that folder.",
 )
+STATE_HOME = Variable(
+    "XDG_STATE_HOME",
+    "Its folder `vsodpipe` keeps the tokens that `vsodpipe serve` has made, and your key to the "
+    "files that you have sent with --server (default: ~/.local/state).",
+)
 IO_ENCODING = Variable(
     "PYTHONIOENCODING", "The encoding of output to a file or a pipe (default on Windows: UTF-8)."
 )
 
 VARIABLES = (
-    *(DATA, SERVER, TOKEN, PROGRESS, DEBUG, CACHE_HOME, IO_ENCODING),
+    *(DATA, SERVER, TOKEN, PROGRESS, DEBUG, CACHE_HOME, STATE_HOME, IO_ENCODING),
     # these are read by libraries
     Variable("TORCH_HOME", "Where RAFT's downloaded weights are kept (default: ~/.cache/torch)."),
     Variable(

@@ -15,6 +15,7 @@ import time
 import zipfile
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack, closing, contextmanager, suppress
+from dataclasses import replace
 from functools import partial
 from pathlib import Path
 from typing import Any, TypeVar
@@ -22,6 +23,7 @@ from urllib.parse import urlsplit
 
 from vsodpipe import record_files
 from vsodpipe.errors import Interrupted, UsageError, VsodpipeError, shell
+from vsodpipe.io.remote import local_tokens
 from vsodpipe.runtime.progress import Counter, Reporter
 from vsodpipe.service.input_files import compute_checksum
 from vsodpipe.service.part_size import PartSize
@@ -70,14 +72,30 @@ class Server:
         self._base = parts.path.rstrip("/")
         self.url = f"{parts.scheme}://{parts.netloc}{self._base}"
         self.sender = Sender.describe_this_user()
-        self._headers = self.sender.format_headers()
-        self._headers |= {"Authorization": f"Bearer {token}"} if token else {}
-        self.header = '-H "Authorization: Bearer $VSODPIPE_TOKEN" ' if token else ""
-        """The curl option for the token, without revealing it."""
+        self._token = token
+        self._port = port or 80
         self._part_size = PartSize()
         self._last_progress = 0.0
         """When a step of `retry` last got further, although it may have failed afterwards."""
         self._has_responded = False
+
+    def load_key(self) -> None:
+        """Send this user's key from now on, which the copies of local files need."""
+        key = local_tokens.keep_secret(local_tokens.locate_state_folder() / "sender.key")
+        self.sender = replace(self.sender, key=key)
+
+    def format_curl_option(self) -> str:
+        """Return the option with which curl sends the token, without revealing that."""
+        token = "$VSODPIPE_TOKEN"
+        if local_tokens.find_token(self.url):
+            token = f"$({shell('cat', local_tokens.locate_token_file(self._port))})"
+        return f'-H "Authorization: Bearer {token}"'
+
+    def _format_headers(self) -> dict[str, str]:
+        token = local_tokens.find_token(self.url) or self._token
+        return self.sender.format_headers() | (
+            {"Authorization": f"Bearer {token}"} if token else {}
+        )
 
     @contextmanager
     def open(
@@ -89,8 +107,9 @@ class Server:
             with closing(self._connection()) as connection:
                 try:
                     connection.connect()
+                    headers = self._format_headers() | headers
                     with suppress(ConnectionError, ssl.SSLEOFError):  # a refusal may come early
-                        connection.request(method, self._base + path, data, self._headers | headers)
+                        connection.request(method, self._base + path, data, headers)
                     response = connection.getresponse()
                 except OSError as error:  # of any kind, such as no route to the host
                     raise ConnectionError(str(error)) from error
@@ -118,7 +137,10 @@ class Server:
         if still_sending or answer.status in (429, 502, 503, 504):
             return ConnectionError(reason)
         if answer.status == 401:
-            return UsageError(f"{self.url}: {reason} Set VSODPIPE_TOKEN.")
+            return UsageError(
+                f"{self.url}: a token is required. Set VSODPIPE_TOKEN to the token of that server; "
+                "whoever has started it knows the token."
+            )
         return _NotFoundError(reason) if answer.status == 404 else UsageError(reason)
 
     def post_job_request(self, path: str, body: Any = None) -> int:
@@ -472,5 +494,5 @@ def _ask_to_cancel(server: Server, job: int) -> None:
             return
     raise Interrupted(
         f"job {job} keeps running. Run the same command to follow it again, or cancel it with: "
-        f"curl -X POST {server.header}{server.url}/api/jobs/{job}/cancel"
+        f"curl -X POST {server.format_curl_option()} {server.url}/api/jobs/{job}/cancel"
     )

@@ -35,9 +35,7 @@ def serve(
     data: DataOption = None,
     host: Annotated[
         str,
-        Option(
-            metavar="HOST", help="Address to listen on; any but loopback requires $VSODPIPE_TOKEN."
-        ),
+        Option(metavar="HOST", help="Address to listen on; 0.0.0.0 admits other machines."),
     ] = "127.0.0.1",
     port: Annotated[int, Option(min=0, max=65535, help="Port; 0 for any free one.")] = 8765,
     cluster: Annotated[
@@ -82,12 +80,12 @@ def serve(
             manifests=Path("manifests").absolute(),
             host=host,
             port=port,
-            token=remote.read_token(),
             cluster=cluster,
             watch=None if watch is None else watch.absolute(),
             engine=engine,
             jobs=jobs,
-        )
+        ),
+        remote.read_token(),
     )
 
 

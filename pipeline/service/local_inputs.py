@@ -27,6 +27,7 @@ from vsodpipe.datasets.naming.frame_names import parse_video_name
 from vsodpipe.errors import DataError, UsageError, VsodpipeError, counted, few, shell
 from vsodpipe.io import images, remote
 from vsodpipe.io.files import shorten_path
+from vsodpipe.io.remote import local_tokens
 from vsodpipe.io.replacement import release_files
 from vsodpipe.io.set_aside import FileKeeper
 from vsodpipe.pack.planner.kept_segments import lacks_video_column
@@ -68,6 +69,7 @@ def run_with_inputs(
 ) -> Outcome:
     """Run a command on the server, with the files of this machine that it uses."""
     reporter = _SearchReporter(reporter.quiet)
+    server.load_key()
 
     # 1. Decide which names mean local files.
     dataset = _name_dataset(kind, arguments)
@@ -545,7 +547,7 @@ def _describe_store(
     results = server.ask("GET", f"/api/jobs/{job}/results", reporter)
     urls = {key: server.url + results[key] for key in ("store", "manifest") if results.get(key)}
     lines = [f"{key}: {url}" for key, url in urls.items()]
-    if server.header and not remote.get_storage_options(server.url):
+    if not (local_tokens.find_token(server.url) or remote.get_storage_options(server.url)):
         lines.insert(0, f"To read these URLs with your token, set VSODPIPE_SERVER={server.url}")
     return Outcome(summary | {f"{key}_url": url for key, url in urls.items()}, tuple(lines))
 

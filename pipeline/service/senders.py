@@ -1,4 +1,4 @@
-"""Who has sent a request. Clients state that themselves, so it prevents mistakes, not abuse."""
+"""Who has sent a request. Clients state their names themselves, but cannot guess a key."""
 
 import getpass
 import hashlib
@@ -6,23 +6,26 @@ import json
 import os
 import socket
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Self
 from urllib.parse import quote, unquote
 
 NAME_HEADER = "x-sender"
 ID_HEADER = "x-sender-id"
+KEY_HEADER = "x-sender-key"
 _MAX_CHARACTERS = 100
 
 
 @dataclass(frozen=True)
 class Sender:
-    """A user on a machine. Both fields are empty for a client that states nothing."""
+    """A user on a machine. All fields are empty for a client that states nothing."""
 
     name: str = ""
     """`USER@MACHINE`, or the name that the web page has given to its browser."""
     id: str = ""
     """Tells apart senders of one name, as people who share an account."""
+    key: str = field(default="", compare=False, repr=False)
+    """The secret that opens the copies which this sender has sent. The server keeps its hash."""
 
     @classmethod
     def describe_this_user(cls) -> Self:
@@ -38,11 +41,12 @@ class Sender:
 
     @classmethod
     def read_headers(cls, headers: Mapping[str, str]) -> Self:
-        texts = (unquote(headers.get(header, "")) for header in (NAME_HEADER, ID_HEADER))
+        texts = (unquote(headers.get(name, "")) for name in (NAME_HEADER, ID_HEADER, KEY_HEADER))
         return cls(*("".join(filter(str.isprintable, text))[:_MAX_CHARACTERS] for text in texts))
 
     def format_headers(self) -> dict[str, str]:
-        return {NAME_HEADER: quote(self.name, safe="@", errors="replace"), ID_HEADER: self.id}
+        name = quote(self.name, safe="@", errors="replace")
+        return {NAME_HEADER: name, ID_HEADER: self.id, KEY_HEADER: self.key}
 
 
 UNKNOWN = Sender()

@@ -42,6 +42,7 @@ def isolated_process(tmp_path_factory: pytest.TempPathFactory) -> Iterator[None]
     with pytest.MonkeyPatch.context() as patch:
         patch.chdir(tmp_path_factory.mktemp("working"))  # a checkout has manifests and datasets
         patch.setenv("XDG_CACHE_HOME", str(tmp_path_factory.mktemp("cache")))
+        patch.setenv("XDG_STATE_HOME", str(tmp_path_factory.mktemp("state")))
         patch.setattr(video_loader, "HINT_SECONDS", float("inf"))  # no transform counts as slow
         _cache_lookups(patch)
         if not HAS_GPU:  # each seed would wait for a GPU, with a formatted traceback

@@ -8,7 +8,10 @@ from pathlib import Path
 from typing import Any
 
 import uvicorn
+from starlette.testclient import TestClient
 
+from vsodpipe.service.jobs.hub import Hub
+from vsodpipe.service.server.app import create_app
 from vsodpipe.service.server.settings import Settings
 
 
@@ -18,6 +21,12 @@ def settings_of(folder: Path, **more: Any) -> Settings:
     for name in places.values():
         (folder / name).mkdir(exist_ok=True)
     return Settings(**{key: folder / name for key, name in places.items()}, **more)
+
+
+def connect(settings: Settings, **headers: str) -> TestClient:
+    """Return a client with the token, for the whole application. Jobs run inside `with` only."""
+    headers["authorization"] = f"Bearer {settings.token}"
+    return TestClient(create_app(settings, Hub()), "http://127.0.0.1:8765", headers=headers)
 
 
 @contextmanager

@@ -41,7 +41,7 @@ class Server:
     url: str
     log: Path
     headers: dict[str, str] = field(default_factory=dict)
-    """Headers of every request."""
+    """Headers of every request; at first those with the token."""
 
     def ask(
         self, method: str, path: str, body: Any = None, headers: dict[str, str] | None = None
@@ -148,7 +148,9 @@ def start(root: Path, *options: str, log: Path, **environment: str) -> Server:
             if line.startswith("{") and line.endswith("\n"):
                 event = json.loads(line)
                 if event["event"] == "serving":
-                    return Server(process, event["url"], log)
+                    token = environment.get("VSODPIPE_TOKEN")
+                    token = token or Path(event["token_file"]).read_text()
+                    return Server(process, event["url"], log, {"Authorization": f"Bearer {token}"})
         assert process.poll() is None and time.monotonic() < until, said
         time.sleep(0.02)
 

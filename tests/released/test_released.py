@@ -187,13 +187,10 @@ def test_names_and_arguments_exist(surface: dict[str, Any]) -> None:
 
 @pytest.mark.slow
 def test_routes_and_their_arguments_exist(surface: dict[str, Any], tmp_path: Path) -> None:
-    testclient = pytest.importorskip("starlette.testclient", reason="no extra serve here")
-    from helpers.routed import settings_of
-    from vsodpipe.service.jobs.hub import Hub
-    from vsodpipe.service.server.app import create_app
+    pytest.importorskip("starlette.testclient", reason="no extra serve here")
+    from helpers.routed import connect, settings_of
 
-    client = testclient.TestClient(create_app(settings_of(tmp_path), Hub()), "http://localhost")
-    document = client.get("/openapi.json").json()
+    document = connect(settings_of(tmp_path)).get("/openapi.json").json()
     for name, rows in surface["http"].items():
         if name.startswith("/"):
             assert set(rows) <= set(document["paths"][name]), name

@@ -20,7 +20,7 @@ def shared_server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Server]:
 
 @pytest.fixture
 def server(shared_server: Server) -> Iterator[Server]:
-    """A server without a token and without open jobs, on nothing but the data of `write_data`."""
+    """A server without open jobs, on nothing but the data of `write_data`."""
     home = shared_server.log.parent
     write_data(home / "datasets")
     yield shared_server

@@ -5,18 +5,16 @@ from unittest import mock
 
 import pytest
 from sequences.shell import succeed
-from starlette.testclient import TestClient
 
 import vsodpipe as vp
 from helpers import write_video
-from helpers.routed import settings_of
+from helpers.routed import connect, settings_of
 from helpers.videos import render_shot, write_file, write_masks
 from vsodpipe.service.data import copies, inputs
 from vsodpipe.service.data.job_inputs import describe_inputs
 from vsodpipe.service.input_files import ClientFiles, is_inner_path
-from vsodpipe.service.jobs.hub import Hub
 from vsodpipe.service.jobs.requests import validate_request
-from vsodpipe.service.server.app import create_app
+from vsodpipe.service.senders import Sender
 from vsodpipe.store.reader import Store
 
 FOLDER = f"lab-{'0' * 16}"
@@ -38,7 +36,7 @@ def test_a_dataset_keeps_the_copies_that_are_deleted_or_replaced(settings, tmp_p
     deleted, emptied, replaced = (f"cat/RGB/{link.name}" for link in links)
     url = f"/api/inputs/{FOLDER}"
     wanted = {"files": [{"path": emptied, "bytes": 0, "modified": 1}]}
-    with TestClient(create_app(settings, Hub()), "http://localhost") as client:
+    with connect(settings, **Sender("ann", "0" * 16, "key").format_headers()) as client:
         with mock.patch.object(copies, "list_folders_in_use", lambda _: {FOLDER}):
             for answer in (client.delete(f"{url}/{deleted}"), client.post(url, json=wanted)):
                 assert "an earlier job still needs" in answer.json()["error"]

@@ -151,7 +151,7 @@ def test_inputs_stay_in_their_folder_and_are_no_code(tmp_path):
     settings = settings_of(tmp_path)
     app = assemble_app(settings, inputs.create_router(settings), upload.create_router(settings))
     app.state.jobs = None
-    api = TestClient(app)
+    api = TestClient(app, headers=senders.Sender("ann", FOLDER[-16:], "key").format_headers())
     for path in (
         "../a.png",
         "/a.png",

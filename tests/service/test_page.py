@@ -23,6 +23,7 @@ pytest.importorskip("starlette", reason="the extra serve is not installed")
 
 from helpers.browser import OTHER_HOST, chromium, expect
 from helpers.nginx import format_plain_proxy, run_nginx
+from helpers.page import JOB_MS, cells, check_layout, drop_files, open_step, write_clip
 from helpers.raft_clips import network
 from helpers.serving import Server, Stuck, quiet_port, serving
 from helpers.videos import render_shot, write_file
@@ -36,8 +37,6 @@ pytestmark = pytest.mark.checkout
 
 HOSTILE = "<img src=x onerror=document.title=1>"
 TOKEN = "a-token-for-the-tests"
-JOB_MS = 600_000
-"""Timeout for a job, which may wait for cores."""
 REFRESH_WITH_ANOTHER_MANIFEST = """async () => {
     const { findManifests } = await import("./static/manifests.js");
     const { state } = await import("./static/state.js");
@@ -118,17 +117,6 @@ def page(context: Any, server: Server) -> Iterator[Any]:
     assert not [url for url in requests if TOKEN in url], "the token is in a URL"
     assert shown.title() == "vsodpipe", "a name was run as a script"
     shown.close()
-
-
-def cells(page: Any, place: str, row: int) -> list[str]:
-    found = page.locator(f"#{place} tbody tr").nth(row).locator("th, td")
-    found.first.wait_for()
-    texts: list[str] = found.all_inner_texts()
-    return texts
-
-
-def open_step(page: Any, name: str) -> None:
-    page.locator("#steps").get_by_role("link", name=re.compile(f"^{name}")).click()
 
 
 def run_copied_code(page: Any, server: Server, printed: str) -> str:
@@ -440,27 +428,6 @@ def test_take_the_proposed_size_of_the_flow(page: Any, server: Server, tmp_path:
     page.get_by_role("link", name="Next: look").wait_for(timeout=JOB_MS)
 
 
-def write_clip(file: Path, seed: int = 0, masks: Path | None = None) -> Path:
-    """Write a video of 8 small frames, and its masks."""
-    clip = synthetic.make_clip(seed, 8, size=(64, 96))
-    for number, mask in enumerate(clip.gt if masks else ()):
-        write_bytes(masks / f"{number:05d}.png", encode_png((mask > 0) * np.uint8(255)))
-    return write_file(file, clip.img)
-
-
-def drop_files(page: Any, place: str, files: list[Path]) -> None:
-    dropped = page.evaluate_handle(
-        """(files) => {
-            const data = new DataTransfer();
-            for (const [bytes, name] of files)
-                data.items.add(new File([new Uint8Array(bytes)], name));
-            return data;
-        }""",
-        [[list(file.read_bytes()), file.name] for file in files],
-    )
-    page.dispatch_event(place, "drop", {"dataTransfer": dropped})
-
-
 def drop_video(page: Any, file: Path) -> Any:
     """Drop a new video on the view Predict; return its card once the result plays."""
     page.get_by_role("link", name="Predict").click()
@@ -482,7 +449,7 @@ def test_drop_two_videos_and_open_the_first_link(page: Any, server: Server, tmp_
     with zipfile.ZipFile(download.value.path()) as archive:
         assert len([name for name in archive.namelist() if name.endswith(".png")]) == 8
     drop_video(page, tmp_path / "dog.mp4")
-    jobs = server.get("/api/jobs?limit=2", authorization=f"Bearer {TOKEN}").json["jobs"]
+    jobs = server.get("/api/jobs?limit=2").json["jobs"]
     second, first = (f"{server.url}/#job-{job['id']}" for job in jobs)
     onlooker = page.context.new_page()
     onlooker.goto(first)
@@ -584,28 +551,13 @@ def test_nothing_overflows_the_page(page: Any, server: Server, width: int) -> No
     check_layout(page, width)
 
 
-def check_layout(page: Any, width: int) -> None:
-    assert page.evaluate("document.documentElement.scrollWidth") <= width
-    # Each script finds and measures at once: in between, the page could replace a control.
-    small = page.evaluate("""() => [...document.querySelectorAll("button, select")]
-        .filter(e => e.checkVisibility() && e.getBoundingClientRect().height < 24)
-        .map(e => e.outerHTML)""")
-    assert small == [], "some controls are too small for touch"
-    unnamed = page.evaluate("""() => [...document.querySelectorAll(
-            "input, select, textarea, progress, [role=region]")]
-        .filter(e => e.tagName != "INPUT" || e.checkVisibility())
-        .filter(e => !(e.labels?.length || e.getAttribute("aria-label")))
-        .map(e => e.outerHTML)""")
-    assert unnamed == [], "some controls have no name"
-
-
 def test_the_policy_holds(server: Server) -> None:
     head = server.get("/").headers
     assert "default-src 'self'" in head["content-security-policy"]
     assert "unsafe" not in head["content-security-policy"]
-    report = server.get("/runs/mine/report.html", authorization=f"Bearer {TOKEN}")
+    report = server.get("/runs/mine/report.html")
     assert report.status == 200 and "sandbox" in report.headers["content-security-policy"]
-    assert server.get("/runs/mine/report.html").status == 401
+    assert replace(server, headers={}).get("/runs/mine/report.html").status == 401
     assert server.get("/static/page.html").status == server.get("/static/app.py").status == 404
     assert server.get("/static/page.js").status == server.get("/static/report.css").status == 200
 

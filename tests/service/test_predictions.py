@@ -127,7 +127,7 @@ def test_a_server_starts_in_an_empty_folder(
     vsodpipe: Run, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     started: list[Any] = []
-    monkeypatch.setattr(server_process, "run", started.append)
+    monkeypatch.setattr(server_process, "run", lambda settings, _: started.append(settings))
     assert vsodpipe("serve")[0] == 0
     assert started[0].data == tmp_path / "datasets" and started[0].data.is_dir()
     vsodpipe("serve", "--data", "elsewhere")

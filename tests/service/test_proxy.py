@@ -81,23 +81,20 @@ def test_the_example_serves_over_tls(guarded, tmp_path):
 
 
 @pytest.mark.parametrize(
-    ("token", "headers", "is_taken"),
+    ("headers", "is_taken"),
     [
-        (TOKEN, {"origin": "https://lab.example", "sec-fetch-site": "same-origin"}, True),
-        (TOKEN, {"origin": "http://lab.example", "x-requested-with": "vsodpipe"}, True),
-        (TOKEN, {"origin": "http://evil.example"}, False),
-        (TOKEN, {"origin": "null"}, False),
-        (TOKEN, {"origin": "https://a.lab.example", "sec-fetch-site": "same-site"}, False),
-        (TOKEN, {"sec-fetch-site": "cross-site", "x-requested-with": "vsodpipe"}, False),
-        (None, {"origin": "http://localhost:8080", "sec-fetch-site": "same-origin"}, True),
-        (None, {"origin": "http://localhost:8080", "sec-fetch-site": "same-site"}, False),
-        (None, {"origin": "http://rebound.example", "x-requested-with": "vsodpipe"}, False),
+        ({"origin": "https://lab.example", "sec-fetch-site": "same-origin"}, True),
+        ({"origin": "http://lab.example", "x-requested-with": "vsodpipe"}, True),
+        ({"origin": "http://evil.example"}, False),
+        ({"origin": "null"}, False),
+        ({"origin": "https://a.lab.example", "sec-fetch-site": "same-site"}, False),
+        ({"sec-fetch-site": "cross-site", "x-requested-with": "vsodpipe"}, False),
     ],
 )
-def test_only_the_own_page_may_post_through_a_proxy(tmp_path, token, headers, is_taken):
+def test_only_the_own_page_may_post_through_a_proxy(tmp_path, headers, is_taken):
     pairs = [(k.encode(), v.encode()) for k, v in {"host": "127.0.0.1:8765", **headers}.items()]
     request = HTTPConnection({"type": "http", "method": "POST", "path": "/login", "headers": pairs})
-    layer = guard.Guard(None, settings_of(tmp_path, token=token), telemetry.Meters())
+    layer = guard.Guard(None, settings_of(tmp_path), telemetry.Meters())
     assert (layer._find_refusal(request, telemetry.GUEST, 100) is None) == is_taken
 
 

@@ -27,8 +27,8 @@ from vsodpipe.service.senders import UNKNOWN, Sender
 from vsodpipe.service.server.app import assemble_app
 from vsodpipe.store.reader import Store
 
-ANN = Sender("ann@laptop", "a" * 16)
-BOB = Sender("bob@desk", "b" * 16)
+ANN = Sender("ann@laptop", "a" * 16, "key of Ann")
+BOB = Sender("bob@desk", "b" * 16, "key of Bob")
 SMALL = ("--engine", "dis", "--size", "32")
 
 
@@ -112,7 +112,8 @@ def test_a_command_renews_its_copies(tmp_path):
     os.utime(folder, (0, 0))
     app = assemble_app(settings, inputs.create_router(settings))
     app.state.jobs = MagicMock()
-    assert TestClient(app).post(f"/api/inputs/{folder.name}", json={"files": []}).is_success
+    api = TestClient(app, headers=ANN.format_headers())
+    assert api.post(f"/api/inputs/{folder.name}", json={"files": []}).is_success
     copies.delete_expired(settings, ())
     assert folder.exists()
 
@@ -136,6 +137,7 @@ def run_as(server, vsodpipe, monkeypatch):
 
     def run(sender, *words, code=0):
         monkeypatch.setattr(Sender, "describe_this_user", lambda: sender)
+        monkeypatch.setattr(client.Server, "load_key", lambda _: None)
         monkeypatch.chdir(home / sender.id)
         ended, _, err = vsodpipe(*words, "--server", server.url)
         assert ended == code, err

@@ -189,9 +189,10 @@ def test_nothing_outside_is_reached_through_links(server: Server, root: Path) ->
     assert answer.status == 400 and "is not inside" in answer.json["error"]
 
 
-def test_limits_hosts_and_origins(server: Server) -> None:
+def test_limits_and_origins(server: Server) -> None:
     host, port = server.url.removeprefix("http://").split(":")
     asked = f"POST /api/jobs HTTP/1.1\r\nHost: {host}\r\n".encode()
+    asked += f"Authorization: {server.headers['Authorization']}\r\n".encode()
     with socket.create_connection((host, int(port)), 60) as raw:  # refused before the body is sent
         raw.sendall(asked + f"Content-Length: {2**20 + 1}\r\n\r\n".encode())
         assert raw.recv(100).startswith(b"HTTP/1.1 413 ")
@@ -202,7 +203,6 @@ def test_limits_hosts_and_origins(server: Server) -> None:
         for _ in range(17):
             raw.sendall(b"10000\r\n" + b"x" * 2**16 + b"\r\n")
         assert raw.recv(100).startswith(b"HTTP/1.1 413 ")
-    assert server.get("/api/jobs", Host="evil.example").status == 403
     assert server.post("/api/jobs", {"kind": "x"}, Origin="http://evil.example").status == 403
     assert server.post("/api/jobs", {"kind": "x"}, Origin=server.url).status == 400
     answer = server.get("/api/jobs", Origin="http://evil.example")
@@ -261,6 +261,7 @@ def test_a_killed_server_continues_its_jobs(tmp_path: Path) -> None:
     port = ("--port", str(quiet_port()))
     first = start(root, "--host", "0.0.0.0", *port, log=log, **token)
     try:
+        first.headers = {}
         assert first.get("/api/jobs").status == 401 and first.get("/metrics").status == 401
         assert first.get("/api/jobs", Authorization="Bearer wrong").status == 401
         assert first.get("/healthz").status == 200
@@ -285,7 +286,6 @@ def test_a_killed_server_continues_its_jobs(tmp_path: Path) -> None:
     finally:
         first.stop(signal.SIGKILL)
     with serving(root, *port, log=log, **token) as second:
-        second.headers = BEARER
         job = second.post("/api/jobs", call).json["id"]
         assert same.status == 200 and same.json["id"] == job, "the request started another job"
         held.release()
@@ -318,8 +318,6 @@ def test_what_a_server_refuses(vsodpipe: Any, tmp_path: Path, monkeypatch: Any) 
     code, _, err = vsodpipe("serve", "--data", "none")
     assert code == 2 and "none: no such data root" in err
     (tmp_path / "datasets").mkdir()
-    code, _, err = vsodpipe("serve", "--host", "0.0.0.0")
-    assert code == 2 and "a token is required" in err
     monkeypatch.setenv("VSODPIPE_TOKEN", "short")
     code, _, err = vsodpipe("serve")
     assert code == 2 and "at least 16 characters" in err and "short" not in err
@@ -429,7 +427,7 @@ def test_too_much_at_once(tmp_path: Path) -> None:
             "type": "http",
             "method": "GET",
             "path": path,
-            "headers": [(b"host", b"localhost")],
+            "headers": [(b"authorization", f"Bearer {home.token}".encode())],
         }
         await guarded(scope, None, send)  # type: ignore[arg-type]
         return seen[0]

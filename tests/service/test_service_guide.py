@@ -11,6 +11,7 @@ import pytest
 from helpers import guides, write_video
 from helpers.serving import format_coco
 from helpers.videos import render_shot, write_file
+from vsodpipe.io.remote.local_tokens import find_token
 from vsodpipe.store.reader import Store
 
 pytestmark = pytest.mark.slow
@@ -43,7 +44,7 @@ def test_commands_run_on_the_server(server, vsodpipe):
 
 @pytest.mark.skipif(not shutil.which("curl"), reason="curl is not installed")
 def test_curl_starts_a_job(server, flow_record):
-    changes = {"http://localhost:8765": server.url}
+    changes = {"http://localhost:8765": server.url, "$VSODPIPE_TOKEN": find_token(server.url)}
     (line,) = guides.read_commands("server.md", "HTTP interface", changes)
     answer = subprocess.check_output([*shlex.split(line), "--silent", "--noproxy", "*"])
     assert server.wait(json.loads(answer)["id"])["state"] == "done"

@@ -30,15 +30,19 @@ def test_a_person_is_told_where_to_go(tmp_path):
         os.close(terminal)
         try:
             first = screen.readline()
-            address = re.fullmatch(r"Open (http://127\.0\.0\.1:\d+) in a browser\.\n", first)
+            address = re.fullmatch(
+                r"Open (http://127\.0\.0\.1:\d+)/#token=(\w+) in a browser\.\n", first
+            )
             assert address, first
-            with urllib.request.urlopen(f"{address[1]}/healthz", timeout=120) as answer:
+            token = {"Authorization": f"Bearer {address[2]}"}
+            request = urllib.request.Request(f"{address[1]}/api/jobs", headers=token)
+            with urllib.request.urlopen(request, timeout=120) as answer:
                 assert answer.status == 200
         finally:
             server.terminate()
-        rest = [screen.readline() for _ in range(3)]
-    assert rest[0].startswith("Everyone on this machine sees")
-    assert re.fullmatch(r"[\d:]{8} ended\n", rest[2]), "requests are no news on a terminal"
+        rest = [screen.readline() for _ in range(4)]
+    assert rest[0].startswith("Everyone with the token sees") and ".token" in rest[1]
+    assert re.fullmatch(r"[\d:]{8} ended\n", rest[3]), "requests are no news on a terminal"
 
 
 def test_a_job_is_killed_with_its_workers_without_process_groups(monkeypatch):

@@ -10,6 +10,8 @@ from urllib.parse import quote
 
 from fsspec.asyn import sync
 
+from vsodpipe.io.remote import local_tokens
+
 CONNECT_SECONDS = 30
 """Longest wait for a connection."""
 SILENCE_SECONDS = 60
@@ -63,6 +65,9 @@ async def create_session(use_proxy: bool, **options: Any) -> Any:
             super().__init__(method, url, **arguments)
             if key is not None:
                 self.headers["Cache-Control"] = "no-cache"
+            # for each request, as a server may stop or start while a session lasts
+            if token := local_tokens.find_token(str(url)):
+                self.headers["Authorization"] = f"Bearer {token}"
 
     timeout = aiohttp.ClientTimeout(sock_connect=CONNECT_SECONDS, sock_read=SILENCE_SECONDS)
     defaults: dict[str, Any] = {

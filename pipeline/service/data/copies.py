@@ -30,6 +30,8 @@ SWEEP_SECONDS = 24 * 3600
 """Interval at which expired copies are looked for."""
 SHOWN_FILES = 3
 """Files whose names the list of copies shows for each folder."""
+KEY_FILE = ".key"
+"""The file in each folder with which `copy_access` recognises its sender."""
 _FOLDER_IN_PATH = re.compile(re.escape(INPUTS) + r"[/\\]+([\w.-]+-[0-9a-f]{16})")
 
 
@@ -95,7 +97,7 @@ def list_copies(settings: Settings, senders: Mapping[str, Sender]) -> list[dict[
     rows = []
     for folder in folders.list_entries(settings.inputs):
         with suppress(OSError):  # it is being deleted
-            files = sorted(file for file in folder.rglob("*") if file.is_file())
+            files = sorted(filter(Path.is_file, set(folder.rglob("*")) - {folder / KEY_FILE}))
             sizes = {file: file.stat().st_size for file in files}
             used = folder.stat().st_mtime
             names = users.get(folder.name, Users()).names

@@ -15,7 +15,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Annotated, Any, Literal
 
-from fastapi import APIRouter
+from fastapi import APIRouter, Depends
 from pydantic import BaseModel, ConfigDict, Field
 from starlette.concurrency import run_in_threadpool
 from starlette.exceptions import HTTPException
@@ -28,7 +28,7 @@ from vsodpipe.errors import UsageError, VsodpipeError
 from vsodpipe.io.links import hand_over_files, share_file
 from vsodpipe.provenance.records.store_record import is_packed_from_files
 from vsodpipe.resolve.names import locate_datasets
-from vsodpipe.service.data import copies, stores
+from vsodpipe.service.data import copies, copy_access, stores
 from vsodpipe.service.input_files import TEMPORARY, InputFile, is_data_file, is_inner_path
 from vsodpipe.service.jobs.kinds import Rule, confine_value
 from vsodpipe.service.senders import Sender
@@ -66,6 +66,11 @@ class NameList(BaseModel):
 def create_router(settings: Settings) -> APIRouter:
     """Return the routes. They read the disk in threads."""
     router = APIRouter()
+
+    def check_sender(request: Request, folder: FolderName) -> None:
+        copy_access.check_folder(folder, Sender.read_headers(request.headers), settings)
+
+    for_sender = [Depends(check_sender)]
 
     @router.post("/api/names")
     async def find_names(
@@ -114,7 +119,7 @@ def create_router(settings: Settings) -> APIRouter:
         except UsageError as error:
             raise HTTPException(409, str(error)) from None
 
-    @router.get("/api/inputs/{folder}")
+    @router.get("/api/inputs/{folder}", dependencies=for_sender)
     def list_inputs(folder: FolderName) -> InputList:
         """List the files that a client has sent, and those that jobs have written beside them."""
         root = settings.inputs / folder
@@ -128,14 +133,20 @@ def create_router(settings: Settings) -> APIRouter:
     @router.post("/api/inputs/{folder}")
     async def find_missing(request: Request, folder: FolderName, wanted: InputList) -> InputList:
         """Fill a folder with files that the client has sent before; return those to upload."""
-        request.app.state.jobs.queue.set_owner(folder, Sender.read_headers(request.headers))
-        return await run_in_threadpool(reuse_files, folder, wanted, _is_in_use(request, folder))
+        sender = Sender.read_headers(request.headers)
+        copy_access.claim_folder(folder, sender, settings)
+        request.app.state.jobs.queue.set_owner(folder, sender)
+        is_in_use = _is_in_use(request, folder)
+        return await run_in_threadpool(reuse_files, folder, wanted, sender, is_in_use)
 
-    def reuse_files(folder: str, wanted: InputList, is_in_use: bool) -> InputList:
+    def reuse_files(folder: str, wanted: InputList, sender: Sender, is_in_use: bool) -> InputList:
         root = settings.inputs / folder
-        root.mkdir(parents=True, exist_ok=True)
         os.utime(root)  # its copies expire from now on
-        others = list(settings.inputs.glob(f"*-{folder.rpartition('-')[2]}"))
+        others = [
+            other
+            for other in settings.inputs.glob(f"*-{folder.rpartition('-')[2]}")
+            if copy_access.may_use(other.name, sender, settings)
+        ]
         outdated = [root / f.path for f in wanted.files if not _is_copy(root / f.path, f)]
         is_needed = is_in_use and not folder.startswith(TEMPORARY)  # `flow` changes its own files
         if is_needed and any(os.path.isfile(file) and file.stat().st_size for file in outdated):
@@ -153,13 +164,15 @@ def create_router(settings: Settings) -> APIRouter:
         return file
 
     @router.get(
-        "/api/inputs/{folder}/{path:path}", **schemas.declare_content("application/octet-stream")
+        "/api/inputs/{folder}/{path:path}",
+        dependencies=for_sender,
+        **schemas.declare_content("application/octet-stream"),
     )
     def get_input(folder: FolderName, path: str) -> Response:
         """Return a file of a folder of inputs, such as a flow image."""
         return FileResponse(locate_file(folder, path), media_type="application/octet-stream")
 
-    @router.delete("/api/inputs/{folder}/{path:path}", status_code=204)
+    @router.delete("/api/inputs/{folder}/{path:path}", status_code=204, dependencies=for_sender)
     async def delete_input(request: Request, folder: FolderName, path: str) -> None:
         """Delete a file that the client no longer has. A dataset that links to it keeps it."""
         if _is_in_use(request, folder):

@@ -19,7 +19,7 @@ from vsodpipe.service.data import stores
 from vsodpipe.service.data.inventory import read_dataset_names
 from vsodpipe.service.input_files import TEMPORARY
 from vsodpipe.service.jobs.kinds import KINDS
-from vsodpipe.service.server.settings import INPUTS
+from vsodpipe.service.server.settings import INPUTS, PREDICTED
 
 Mode = bool | str
 """The queues of earlier releases have only False and True."""
@@ -95,7 +95,8 @@ def _find_holders(job: OpenJob, holders: dict[str, dict[Mode, int]]) -> Iterator
 
 def is_dataset(lock: str) -> bool:
     """Return whether the name of a lock stands for datasets, and not for a device or uploads."""
-    return not lock.startswith(("device ", _NEW_MANIFESTS, TEMPORARY, record_files.SERVICE_FOLDER))
+    others = ("device ", _NEW_MANIFESTS, TEMPORARY, PREDICTED, record_files.SERVICE_FOLDER)
+    return not lock.startswith(others)
 
 
 def list_locks(kind: str, values: dict[str, Any], data: Path) -> Locks:

@@ -38,6 +38,9 @@ class JobRecord(TypedDict):
     """The last line of its log, or why it has failed or is queued again."""
     warnings: list[str]
     """Its first warnings, once it has ended."""
+    page_message: str | None
+    """`message` as the web page words it."""
+    page_warnings: list[str]
     summary: Any
     """The result of the command, as with --json."""
 

@@ -262,11 +262,28 @@ def _resolve_inside(text: str, settings: Settings, roots: list[Path]) -> str:
             if not all(target.is_relative_to(real_root) for target in _list_targets(path)):
                 break
         is_hidden = any(part.startswith(".") for part in path.relative_to(root).parts)
-        uploads = (settings.state / "uploads", settings.sources)
-        if is_hidden and not any(map(path.is_relative_to, uploads)):
+        if is_hidden and not _is_in_one_upload(path, settings):
             break
         return str(path)
     raise UsageError(f"{text}: is not inside {_describe_roots(roots)}.")
+
+
+def _is_in_one_upload(path: Path, settings: Settings) -> bool:
+    """Return whether `path` is a complete upload, or lies in the uploads or copies of one dataset.
+
+    A wider folder or a wildcard would reach the copies of other senders.
+    """
+    from vsodpipe.service.input_files import is_data_file  # too slow for --help
+
+    if path.is_relative_to(settings.inputs):
+        inside, pattern = path.relative_to(settings.inputs), r"[A-Za-z0-9_.-]+-[0-9a-f]{16}"
+    elif path.is_relative_to(settings.predicted):
+        inside, pattern = path.relative_to(settings.predicted), "[0-9a-f]{32}"
+    elif path.is_relative_to(settings.sources):
+        inside, pattern = path.relative_to(settings.sources), r"[\w.-]+"
+    else:
+        return path.is_relative_to(settings.state / "uploads") and is_data_file(path.name)
+    return bool(inside.parts and re.fullmatch(pattern, inside.parts[0]))
 
 
 def _describe_roots(roots: list[Path]) -> str:

@@ -10,7 +10,7 @@ import sys
 import time
 import weakref
 from collections.abc import Sequence
-from dataclasses import asdict, astuple
+from dataclasses import asdict
 from pathlib import Path
 from typing import Any, cast
 
@@ -19,6 +19,7 @@ from vsodpipe.service.data.removal import UploadRemoval
 from vsodpipe.service.jobs import conflicts
 from vsodpipe.service.jobs.job_record import JobRecord, format_title
 from vsodpipe.service.jobs.requests import Request
+from vsodpipe.service.page_wording import reword_job
 from vsodpipe.service.senders import UNKNOWN, Sender
 
 OPEN = ("queued", "waiting", "running")
@@ -84,7 +85,7 @@ class Queue:
                 f"SELECT id FROM jobs WHERE digest = ? AND state IN {OPEN}", (request.digest,)
             ).fetchone()
             if new:
-                row = (job, *astuple(request.sender), request.is_new)
+                row = (job, request.sender.name, request.sender.id, request.is_new)
                 self._db.execute("INSERT INTO senders VALUES (?, ?, ?, ?)", row)
             if new and request.after is not None:
                 self._db.execute("INSERT INTO followers VALUES (?, ?)", (job, request.after))
@@ -102,7 +103,7 @@ class Queue:
 
     def set_owner(self, name: str, sender: Sender) -> None:
         """Record who has sent a dataset, a store or a folder of copies."""
-        self._db.execute("REPLACE INTO owners VALUES (?, ?, ?)", (name, *astuple(sender)))
+        self._db.execute("REPLACE INTO owners VALUES (?, ?, ?)", (name, sender.name, sender.id))
 
     def list_owners(self) -> dict[str, Sender]:
         """Return what `set_owner` has recorded."""
@@ -154,7 +155,7 @@ class Queue:
         job["data_set"] = next(filter(conflicts.is_dataset, job.pop("locks")), None)
         job["title"] = format_title(job["kind"], job["arguments"])
         job["waits_for"] = self._blockers.get(job["id"], []) if job["state"] == "waiting" else []
-        return cast(JobRecord, job)
+        return cast(JobRecord, job | reword_job(job))
 
     def _list_open_jobs(self) -> list[conflicts.OpenJob]:
         rows = self._db.execute(

@@ -113,7 +113,7 @@ def _format_command(kind: str, values: dict[str, Any], settings: Settings) -> st
     def format_word(word: str) -> str:
         path_match = re.fullmatch(rf"(.*=)?{re.escape(str(settings.data))}([/\\].*)?", word)
         # An upload keeps the name of its file.
-        if path_match is None or str(settings.state) in word:
+        if path_match is None or str(settings.state) in word or str(settings.predicted) in word:
             return shell(settings.hide_paths(word))
         option, rest = (shell(use_slashes(part)) if part else "" for part in path_match.groups())
         return f"{option}{root}{rest}"

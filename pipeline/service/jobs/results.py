@@ -12,7 +12,7 @@ from vsodpipe.io.files import read_json, remove
 from vsodpipe.service.data.inventory import build_url
 from vsodpipe.service.jobs import requests
 from vsodpipe.service.jobs.job_record import JobRecord
-from vsodpipe.service.server.settings import Settings
+from vsodpipe.service.server.settings import PREDICTED, Settings
 
 FORMS = {
     "tint": (r".*\.tint\.vsod\.mp4", "Tinted video (MP4)"),
@@ -47,20 +47,29 @@ def locate_packed(output: Path, settings: Settings) -> dict[str, str]:
     return urls
 
 
-def delete_files(job: JobRecord, settings: Settings) -> None:
+def delete_files(job: JobRecord, settings: Settings, is_repeated: bool) -> None:
     """Delete what a prediction has written below the folder of runs, and its upload.
 
-    In a folder that the user chose with `out`, other files stay. Raises OSError.
+    In a folder that the user chose with `out`, other files stay. So does the video if it
+    `is_repeated` by another prediction. Raises OSError.
     """
     for row in _get_video_rows(job):
         for path in _find_files(row, settings.runs):
             if Path(os.path.realpath(path.parent)).is_relative_to(os.path.realpath(settings.runs)):
                 remove(path)
     remove(requests.get_default_folder(job, settings))
-    for name in job["arguments"]["names"]:
-        folder = Path(name).parent
-        if folder.parent == settings.state / "uploads" and _read_upload_job(folder) == job["id"]:
-            remove(folder)
+    if upload_id := find_upload(job):
+        if _read_upload_job(settings.state / "uploads" / upload_id) == job["id"]:
+            remove(settings.state / "uploads" / upload_id)
+        if not is_repeated:
+            remove(settings.predicted / upload_id)
+
+
+def find_upload(job: JobRecord) -> str | None:
+    """Return the id of the upload whose video a prediction reads, if any."""
+    folder = Path(job["arguments"]["names"][0]).parent
+    is_upload = folder.parent.name in (PREDICTED, "uploads")
+    return folder.name if is_upload and re.fullmatch("[0-9a-f]{32}", folder.name) else None
 
 
 def _read_upload_job(folder: Path) -> Any:

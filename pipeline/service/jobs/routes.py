@@ -15,6 +15,7 @@ from starlette.requests import Request
 from starlette.responses import FileResponse, Response, StreamingResponse
 
 from vsodpipe.errors import UsageError
+from vsodpipe.service.data import copy_access
 from vsodpipe.service.data.job_inputs import describe_inputs
 from vsodpipe.service.input_files import ClientFiles, JobInputs
 from vsodpipe.service.jobs import events, ownership, requests
@@ -24,14 +25,11 @@ from vsodpipe.service.jobs.kinds import KINDS
 from vsodpipe.service.jobs.queue import OPEN
 from vsodpipe.service.jobs.runner import Runner
 from vsodpipe.service.senders import Sender
-from vsodpipe.service.server import guard, schemas
-from vsodpipe.service.server.settings import Settings
+from vsodpipe.service.server import schemas
 
 _MAX_PAGE_SIZE = 500
 """Maximum number of jobs per response."""
 _NUMBER = re.compile("[0-9]{1,15}")
-_SESSION_SECONDS = 4 * 7 * 24 * 3600
-"""Lifetime of the session cookie."""
 
 
 class Submission(BaseModel):
@@ -44,13 +42,6 @@ class Submission(BaseModel):
     """The job that has to be done first; if that fails, this one is cancelled."""
     is_new: bool = False
     """Refuse the job if, at its start, another sender has a dataset of the name that it writes."""
-
-
-class Login(BaseModel):
-    """The token sent by the web page."""
-
-    model_config = ConfigDict(extra="forbid", strict=True)
-    token: str
 
 
 def _build_submission_model(kind: str) -> type[BaseModel]:
@@ -113,6 +104,7 @@ async def check_job(request: Request, asked: Annotated[Submission, Body(), _AS_A
     runner = _get_runner(request)
     checked = requests.validate_request(asked.kind, asked.arguments, runner.settings)
     checked = replace(checked, sender=Sender.read_headers(request.headers), is_new=asked.is_new)
+    copy_access.check_arguments(checked.values, checked.sender, runner.settings)
     owners = runner.queue.list_owners()
     await asyncio.to_thread(ownership.check_target, checked, owners, runner.settings)
 
@@ -125,9 +117,9 @@ def describe_job_inputs(
 ) -> JobInputs:
     """Return the masks, maps and tables that a `pack` or `import` would read, kept ones too."""
     settings = request.app.state.settings
-    return describe_inputs(
-        requests.validate_request(asked.kind, asked.arguments, settings), settings, client
-    )
+    checked = requests.validate_request(asked.kind, asked.arguments, settings)
+    copy_access.check_arguments(checked.values, Sender.read_headers(request.headers), settings)
+    return describe_inputs(checked, settings, client)
 
 
 @router.get("/api/jobs", response_model=schemas.JobPage)
@@ -200,15 +192,19 @@ async def delete_prediction(request: Request, record: RequestedJob) -> Response:
         raise HTTPException(409, f"job {record['id']}: only predictions can be deleted.")
     if record["state"] in OPEN:
         raise HTTPException(409, f"job {record['id']}: is {record['state']}. Cancel it first.")
+    runner = _get_runner(request)
+    upload_id = job_results.find_upload(record)
+    readers = runner.queue.list_jobs(None, 2, None, upload_id) if upload_id else []
     try:
-        await asyncio.to_thread(job_results.delete_files, record, request.app.state.settings)
+        settings = request.app.state.settings
+        await asyncio.to_thread(job_results.delete_files, record, settings, len(readers) > 1)
     except FileNotFoundError:
         raise HTTPException(409, f"job {record['id']}: is being deleted already.") from None
     except OSError as error:
         raise HTTPException(
             500, f"job {record['id']}: cannot be deleted: {error.strerror}."
         ) from None
-    _get_runner(request).delete(record["id"])
+    runner.delete(record["id"])
     return Response(status_code=204)
 
 
@@ -232,30 +228,3 @@ async def stream_events(
 async def list_job_kinds() -> dict[str, Any]:
     """Return the JSON Schema of the arguments for each kind of job."""
     return {kind: requests.build_arguments_model(kind).model_json_schema() for kind in KINDS}
-
-
-@router.get("/api/me", response_model=schemas.AuthStatus)
-async def get_auth_status(request: Request) -> dict[str, Any]:
-    """Return whether a token is required, and whether this request has it."""
-    settings: Settings = request.app.state.settings
-    return {"token": settings.token is not None, "ok": guard.is_authenticated(request, settings)}
-
-
-@router.post("/login", status_code=204)
-async def log_in(request: Request, login: Login) -> Response:
-    """Exchange the token for a session cookie."""
-    settings: Settings = request.app.state.settings
-    if settings.token is None or not guard.is_same_secret(login.token, settings.token):
-        await asyncio.sleep(0.5)  # slows down guessing
-        raise HTTPException(401, "wrong token.")
-    response = Response(status_code=204)
-    response.set_cookie(
-        guard.COOKIE,
-        guard.derive_session_cookie(settings.token),
-        max_age=_SESSION_SECONDS,
-        httponly=True,
-        samesite="strict",
-        secure=request.headers.get("origin", "").startswith("https:"),  # a proxy does the TLS
-        path=None,  # so that of this URL, which has the prefix of a proxy
-    )
-    return response

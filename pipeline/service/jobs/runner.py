@@ -12,6 +12,7 @@ from typing import Any
 
 from vsodpipe import record_files
 from vsodpipe.errors import UsageError, VsodpipeError
+from vsodpipe.service.data import copy_access
 from vsodpipe.service.data.removal import UploadRemoval, finish_removal
 from vsodpipe.service.jobs import ownership, processes, requests
 from vsodpipe.service.jobs.hub import Hub
@@ -86,6 +87,7 @@ class Runner:
         its dataset did not exist when the sender began to upload.
         """
         request = requests.validate_request(kind, arguments, self.settings)
+        copy_access.claim_arguments(request.values, sender, self.settings)
         is_new = is_new or ownership.is_target_new(request, self.settings.data)
         request = replace(request, after=after, removal=removal, sender=sender, is_new=is_new)
         try:

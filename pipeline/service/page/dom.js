@@ -74,6 +74,7 @@ export const ask = async (path, { method = "GET", json, ...more } = {}) => {
   } catch (fault) {
     throw Object.assign(new Error("the server does not respond."), { status: 0, fault });
   }
+  if (answer.status === 401 && path !== "/login") location.reload(); // the session has ended, so ask for the token
   const kind = answer.headers.get("content-type") ?? "";
   const value = kind.startsWith("application/json") && answer.status !== 204 ? await answer.json() : await answer.text();
   if (!answer.ok) throw Object.assign(new Error(value.error ?? `the server answered ${answer.status}.`), { status: answer.status });

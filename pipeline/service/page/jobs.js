@@ -1,9 +1,8 @@
-// Jobs: their cards with progress and errors, the view of all jobs, logs, and the import of an archive.
+// Jobs: their cards with progress and errors, the view of all jobs, and logs.
 import { openCommandForm } from "./command_form.js";
 import { startCopies } from "./copies.js";
 import { ask, at, attempt, count, createButton, createFault, duration, h, locate, name, redraw, table, when } from "./dom.js";
 import { cancelJob, complain, isOpen, listJobs, loadJobs, noteJob, on, state } from "./state.js";
-import { sendFile } from "./upload.js";
 
 const MAX_CARDS = 8; // further open jobs are folded away
 const MAX_LOG_LINES = 5000;
@@ -31,7 +30,7 @@ export const describeProgress = (job) => {
   return [`${now.label}: ${count(now.done)} of ${count(now.total)} ${now.unit}s`, rate, left, now.note].filter(Boolean).join(", ");
 };
 
-const createWarnings = (job) => job.warnings.map((warning) => h("p", { class: "warning words" }, `warning: ${warning}`));
+const createWarnings = (job) => job.page_warnings.map((warning) => h("p", { class: "warning words" }, `warning: ${warning}`));
 
 // A job with its command, and its progress or last words. `title` says what it is for.
 export const createJobCard = (job, title = job.title) => {
@@ -44,7 +43,7 @@ export const createJobCard = (job, title = job.title) => {
         isOpen(job) && createButton("Cancel", `cancel-${job.id}`, onCancel, { "aria-label": `cancel job ${job.id}` }))),
     // a bar without a value is animated: the job runs but has not reported progress yet
     job.state === "running" && h("progress", { max: now?.total || 1, value: now?.total ? now.done : null, "aria-label": `progress of job ${job.id}` }),
-    job.state === "failed" ? createFault(job.message) : h("p", { class: "note status" }, isOpen(job) ? describeProgress(job) : job.message),
+    job.state === "failed" ? createFault(job.page_message) : h("p", { class: "note status" }, isOpen(job) ? describeProgress(job) : job.page_message),
     createWarnings(job));
 };
 
@@ -79,7 +78,7 @@ export const drawJobs = () => {
     ["state", createBadge],
     ["ended", (job) => when(job.ended)],
     ["took", (job) => (job.started ? duration(job.ended - job.started) : "-")],
-    ["message", (job) => [h("span", { class: job.state === "failed" ? "words fault" : "words" }, job.message ?? "-"), ...createWarnings(job)]],
+    ["message", (job) => [h("span", { class: job.state === "failed" ? "words fault" : "words" }, job.page_message ?? "-"), ...createWarnings(job)]],
     ["", (job) => [createLogButton(job),
       createButton("Again", `again-${job.id}`, () => openCommandForm(job.kind, job.arguments), { "aria-label": `fill in the form like job ${job.id}` })]],
   ];
@@ -114,22 +113,7 @@ const showLog = (job) => {
   at("log").showModal();
 };
 
-const importArchive = async (event) => {
-  event.preventDefault();
-  const form = at("import");
-  const bar = form.querySelector("progress");
-  const button = form.querySelector("button");
-  [button.disabled, bar.parentNode.hidden] = [true, false];
-  await attempt(form.querySelector(".fault"), async () => {
-    const { job: id } = await sendFile(at("import-file").files[0], { dataset: at("import-name").value }, bar, bar.nextSibling);
-    noteJob(await ask(`/api/jobs/${id}`));
-    form.reset();
-  });
-  [button.disabled, bar.parentNode.hidden] = [false, true];
-};
-
 export const startJobs = () => {
   on("progress", showProgress);
   startCopies();
-  at("import").addEventListener("submit", importArchive);
 };

@@ -1,9 +1,11 @@
 // The web page of the service. It only loads data from its own origin and inserts it as text.
 import { startCommandForm } from "./command_form.js";
-import { ask, at, attempt } from "./dom.js";
+import { ask, at } from "./dom.js";
+import { chooseArchive, startImport } from "./import_form.js";
 import { drawJobs, startJobs } from "./jobs.js";
 import { drawPipeline, startPipeline } from "./pipeline.js";
 import { predictVideos, startPredictions } from "./predict.js";
+import { openSession } from "./session.js";
 import { complain, followJobs, isOpen, listJobs, loadJobs, on, readAddress, refresh, state } from "./state.js";
 import { addSources } from "./step_videos.js";
 import { readDroppedFiles } from "./upload.js";
@@ -55,18 +57,17 @@ const acceptDrops = () => {
     const files = await readDroppedFiles(event.dataTransfer);
     if (!files.length) return;
     if (["predict", "result"].includes(readAddress().view)) predictVideos(files.map(({ file }) => file));
+    else if (readAddress().view === "jobs") chooseArchive(files);
     else addSources(files);
   });
 };
 
 const start = async () => {
-  const { ok, token } = await ask("/api/me");
-  at("login").hidden = ok;
-  if (!ok) return at("token").focus();
+  if (!await openSession()) return;
   [state.kinds, state.machine] = await Promise.all([ask("/api/kinds"), ask("/api/machine")]);
-  state.machine.token = token;
   startCommandForm();
   startJobs();
+  startImport();
   startPipeline();
   startPredictions();
   await Promise.all([loadJobs(), refresh()]);
@@ -79,13 +80,5 @@ const start = async () => {
 };
 
 at("skip").addEventListener("click", () => at("main").focus());
-at("login").addEventListener("submit", (event) => {
-  event.preventDefault();
-  attempt(at("login").querySelector(".fault"), async () => {
-    await ask("/login", { method: "POST", json: { token: at("token").value } });
-    at("token").value = "";
-    await start();
-  });
-});
 startTheme();
 start().catch(complain);

@@ -2,7 +2,6 @@
 import { counted, createCopyButton, h, SERVER } from "./dom.js";
 import { findUnsavedExpression } from "./filter.js";
 import { findManifests } from "./manifests.js";
-import { state } from "./state.js";
 
 const COMMON_SIZE = [384, 384]; // for frames that may differ in size, which a batch cannot
 
@@ -46,5 +45,5 @@ export const createStreaming = (dataset) => {
     source.isOutdated && h("p", { class: "warning" }, "Videos of this manifest have changed since it was written. Save the selection again."),
     Boolean(findUnsavedExpression(dataset.name, manifest)) && h("p", { class: "warning" }, "The filter is not in this code yet. Save it as a manifest."),
     code,
-    state.machine.token && h("p", { class: "note" }, "First set ", h("code", {}, `VSODPIPE_SERVER=${SERVER}`), " and ", h("code", {}, "VSODPIPE_TOKEN"), "."));
+    h("p", { class: "note" }, "On another machine or account, first set ", h("code", {}, `VSODPIPE_SERVER=${SERVER}`), " and ", h("code", {}, "VSODPIPE_TOKEN"), "."));
 };

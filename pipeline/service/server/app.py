@@ -19,13 +19,14 @@ from starlette.types import ASGIApp, Receive, Scope, Send
 
 from vsodpipe import __version__
 from vsodpipe.errors import VsodpipeError
-from vsodpipe.service.data import copies, files, inputs, sources, state, upload
+from vsodpipe.service.data import copies, copy_access, files, inputs, sources, state, upload
 from vsodpipe.service.data.watch import watch_folder
 from vsodpipe.service.jobs import routes as jobs_routes
 from vsodpipe.service.jobs.hub import Hub
 from vsodpipe.service.jobs.requests import describe_validation_error
 from vsodpipe.service.jobs.runner import Runner
-from vsodpipe.service.server import docs_page, guard, schemas, telemetry
+from vsodpipe.service.page_wording import reword_message
+from vsodpipe.service.server import docs_page, guard, schemas, sessions, telemetry
 from vsodpipe.service.server.settings import Settings
 
 LOG = logging.getLogger("vsodpipe.service")
@@ -68,6 +69,7 @@ def create_app(settings: Settings, hub: Hub) -> guard.Guard:
     app = assemble_app(
         settings,
         files.create_router(settings),
+        sessions.router,
         jobs_routes.router,
         state.create_router(settings),
         sources.create_router(settings),
@@ -129,9 +131,8 @@ def _describe_api(app: FastAPI) -> dict[str, Any]:
     for methods in document["paths"].values():
         for operation in methods.values():
             operation["summary"] = operation["description"].partition("\n")[0]
-    if app.state.settings.token is not None:
-        document["components"]["securitySchemes"] = {"token": {"type": "http", "scheme": "bearer"}}
-        document["security"] = [{"token": []}]
+    document["components"]["securitySchemes"] = {"token": {"type": "http", "scheme": "bearer"}}
+    document["security"] = [{"token": []}]
     return document
 
 
@@ -161,19 +162,23 @@ def _log_failure(task: asyncio.Task[None]) -> None:
 
 async def _handle_error(request: Request, error: Exception) -> Response:
     """Return the response for an error."""
+
+    def word_reason(reason: str) -> str:
+        reason = request.app.state.settings.hide_paths(reason)
+        return reword_message(reason) if guard.PAGE_HEADER in request.headers else reason
+
     match error:
         case HTTPException():
             unknown = error.detail == "Not Found"  # Starlette's default message
             reason = f"{request.url.path}: not found. See /docs." if unknown else error.detail
-            response = guard.build_error_response(error.status_code, reason)
+            response = guard.build_error_response(error.status_code, word_reason(reason))
             response.headers.update(error.headers or {})
             return response
         case RequestValidationError():
             return guard.build_error_response(*_explain_invalid_request(error.errors()[0]))
         case VsodpipeError():
-            return guard.build_error_response(
-                400, request.app.state.settings.hide_paths(str(error))
-            )
+            status = 403 if isinstance(error, copy_access.ForeignCopiesError) else 400
+            return guard.build_error_response(status, word_reason(str(error)))
         case ClientDisconnect():
             return guard.build_error_response(
                 400, "the client disconnected."

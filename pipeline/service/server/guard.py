@@ -1,32 +1,30 @@
-"""Access control as ASGI middleware: tokens, hosts, origins, sizes, and concurrent requests.
+"""Access control as ASGI middleware: tokens, origins, sizes, and concurrent requests.
 
-Pages of other sites cannot access the service: without a token, only loopback host names are
-accepted (against DNS rebinding), changes require the same origin, and no CORS headers are sent.
+Pages of other sites cannot access the service: they lack the token, changes require the same
+origin, and no CORS headers are sent.
 """
 
 import asyncio
 import hmac
 import logging
-import re
 import time
+from urllib.parse import quote
 
 from starlette.datastructures import MutableHeaders
 from starlette.exceptions import HTTPException
 from starlette.requests import HTTPConnection
-from starlette.responses import JSONResponse
+from starlette.responses import JSONResponse, RedirectResponse, Response
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
 from vsodpipe.service.server.settings import Settings
 from vsodpipe.service.server.telemetry import FOLLOWER, GUEST, REQUEST, Meters
 
 LOG = logging.getLogger("vsodpipe.service")
-COOKIE = "vsodpipe"
 PAGE_HEADER = "x-requested-with"
-PUBLIC = ("/", "/login", "/healthz", "/api/me")
+PUBLIC = ("/", "/login", "/logout", "/healthz", "/api/me")
 """Paths that need no token, besides the files of the page in /static/."""
 BODY_SECONDS = 60.0
 """Time limit for receiving a request; for uploads, for the next bytes."""
-_LOOPBACK = re.compile(r"(localhost|127\.0\.0\.1|\[::1\])(:\d{1,5})?")
 SECURITY_HEADERS = {
     "content-security-policy": "default-src 'self'; img-src 'self' data: blob:; "
     "base-uri 'none'; form-action 'self'; frame-ancestors 'none'",
@@ -36,9 +34,13 @@ SECURITY_HEADERS = {
 }
 
 
-def derive_session_cookie(token: str) -> str:
-    """Return the session cookie for a token, from which the token cannot be derived."""
-    return hmac.new(token.encode(), b"vsodpipe session", "sha256").hexdigest()
+def derive_session_cookie(token: str) -> tuple[str, str]:
+    """Return name and value of the session cookie, from which the token cannot be derived.
+
+    Servers on different ports of a host share their cookies, so each needs a name of its own.
+    """
+    digest = hmac.new(token.encode(), b"vsodpipe session", "sha256").hexdigest()
+    return f"vsodpipe-{digest[:8]}", digest[8:]
 
 
 def is_same_secret(given: str, expected: str) -> bool:
@@ -48,12 +50,11 @@ def is_same_secret(given: str, expected: str) -> bool:
 
 def is_authenticated(request: HTTPConnection, settings: Settings) -> bool:
     """Return whether a request has the token or the session cookie."""
-    if settings.token is None:
-        return True
     kind, _, secret = request.headers.get("authorization", "").partition(" ")
     if kind.lower() == "bearer":
         return is_same_secret(secret.strip(), settings.token)
-    return is_same_secret(request.cookies.get(COOKIE, ""), derive_session_cookie(settings.token))
+    name, value = derive_session_cookie(settings.token)
+    return is_same_secret(request.cookies.get(name, ""), value)
 
 
 class Guard:
@@ -77,7 +78,7 @@ class Guard:
         self.meters.begin_request(category)
         try:
             if refusal is not None:
-                await build_error_response(*refusal)(scope, receive, exchange.send)
+                await _build_refusal(request, *refusal)(scope, receive, exchange.send)
             else:
                 await self._app(scope, exchange.receive, exchange.send)
         finally:
@@ -101,14 +102,9 @@ class Guard:
         settings = self._settings
         host = request.headers.get("host", "")
         path = request.scope["path"]  # not that of request.url, which depends on the Host header
-        if settings.token is None and not _LOOPBACK.fullmatch(host):
-            return 403, "the Host header does not match this server."
         reads = request.scope["method"] in ("GET", "HEAD", "OPTIONS")
         if not reads and not _is_same_origin(request, host):
             return 403, "requests from pages of other sites are refused."
-        origin_host = request.headers.get("origin", f"//{host}").partition("//")[2]
-        if not reads and settings.token is None and not _LOOPBACK.fullmatch(origin_host):
-            return 403, "behind a proxy, the server needs a token. Start it with VSODPIPE_TOKEN."
         if path not in PUBLIC and not path.startswith("/static/") and category == GUEST:
             return 401, "a token is required: Authorization: Bearer TOKEN (VSODPIPE_TOKEN)."
         length = request.headers.get("content-length", "0")
@@ -118,6 +114,16 @@ class Guard:
         if self.meters.in_flight[category] >= most:
             return 429, "too many requests. Try again in a moment."
         return None
+
+
+def _build_refusal(request: HTTPConnection, status: int, reason: str) -> Response:
+    """Return an error; a person who has followed a link signs in on the page, and comes back."""
+    is_link = request.scope["method"] == "GET" and "text/html" in request.headers.get("accept", "")
+    if status != 401 or not is_link:
+        return build_error_response(status, reason)
+    path = request.scope["path"]
+    page = "./" + "../" * (path.count("/") - 1)  # relative, as a proxy may have a prefix
+    return RedirectResponse(f"{page}#open={quote(path, errors='replace')}", 303)
 
 
 def _is_same_origin(request: HTTPConnection, host: str) -> bool:

@@ -64,6 +64,9 @@ class Job(_Body):
     message: str | None
     warnings: list[str]
     """The first warnings of a job that has ended. Its log has all."""
+    page_message: str | None
+    """`message` as the web page words it, without options of the shell."""
+    page_warnings: list[str]
     summary: Any
     """What the command prints with --json."""
 

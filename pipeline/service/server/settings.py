@@ -1,7 +1,8 @@
 """Settings of the server. All paths are absolute."""
 
 import re
-from dataclasses import dataclass
+import secrets
+from dataclasses import dataclass, field
 from pathlib import Path
 
 from vsodpipe import errors, record_files
@@ -11,6 +12,8 @@ MASKS = "masks"
 """The two folders of each dataset in `record_files.SOURCES_FOLDER`."""
 INPUTS = "+inputs"
 """The folder there with the files that `--server` has sent; no dataset can have this name."""
+PREDICTED = "+predicted"
+"""The folder there with the uploaded videos of predictions."""
 
 
 @dataclass(frozen=True)
@@ -22,8 +25,7 @@ class Settings:
     manifests: Path
     host: str = "127.0.0.1"
     port: int = 8765
-    token: str | None = None
-    """Without a token, everyone on this machine has full access."""
+    token: str = field(default_factory=secrets.token_hex, repr=False)
     cluster: str | None = None
     """Cluster for jobs that support --cluster."""
     watch: Path | None = None
@@ -55,9 +57,16 @@ class Settings:
         """Folder with the copies of the clients' local files."""
         return self.sources / INPUTS
 
+    @property
+    def predicted(self) -> Path:
+        """Folder with the video of each upload for a prediction."""
+        return self.sources / PREDICTED
+
     def hide_paths(self, text: str) -> str:
         """Return a message with the server's paths as requests name them, such as `runs/a`."""
         text = re.sub(_build_pattern(f"{self.state}/uploads/") + r"[0-9a-f]{32}[/\\]", "", text)
+        videos = _build_pattern(f"{self.predicted}/")
+        text = re.sub(videos + r"[0-9a-f]{32}[/\\]", "", text)
         folders = [self.data, self.runs, self.manifests, *([self.watch] if self.watch else [])]
         names = {
             form.as_posix(): folder.name
