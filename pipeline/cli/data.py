@@ -253,7 +253,8 @@ def manifest(
         str | None,
         Option(
             metavar="ATTRIBUTE",
-            help="With --hold-out: videos with the same value, as of a patient, stay in one split.",
+            help="With --hold-out: videos with the same value, as of a patient, stay in one split "
+            "(default: as in the existing manifest; none takes that back).",
         ),
     ] = None,
 ) -> None:

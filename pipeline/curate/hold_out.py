@@ -26,8 +26,9 @@ from vsodpipe.manifest.source import Source
 from vsodpipe.resolve.dataset import Dataset, list_datasets
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.stats.duplicates import connect_items
-from vsodpipe.stats.leaks import RelatedVideos, VideoKey, find_related
+from vsodpipe.stats.leaks import RelatedVideos, find_related
 from vsodpipe.stats.recordings import Relation, group_videos, name_recording, place_video
+from vsodpipe.stats.subjects import VideoKey
 
 T = TypeVar("T", bound=Hashable)
 
@@ -211,8 +212,8 @@ def choose_videos(
         dataset: The original name of the dataset.
         has_masks: Whether each video has ground truth.
         hold_out: The fraction and the seed.
-        groups: Videos that share frames, and are never parted.
-        reporter: Is warned if a recording has to be parted.
+        groups: Videos that share frames, a recording or a subject, and are never parted.
+        reporter: Is warned if videos that only seem to be of one recording have to be parted.
         extents: The extent of each video.
         pieces: Videos of one recording, besides those whose extents or names say so.
         decided: Whether a video is held out, if a related one in another dataset decides that.
@@ -228,7 +229,7 @@ def choose_videos(
         return [unit for unit in units if any(is_usable[video] for video in unit)]
 
     # Keep as much together as still allows a split.
-    for relation in (Relation.NAME, Relation.RECORDING, Relation.FRAMES):
+    for relation in (Relation.NAME, Relation.RECORDING):
         relatives = [*groups, *group_videos(placements, relation)]
         units = _merge_groups(
             has_masks, [*relatives, *(pieces if relation is Relation.NAME else ())]
@@ -252,10 +253,7 @@ def choose_videos(
     earlier = hold_out.earlier.get(dataset, Sides())
     val_units = set()
     for unit in units:
-        if relation is Relation.FRAMES:  # the recording is divided, and so has no side
-            remembered = [earlier.videos.get(video) for video in unit]
-        else:
-            remembered = [earlier.find_side(video, extents[video]) for video in unit]
+        remembered = [earlier.find_side(video, extents[video]) for video in unit]
         # Precedence: relatives in other datasets, then an earlier hold-out, then the hash.
         sides = [decided[video] for video in unit if video in decided]
         sides = sides or [side for side in remembered if side is not None]
@@ -274,7 +272,7 @@ def choose_videos(
         elif val_units.issuperset(usable_units):
             val_units.remove(moved_unit := movable_units[-1])
     moved_recordings = {extents[v].recording for v in moved_unit if extents[v].is_segment}
-    if moved_recordings and relation is not Relation.FRAMES:
+    if moved_recordings:
         side = "val" if moved_unit in val_units else "train"
         reporter.say(
             f"note: {dataset}: no recording falls to {side}, so it gets "
@@ -353,7 +351,7 @@ class Splitter:
             by_subject.setdefault(subject, []).append(key)
         copies = [
             *self.related.copies,
-            *group_videos(placements, Relation.FRAMES),
+            *group_videos(placements, Relation.RECORDING),
             *by_subject.values(),
         ]
         relatives = [*copies, *self.related.pieces, *group_videos(placements, Relation.NAME)]
@@ -497,7 +495,7 @@ def _make_too_few_error(
 ) -> DataError:
     what = "videos with masks" if any(has_masks.values()) else "videos"
     copies = max(units, key=len)
-    shared = f"frames or their {by}" if by else "frames"
+    shared = f"frames, a recording or their {by}" if by else "frames or a recording"
     reason = f", and these share {shared}: {few(sorted(copies))}" if len(copies) > 1 else ""
     return DataError(
         f"{dataset}: a hold-out needs at least two different {what}, one for each side{reason}. "
@@ -532,10 +530,7 @@ def _rank_unit(
 
     `relation` has formed the units. The hash is that of the name which their videos share.
     """
-    if relation is Relation.FRAMES:
-        first = min(unit)
-    else:
-        first = min(extents[video].recording for video in unit)
+    first = min(extents[video].recording for video in unit)
     is_exact = relation is Relation.RECORDING and any(extents[v].is_segment for v in unit)
     name = first if is_exact else name_recording(dataset, first)
     return _rank_name(name, seed)[0], first

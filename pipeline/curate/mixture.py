@@ -110,7 +110,7 @@ def build_mixture(
     if options.hold_out is not None:
         source = _split_source(source, options, held_out, open_attributes, reporter)
     for subject_name in checked_names:
-        attribute_splits.warn_of_subjects(source, subject_name, reporter)
+        attribute_splits.warn_of_unknown_subjects(source, subject_name, reporter)
     return source
 
 
@@ -138,10 +138,9 @@ def _split_source(
 ) -> Source:
     """Apply `--hold-out`, which is a fraction unless there is an `expression`, and `--by`."""
     training = hold_out.list_training_data(source, options.hold_out_of)
-    _warn_of_dropped_subjects(options, reporter)
     subjects = {}
     if options.by is not None:
-        subjects = attribute_splits.find_subjects(training, options.by, open_attributes())
+        subjects = attribute_splits.require_subjects(training, options.by, open_attributes())
 
     def format_command(seed: int) -> str:
         out = manifest_commands.list_out_option(options.out)
@@ -158,18 +157,18 @@ def _split_source(
     videos = attribute_splits.choose_by_expression(
         source, training, expression, open_attributes(), reporter
     )
-    attribute_splits.check_subjects_whole(str(options.by), subjects, videos)
     return hold_out.apply_split(source, videos, shell("--hold-out", expression.text), "", reporter)
 
 
-def _warn_of_dropped_subjects(options: ManifestOptions, reporter: Reporter) -> None:
-    """Warn if the manifest that will be replaced was split by subjects, and this one is not."""
-    if options.by is None and (earlier := _read_given_subject(options)):
-        reporter.warn(
-            f"{options.name}: was split with --by {earlier}, which this command lacks, so the "
-            f"videos of one {earlier} may get into both splits. To keep them together, add --by "
-            f"{earlier}"
-        )
+def keep_subject(options: ManifestOptions, reporter: Reporter) -> ManifestOptions:
+    """Return the options of a split with the `--by` of the manifest that it will replace."""
+    if options.by == "none":
+        return replace(options, by=None)
+    is_left_out = options.hold_out is not None and options.by is None
+    if is_left_out and (earlier := _read_given_subject(options)):
+        reporter.say(f"{options.name}: keeps --by {earlier}, which --by none takes back")
+        return replace(options, by=earlier)
+    return options
 
 
 def _read_given_subject(options: ManifestOptions) -> str | None:

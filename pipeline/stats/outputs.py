@@ -12,7 +12,6 @@ import numpy as np
 from rich.table import Table
 
 from vsodpipe.datasets.attributes.dataset_file import format_cell
-from vsodpipe.errors import DataError
 from vsodpipe.io import contact_sheet
 from vsodpipe.io.files import lock_path, replace_atomically
 from vsodpipe.io.text import escape_csv
@@ -101,11 +100,7 @@ def write_csv(file: Path, table: FrameTable, reporter: Reporter) -> None:
     The attributes of each frame's video follow the columns of the table.
     """
     attributes = VideoAttributes([*dict.fromkeys(dataset for dataset, _ in table.videos)], reporter)
-    try:
-        columns = (*COLUMNS, *attributes.list_names())
-    except DataError as error:
-        reporter.warn(f"{error} Until then, {file} has no attributes.")
-        columns = COLUMNS
+    columns = (*COLUMNS, *attributes.list_names())
 
     def format_column(name: str) -> Iterator[str]:
         if name not in COLUMNS:

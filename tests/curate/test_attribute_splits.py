@@ -1,12 +1,13 @@
 """`manifest` and `eval` select, split and group videos by their attributes."""
 
 import json
+import re
 from pathlib import Path
 
 import cv2
 import numpy as np
 import pytest
-from sequences.shell import refuse, run_command, succeed
+from sequences.shell import refuse, succeed
 
 import vsodpipe as vp
 from helpers.videos import render_shot
@@ -75,7 +76,8 @@ def test_where_reads_no_pixel_for_attributes(expression, numbers, monkeypatch):
         ("--hold-out 'fold == 9'", "holds for none"),
         ("--hold-out 20%", "expected a fraction"),
         ("--hold-out 'fold == 1' --seed 1", "--seed is only for"),
-        ("--hold-out is_wild --by patient", "would both have 005, 006"),
+        ("--hold-out is_wild --by patient", "have the patient 005, like lab_train/bx"),
+        ("--hold-out \"class == 'cat'\"", "class is missing for 1 video"),
         ("--hold-out 0.3 --by class", "--where has_class"),
         ("--hold-out 0.3 --by patent", "Did you mean patient"),
         ("--by patient", "Add --hold-out"),
@@ -153,16 +155,40 @@ def test_a_join_keeps_the_subjects_of_its_split():
     write_store("early_train.zarr", range(8))
     succeed("manifest early_train.zarr --name part --hold-out 0.4 --by patient")
     write_store("late_train.zarr", range(8, 16))
-    said = succeed("manifest manifests/part.json late_train.zarr --name mix").text
-    assert f"has the patient 00{list_numbers()[1][0]}" in said
-    assert "patient" in run_command(["manifest", "--check", "mix", "--quick"]).text
+    error = refuse("manifest manifests/part.json late_train.zarr --name mix").error
+    assert f"have the patient 00{list_numbers()[1][0]}" in error
+    assert not Path("manifests/mix.json").exists()
 
 
-def test_repeating_a_split_without_its_subjects_says_so():
+def test_repeating_a_split_keeps_its_subjects_until_they_are_taken_back():
     command = "manifest lab.zarr --name part --hold-out 0.4"
+    succeed(command)
+    by_video = list_numbers()
     succeed(f"{command} --by patient")
-    assert "warning: part: was split with --by patient" in succeed(command).text
-    assert "--by" not in succeed(command).text
+    by_patient = list_numbers()
+    assert "keeps --by patient" in succeed(command).text
+    assert list_numbers() == by_patient != by_video
+    assert "have the patient" in refuse("manifest lab.zarr --name part --hold-out is_wild").error
+    for option in ("--by none", ""):
+        assert "--by" not in succeed(f"{command} {option}").text
+        assert list_numbers() == by_video
+
+
+def test_videos_without_a_value_train_only_if_the_expression_says_so():
+    command = "manifest lab.zarr --name part"
+    error = refuse(f"{command} --hold-out \"class == 'cat'\"").error
+    succeed(f"{command} {error.partition('train on them with ')[2]}")
+    assert list_numbers()[0] == [0, *range(1, 16, 2)]
+    succeed(f"{command} --hold-out \"class == 'cat'\" {re.search('--where [^,]+', error)[0]}")
+    assert list_numbers()[0] == [*range(1, 16, 2)]
+
+
+def test_the_test_videos_of_a_table_do_not_become_training_data():
+    write_store("s.zarr", range(4), lambda n: {"part": ("train", "val", "Test", "train")[n]})
+    command = "manifest s.zarr --name part --hold-out \"part == 'val'\""
+    error = refuse(command).error
+    succeed(f"{command} {error[error.index('--where') :]}")
+    assert list_numbers() == [[0, 3], [1]]
 
 
 @pytest.mark.parametrize(
@@ -175,10 +201,15 @@ def test_repeating_a_split_without_its_subjects_says_so():
         ("P101", "P11", False),
     ],
 )
-def test_two_spellings_of_a_subject_get_a_warning(first, second, is_alike):
+def test_two_spellings_of_a_subject_are_one_subject(first, second, is_alike):
     write_store("s.zarr", range(4), lambda n: {"patient": (first, second, "x", "y")[n]})
-    said = succeed("manifest s.zarr --name part --hold-out 0.4 --by patient").text
-    assert ("spell them alike" in said) == is_alike
+    command = "manifest s.zarr --name part --by patient --hold-out"
+    (refuse if is_alike else succeed)(f"{command} \"video == 'aw'\"")
+    is_parted = False
+    for seed in range(4):
+        succeed(f"{command} 0.5 --seed {seed}")
+        is_parted |= any((0 in side) != (1 in side) for side in list_numbers())
+    assert is_parted != is_alike
 
 
 def test_a_subject_keeps_its_side_if_its_column_becomes_float():

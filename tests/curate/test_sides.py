@@ -6,6 +6,7 @@ import pytest
 
 from helpers.moving_discs import KeptLines
 from vsodpipe.curate import hold_out
+from vsodpipe.errors import DataError
 from vsodpipe.manifest.extent import Extent
 from vsodpipe.manifest.schema import Frame, Manifest, Split, Video
 from vsodpipe.manifest.source import Source
@@ -111,9 +112,10 @@ def test_a_segment_has_the_side_of_its_recording_whatever_its_name():
     }
 
 
-def test_only_a_single_recording_is_divided_and_never_where_segments_overlap():
+def test_a_recording_is_never_divided_but_those_with_related_names_may_be():
     extents = make_segments((A, "walk", 0, 5), (D, "walk", 4, 7), (B, "walk", 7, 9))
-    assert choose(extents, NONE, extents=extents) in ({A, D}, {B})
+    with pytest.raises(DataError, match="share frames or a recording"):
+        choose(extents, NONE, extents=extents)
     extents = make_segments((A, "x_part1", 0, 2), (D, "x_part1", 4, 7), (B, "x_part2", 0, 9))
     assert choose(extents, NONE, extents=extents) in ({A, D}, {B})
 
