@@ -3,6 +3,8 @@
 from collections.abc import Callable, Container, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
+from functools import partial
+from itertools import product
 from pathlib import Path
 from typing import Any
 
@@ -57,23 +59,32 @@ def choose_stages(
     `begun` are the stages of a run that is continued. If the same options gave them in an earlier
     version, they still do, so that the command resumes its run.
     """
-    choice = (model, names, assignments, backbone_weights, file)
-    for has_former_defaults in (True, False) if begun else ():
+    build = partial(_build_stages, model, names, backbone_weights=backbone_weights, file=file)
+    former_commands = _list_former_assignments(model, assignments) if begun else []
+    for changes, has_former_defaults in product(former_commands, (True, False)):
         with suppress(UsageError):  # the options may need the present defaults
-            former = _build_stages(*choice, is_begun=True, has_former_defaults=has_former_defaults)
+            former = build(changes, is_begun=True, has_former_defaults=has_former_defaults)
             if _has_same_settings(former, begun):
                 return former
-    return _build_stages(*choice, is_begun=False, has_former_defaults=False)
+    return build(assignments, is_begun=False, has_former_defaults=False)
 
 
 def change_stages(
-    stages: Sequence[Stage], assignments: Sequence[str], begun: Sequence[Stage] = ()
+    model: str, stages: Sequence[Stage], assignments: Sequence[str], begun: Sequence[Stage] = ()
 ) -> tuple[Stage, ...]:
     """Return `stages` with the values of --set. `begun` is as for `choose_stages`."""
-    former = tuple(apply_changes(stage, assignments, scaling.scale_as_begun) for stage in stages)
-    if _has_same_settings(former, begun):
-        return former
+    for changes in _list_former_assignments(model, assignments):
+        former = tuple(apply_changes(stage, changes, scaling.scale_as_begun) for stage in stages)
+        if _has_same_settings(former, begun):
+            return former
     return tuple(apply_changes(stage, assignments) for stage in stages)
+
+
+def _list_former_assignments(model: str, assignments: Sequence[str]) -> list[Sequence[str]]:
+    """Return `assignments`, and for an own network also with the default that it had up to 0.9."""
+    if models.is_own(model):
+        return [assignments, ["augment.turn_flow=false", *assignments]]
+    return [assignments]
 
 
 def keep_precisions(stages: Sequence[Stage], begun: Sequence[Stage]) -> tuple[Stage, ...]:

@@ -183,8 +183,8 @@ class Augment:
     """Random rotation: maximum angle in degrees."""
     rotate_probability: float = 0.5
     """Probability of a rotation."""
-    turn_flow: bool = False
-    """Adapt the colours of flow images to flips and rotations. Published recipes do not."""
+    turn_flow: bool = True
+    """Adapt the colours of flow images to flips and rotations. Most published recipes do not."""
     brightness: tuple[float, float] = (1.0, 1.0)
     """Colour jitter of RGB frames: range of the brightness factor."""
     contrast: tuple[float, float] = (1.0, 1.0)

@@ -232,7 +232,7 @@ def _build_recipe(
     if options.resume:
         return saved_stages
     if options.recipe:
-        stages = choose.change_stages(options.recipe, options.assignments, saved_stages)
+        stages = choose.change_stages(model, options.recipe, options.assignments, saved_stages)
     else:
         stages = choose.choose_stages(
             model, names, options.assignments, options.backbone_weights, options.file, saved_stages

@@ -52,6 +52,15 @@ def test_a_stage_of_any_name_has_the_defaults_of_the_class(call):
     assert choose.choose_stages(name, [], [], None, file, begun) == begun
 
 
+def test_a_run_that_began_without_turning_flow_keeps_that(call):
+    name = own_file.register_network("net.py")
+    (stage,) = models.stages(name).values()
+    begun = (recipe.override(stage, ["augment.turn_flow=false", "optim.lr=0.1"]),)
+    assert choose.choose_stages(name, [], ["optim.lr=0.1"], None, begun=begun) == begun
+    turning = ["optim.lr=0.1", "augment.turn_flow=true"]
+    assert choose.change_stages(name, [stage], turning, begun)[0].augment.turn_flow
+
+
 def test_a_stage_that_could_start_from_several_is_refused(call):
     printed = call("recipe dpa --stage finetune")
     Path("mine.toml").write_text(printed.replace("finetune", "mine"))

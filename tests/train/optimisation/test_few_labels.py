@@ -133,8 +133,8 @@ def test_a_run_that_began_without_scaling_keeps_its_schedule():
     changes = ["epochs=8", "optim.lr=1e-5"]
     begun = (recipe.override(stage, [*changes, "min_steps=0"]),)
     assert choose.choose_stages("dbsnet", ["cpu"], changes, None, begun=begun) == begun
-    assert choose.change_stages([stage], changes, begun) == begun
-    assert choose.change_stages([stage], changes)[0].min_steps == 400
+    assert choose.change_stages("dbsnet", [stage], changes, begun) == begun
+    assert choose.change_stages("dbsnet", [stage], changes)[0].min_steps == 400
 
 
 def test_a_warm_up_is_whole_steps_or_a_fraction():
