@@ -29,7 +29,7 @@ _REMEDY = "Install the package that defines this codec: pip install imagecodecs"
 
 @dataclass(frozen=True)
 class JpegCodec(ArrayBytesCodec):
-    """Reads chunks that are a grey or RGB JPEG of 8 bits; writes only the frames of a store."""
+    """Reads chunks that are a grey or RGB JPEG of 8 bits. It writes none."""
 
     level: int | None = shards.JPEG_SETTINGS["jpeg"][0]
     other_options: tuple[tuple[str, Any], ...] = ()
@@ -66,14 +66,7 @@ class JpegCodec(ArrayBytesCodec):
         return spec.prototype.nd_buffer.from_numpy_array(image.reshape(spec.shape))
 
     async def _encode_single(self, chunk: NDBuffer, spec: "ArraySpec") -> Buffer:
-        codec = next(
-            (c for c, (level, _) in shards.JPEG_SETTINGS.items() if level == self.level), None
-        )
-        is_frame = len(spec.shape) == 4 and (spec.shape[0], spec.shape[3]) == (1, 3)
-        if codec is None or self.other_options or not is_frame:
-            raise ValueError(f"{JPEG}: only the frames of a store are written. {_REMEDY}")
-        data = shards.encode(np.asarray(chunk.as_numpy_array())[0], codec)
-        return spec.prototype.buffer.from_bytes(data)
+        raise ValueError(f"{JPEG}: {shards.READ_ONLY} Is this array your own? {_REMEDY}")
 
 
 def choose_codec_class() -> type[ArrayBytesCodec]:

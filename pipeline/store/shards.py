@@ -32,6 +32,12 @@ BLOSC_SETTINGS: dict[Codec, tuple[Literal["lz4hc", "zstd"], int, bool]] = {
     "zstd": ("zstd", 5, False),
 }
 """Compressor, level, and whether the two bytes of int16 are shuffled, of the blosc codecs."""
+READ_ONLY = (
+    "the lossy arrays of a store are read-only, since encoding them again would change their "
+    "values. With xarray, append only your new variables, as in "
+    'dataset[["score"]].to_zarr(STORE, mode="a"), and then run vsodpipe store STORE --check.'
+)
+"""What the lossy codecs say if zarr asks them to write."""
 JPEG_SETTINGS: dict[Codec, tuple[int, str]] = {"jpeg": (95, "444"), "jpeg-small": (90, "420")}
 """Quality and chroma subsampling of the JPEG codecs."""
 LOSSY_CODECS = (*JPEG_SETTINGS, "h264", "bounded-flow")

@@ -22,6 +22,8 @@ from vsodpipe.store.zarr_format import METADATA_FILE
 
 _FOLDER = re.compile(r"\w+(\.\w+)?")
 """The name of a folder in a store, such as `size_480x854`, `has_gt.soft` or `0`."""
+_STRUCTURE = ("node_type", "shape", "data_type", "chunk_grid", "codecs")
+"""The fields of a zarr.json that say how an array is stored."""
 
 
 class DamagedMetadataError(DataError):
@@ -102,7 +104,8 @@ def _compare_files(store: OutputFolder, archive: zipfile.ZipFile) -> dict[str, b
         elif not _is_valid(name, data):
             repairs[name] = archive.read(entry)
         elif name != METADATA_FILE:  # the root also lists the arrays that were added
-            return {}
+            if not _has_same_structure(name, data, archive.read(entry)):
+                return {}
         elif root := _restore_root(json.loads(data), archive.read(entry)):
             if store.read(updates.COMMIT) is not None:  # an update replaces the root last
                 return {}
@@ -110,6 +113,14 @@ def _compare_files(store: OutputFolder, archive: zipfile.ZipFile) -> dict[str, b
     if missing and not _may_create_files(store, missing, archive):
         return {}
     return repairs | {name: archive.read(name) for name in missing}
+
+
+def _has_same_structure(name: str, data: bytes, spare_data: bytes) -> bool:
+    """Return whether a file describes the same array or group as its copy, attributes aside."""
+    if not name.endswith(METADATA_FILE) or name == record_files.SOURCE_LIST:  # no user edits that
+        return False
+    node, spare = json.loads(data), json.loads(spare_data)
+    return isinstance(node, dict) and all(node.get(key) == spare.get(key) for key in _STRUCTURE)
 
 
 def _restore_root(root: Any, spare_data: bytes) -> bytes | None:

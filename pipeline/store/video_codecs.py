@@ -1,7 +1,7 @@
 """The zarr codecs of the compression `video`.
 
 They let zarr itself read such stores, through this package's entry point `zarr.codecs`. Our own
-reader does not use them.
+reader does not use them. They refuse to write.
 """
 
 from dataclasses import dataclass
@@ -12,8 +12,7 @@ from zarr.abc.buffer import Buffer, NDBuffer
 from zarr.abc.codec import ArrayBytesCodec
 from zarr.registry import register_codec
 
-from vsodpipe.arrays import STEPS
-from vsodpipe.store import bounded_flow, h264
+from vsodpipe.store import bounded_flow, h264, shards
 
 if TYPE_CHECKING:
     from zarr.core.array_spec import ArraySpec
@@ -45,8 +44,7 @@ class H264Codec(ArrayBytesCodec):
         return spec.prototype.nd_buffer.from_numpy_array(out)
 
     async def _encode_single(self, chunk: NDBuffer, spec: "ArraySpec") -> Buffer:
-        (data,) = h264.encode_group(list(chunk.as_numpy_array()))
-        return spec.prototype.buffer.from_bytes(data)
+        raise ValueError(f"{H264}: {shards.READ_ONLY}")
 
 
 @dataclass(frozen=True)
@@ -73,9 +71,7 @@ class BoundedFlowCodec(ArrayBytesCodec):
         return spec.prototype.nd_buffer.from_numpy_array(out)
 
     async def _encode_single(self, chunk: NDBuffer, spec: "ArraySpec") -> Buffer:
-        (steps,) = chunk.as_numpy_array()
-        data = bounded_flow.encode_flow(steps / np.float32(STEPS), self.max_error)
-        return spec.prototype.buffer.from_bytes(data)
+        raise ValueError(f"{BOUNDED_FLOW}: {shards.READ_ONLY}")
 
 
 # Packing needs them also in an editable installation, whose entry points may be out of date.

@@ -1,6 +1,7 @@
 """The spare copy brings back the metadata that xarray has replaced."""
 
 import json
+from contextlib import nullcontext
 
 import numpy as np
 import pytest
@@ -13,7 +14,9 @@ from vsodpipe.errors import DataError
 from vsodpipe.io.output import OutputFolder
 from vsodpipe.store import spare_metadata
 
-pytestmark = pytest.mark.filterwarnings("ignore:Consolidated metadata", "ignore:Object at")
+pytestmark = pytest.mark.filterwarnings(
+    "ignore:Consolidated metadata", "ignore:Object at", "ignore:saving variable"
+)
 DISK = "lab.zarr"
 BUCKET = "memory://bucket/lab.zarr"
 PLACES = [DISK, pytest.param(BUCKET, marks=pytest.mark.slow)]
@@ -104,3 +107,33 @@ def test_an_intact_store_opens_without_its_spare_copy(monkeypatch):
     vp.write_store(DISK, {"v1": make_video(1) | {"attributes": {"label": 3}}}, size="native")
     monkeypatch.setattr(spare_metadata, "find_repairs", None)
     check_video(vp.Store(DISK), "v1")
+
+
+def test_an_attribute_of_an_array_does_not_block_the_restore(vsodpipe):
+    add_videos(DISK, 1)
+    zarr.open_array(f"{DISK}/img", mode="r+").attrs["camera"] = "left"
+    append_scores(DISK, {"rater": "ann"})
+    assert vsodpipe("store", DISK, "--check")[0] == 0
+    assert_restored(DISK)
+    assert zarr.open_array(f"{DISK}/img").attrs["camera"] == "left"
+
+
+@pytest.mark.parametrize(
+    "compression",
+    ["jpeg", *(pytest.param(c, marks=pytest.mark.slow) for c in ("lossless", "small", "video"))],
+)
+def test_appending_a_whole_dataset_changes_no_pixel(vsodpipe, compression):
+    frames = np.random.default_rng(0).integers(0, 255, (3, 32, 48, 3), np.uint8)
+    vp.write_store(
+        DISK, {"a": {"img": frames}}, engine="dis", size="native", compression=compression
+    )
+    dataset = xarray.open_dataset(DISK, engine="zarr").load()
+    dataset["score"] = "frame", np.arange(3.0)
+    refusal = pytest.raises(ValueError, match="append only your new variables")
+    with nullcontext() if compression == "lossless" else refusal:
+        dataset.to_zarr(DISK, mode="a")
+    dataset[["score"]].to_zarr(DISK, mode="a")
+    append_scores(DISK, {})
+    code, _, err = vsodpipe("store", DISK, "--check")
+    assert code == 0, err
+    assert xarray.open_dataset(DISK, engine="zarr").equals(dataset)

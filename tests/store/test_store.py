@@ -18,7 +18,7 @@ from helpers.stores import add_vectors, pack_train, use_small_shards
 from vsodpipe.errors import DataError
 from vsodpipe.io.files import write_bytes
 from vsodpipe.manifest.source import Source
-from vsodpipe.store import jpeg_codec, reader, shards, zarr_format
+from vsodpipe.store import jpeg_codec, reader, zarr_format
 from vsodpipe.store import schema as store_schema
 from vsodpipe.store.fetch import Files
 
@@ -49,17 +49,6 @@ def test_zarr_reads_the_same_frames(
             continue
         values = group[name]
         assert isinstance(values, zarr.Array) and values.dtype == np.dtype(dtype)
-
-
-def test_the_codec_writes_what_it_reads(tmp_path: Path) -> None:
-    zarr.registry.register_codec(jpeg_codec.JPEG, jpeg_codec.JpegCodec)
-    frame = np.full((1, 16, 24, 3), (200, 100, 50), np.uint8)
-    made = zarr.create_array(
-        tmp_path / "a.zarr", data=frame, serializer=jpeg_codec.JpegCodec(), compressors=None
-    )
-    assert np.abs(np.asarray(made[:]).astype(int) - frame).max() <= 2
-    assert (tmp_path / "a.zarr/c/0/0/0/0").read_bytes() == shards.encode(frame[0], "jpeg")
-    assert isinstance(zarr.open_array(tmp_path / "a.zarr", mode="r")[:], np.ndarray)
 
 
 @pytest.mark.parametrize("configuration", [{}, {"level": 80, "subsampling": "444"}])
