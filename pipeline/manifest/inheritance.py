@@ -22,7 +22,7 @@ from pathlib import Path, PurePath, PurePosixPath
 from typing import Any, Self
 from urllib.parse import unquote
 
-from pydantic import BaseModel, ConfigDict, FiniteFloat
+from pydantic import BaseModel, ConfigDict, Field, FiniteFloat
 
 from vsodpipe import record_files
 from vsodpipe.arrays import TABLE
@@ -124,6 +124,8 @@ class FolderRecord(BaseModel):
     """The seconds from the first frame of the recording to each frame, by its stem."""
     digests: dict[str, str] = {}
     """The content of the frames that have these times; see `importing.frame_times`."""
+    pixel_ratio: float = Field(default=1, gt=0, allow_inf_nan=False)
+    """The width / height of a pixel, if `import` has decoded the frames."""
 
     @property
     def has_extents(self) -> bool:
@@ -224,6 +226,16 @@ def find_times(
     if stems is None or not record.times.keys() >= set(stems):
         return None
     return [record.times[stem] for stem in stems]
+
+
+def find_pixel_ratio(
+    image: str, read_record: Callable[[str], FolderRecord] = read_folder_record
+) -> float:
+    """Return the width / height of a pixel that is recorded for an image, or what it links to."""
+    ratio = read_record(os.path.dirname(image)).pixel_ratio
+    if ratio == 1 and os.path.islink(image):
+        return read_record(os.path.dirname(os.path.realpath(image))).pixel_ratio
+    return ratio
 
 
 def apply_records(split: Split, root: Path) -> Split:

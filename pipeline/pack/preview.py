@@ -38,6 +38,7 @@ class _UnreadVideo:
     size: Size
     count: int
     arrays: Sequence[str]
+    pixel_ratio: float = 1
 
     def hash_arrays(self, settings: PackSettings) -> Mapping[str, str]:
         return dict.fromkeys(self.arrays, f"unread {self.name}")

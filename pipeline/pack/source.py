@@ -34,6 +34,10 @@ class PackVideo(Protocol):
         """The native size of its frames."""
 
     @property
+    def pixel_ratio(self) -> float:
+        """The width / height of a pixel of these frames, as a player shows it."""
+
+    @property
     def count(self) -> int:
         """Number of its stored frames."""
 

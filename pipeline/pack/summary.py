@@ -105,7 +105,7 @@ def _describe_stretch(layout: ShardLayout[Any]) -> list[str]:
     for video in layout.videos:
         height, width = size
         native_height, native_width = video.size
-        stretch = height * native_width / (width * native_height)
+        stretch = height * native_width * video.pixel_ratio / (width * native_height)
         if not 1 / MAX_STRETCH < stretch < MAX_STRETCH:
             stretched[video.size] += 1
     if not stretched:

@@ -363,6 +363,13 @@ class Dataset:
         number, positions = view.locate_names(self.store, video.name, video.list_names())
         return self.store.rows(number, positions)
 
+    def read_pixel_ratio(self, video: Video) -> float:
+        """Return the width / height of a pixel of a video's frames, at their native size."""
+        if self.is_stored:
+            return self.store.get_pixel_ratio(view.locate_video(self.store, video.name))
+        image = self.locate_file(video.frames[0].img)
+        return inheritance.find_pixel_ratio(image, self._read_folder_record)
+
     def get_native_size(self, video: Video) -> Size:
         """Return the size of a video before packing, which may have changed its aspect ratio."""
         if not self.is_stored:

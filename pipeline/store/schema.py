@@ -51,7 +51,7 @@ FACT_TABLES = {TIME: "has_times", FLOW_STATUS: "has_flow_status"}
 """The tables of `frame_facts.py`, each with the key that announces it."""
 OPTIONAL_KEYS = (
     *("has_cuts", *FACT_TABLES.values(), "table_fingerprints"),
-    *("keeps_soft_masks", "has_lossy_source", "skipped", "part"),
+    *("keeps_soft_masks", "has_lossy_source", "skipped", "part", "pixel_ratios"),
     *("video_attributes", "attribute_sources"),
 )
 """The keys of the metadata that only some stores have. Any other key that `pack` does not write is
@@ -144,6 +144,8 @@ class Metadata(_ExtensibleModel):
     """Whether every mask with grey levels is in `gt.soft`. Up to version 0.4, none was kept."""
     has_lossy_source: bool = False
     """Whether it is a copy of a store whose compression had changed pixels."""
+    pixel_ratios: dict[str, Annotated[float, Field(gt=0, allow_inf_nan=False)]] = {}
+    """Video -> the width / height of a pixel of its original frames, unless that is 1."""
 
     @property
     def frames(self) -> int:

@@ -75,12 +75,16 @@ class PackSettings:
         """Whether the store gets flow vectors."""
         return self.flow != "picture"
 
-    def choose_size(self, native: Size) -> Size:
-        """Return the size at which frames of the size `native` are stored."""
+    def choose_size(self, native: Size, pixel_ratio: float = 1) -> Size:
+        """Return the size at which frames of the size `native` are stored.
+
+        `pixel_ratio` is the width / height of their pixels, as a player shows them.
+        """
         if not isinstance(self.size, int):
             return self.size or native
-        scale = self.size / min(native)
-        return round(native[0] * scale), round(native[1] * scale)
+        height, width = native[0], native[1] * pixel_ratio
+        scale = self.size / min(height, width)
+        return round(height * scale), round(width * scale)
 
     def choose_codec(self, array: str) -> shards.Codec:
         """Return the encoding of an array."""

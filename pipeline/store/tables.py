@@ -94,6 +94,7 @@ class StoreTables:
         self._cuts = self._group_cuts(tables["cut"]) if "cut" in tables else {}
         self._facts = {name: tables[name] for name in schema.FACT_TABLES if name in tables}
         self._sizes = tables["video_size"]
+        self._pixel_ratios = about.pixel_ratios
         self._numbers = tables["source_frame"]
         self._crc = tables["stored_crc32c"]
         self.source_crc32c: NDArray[np.uint32] = tables["source_crc32c"]
@@ -333,6 +334,10 @@ class StoreTables:
         """Return the original (height, width) of a video."""
         height, width = self._sizes[video].tolist()
         return height, width
+
+    def get_pixel_ratio(self, video: int) -> float:
+        """Return the width / height of a pixel of a video's original frames."""
+        return self._pixel_ratios.get(self.videos[video], 1)
 
     def shard_of(self, index: int) -> tuple[int, int]:
         """Return the numbers of the size group and of the shard that hold frame `index`."""

@@ -36,11 +36,16 @@ def record_timestamps(
 
 
 def write_times(folder: Path, file: Path, timestamps: Sequence[float], stride: int) -> list[float]:
-    """Record and return the times of every `stride`-th frame; none without timestamps."""
+    """Record and return the times of every `stride`-th frame; none without timestamps.
+
+    The shape of the pixels is recorded too, which images do not keep either.
+    """
     numbers = range(0, len(timestamps), stride)
     seconds = measure_times(file, read_frame_times(timestamps, file), numbers)
     times = {f"{number:05d}": time for number, time in zip(numbers, seconds, strict=False)}
-    record = {"times": times, "digests": digest_frames(folder) if times else {}}
+    record: dict[str, object] = {"times": times, "digests": digest_frames(folder) if times else {}}
+    if (pixel_ratio := video_files.read_pixel_ratio(file)) != 1:
+        record["pixel_ratio"] = pixel_ratio
     write_bytes(folder / record_files.INHERITED, json.dumps(record).encode(), b"\n")
     return seconds
 

@@ -199,7 +199,7 @@ def rate(path: Location) -> float:
         return fps if 1 <= fps <= _MAX_FPS else _DEFAULT_FPS
 
 
-def pixel(path: str | Path) -> Fraction:
+def pixel(path: Location) -> Fraction:
     """Return the pixel aspect ratio (width / height) of the upright frames of `path`."""
     if is_stack(path):
         return Fraction(1)
@@ -208,6 +208,12 @@ def pixel(path: str | Path) -> Fraction:
         context = stream.codec_context
         is_rotated = shape != 1 and size(path) != (context.height, context.width)
         return 1 / shape if is_rotated else shape
+
+
+def read_pixel_ratio(path: Location) -> float:
+    """Return `pixel` as a number, which is 1 for pixels that are square except for rounding."""
+    ratio = float(pixel(path))
+    return ratio if abs(ratio - 1) > _PIXEL_TOLERANCE else 1.0
 
 
 def _get_frame_rate(stream: VideoStream) -> float:
@@ -411,8 +417,9 @@ def describe_distortion(stream: VideoStream, first_numbers: Mapping[Size, int]) 
     if ratio and abs(ratio - 1) > _PIXEL_TOLERANCE:
         return (
             f"its pixels have the aspect ratio {ratio.numerator}:{ratio.denominator}, so its "
-            "frames are squeezed, unlike in a player. To make the pixels square, convert the file "
-            "with FFmpeg's option -vf 'scale=trunc(iw*sar/2)*2:ih,setsar=1'"
+            "frames are squeezed, unlike in a player, unless they are packed with --size short:N. "
+            "To make the pixels square, convert the file with FFmpeg's option "
+            "-vf 'scale=trunc(iw*sar/2)*2:ih,setsar=1'"
         )
     return ""
 

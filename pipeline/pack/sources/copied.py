@@ -103,12 +103,22 @@ class CopiedSource(FileSource):
             }
             # `video.size` is the size in the old store, and `store.size` the original size. Without
             # a size setting, the frames keep the former, and are not enlarged to the latter.
-            size = video.size if self.settings.size is None else store.size(numbers[video.name])
+            number = numbers[video.name]
+            size = video.size if self.settings.size is None else store.size(number)
+            pixel_ratio = store.get_pixel_ratio(number) if size == store.size(number) else 1
             names = tuple(frame.name for frame in video.frames)
             facts = self._collect_facts(video, present)
             videos.append(
                 FileVideo(
-                    video.name, size, video.cuts, names, present, inputs, self._shared_inputs, facts
+                    video.name,
+                    size,
+                    video.cuts,
+                    names,
+                    present,
+                    inputs,
+                    self._shared_inputs,
+                    facts,
+                    pixel_ratio,
                 )
             )
         return videos
@@ -135,7 +145,7 @@ class CopiedSource(FileSource):
         """New side / old side, for the heights and widths of all videos."""
         pairs = zip(self.videos, self.listed.videos, strict=True)
         sizes = {
-            (self.settings.choose_size(video.size), stored_video.size)
+            (self.settings.choose_size(video.size, video.pixel_ratio), stored_video.size)
             for video, stored_video in pairs
         }
         return [new[axis] / old[axis] for new, old in sizes for axis in (0, 1)]
@@ -152,7 +162,8 @@ class CopiedSource(FileSource):
         """Return readers for `arrays` of the stored frames `start` to `stop` - 1."""
         store = self._store
         arrays = list_copied_arrays(store, arrays)
-        is_same_size = self.settings.choose_size(video.size) == self._by_name[video.name].size
+        size = self.settings.choose_size(video.size, video.pixel_ratio)
+        is_same_size = size == self._by_name[video.name].size
         unchanged = tuple(
             array
             for array in arrays

@@ -52,6 +52,11 @@ class MappedVideo:
         return self.video.size
 
     @property
+    def pixel_ratio(self) -> float:
+        """The width / height of a pixel of these frames."""
+        return self.video.pixel_ratio
+
+    @property
     def count(self) -> int:
         """The number of stored frames."""
         return self.video.count

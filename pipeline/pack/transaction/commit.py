@@ -270,7 +270,11 @@ def _only_appends_videos(old: ShardLayout[Any], new: ShardLayout[Any]) -> bool:
     if old.arrays != new.arrays or any(group.path not in paths for group, _ in old.groups):
         return False
     return len(old.videos) <= len(new.videos) and all(
-        before is after or before.hash_arrays(old.settings) == after.hash_arrays(new.settings)
+        before is after
+        or (
+            before.hash_arrays(old.settings) == after.hash_arrays(new.settings)
+            and old.choose_size(before) == new.choose_size(after)
+        )
         for before, after in zip(old.videos, new.videos, strict=False)
     )
 

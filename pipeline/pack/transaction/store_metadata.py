@@ -135,6 +135,8 @@ def _build_metadata(
     metadata |= {flag: True for name, flag in schema.FACT_TABLES.items() if name in tables}
     if table_fingerprints := optional_tables.fingerprint_tables(metadata, tables):
         metadata[optional_tables.METADATA_KEY] = table_fingerprints
+    if ratios := {v.name: v.pixel_ratio for v in layout.videos if v.pixel_ratio != 1}:
+        metadata["pixel_ratios"] = ratios
     if provenance.keeps_soft_masks:
         metadata["keeps_soft_masks"] = True
     if provenance.has_lossy_source:

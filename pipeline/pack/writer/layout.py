@@ -95,7 +95,7 @@ class ShardLayout(Generic[V]):
         """Each group of frames of one size, with the numbers of its videos."""
         by_size: dict[Size, list[int]] = {}
         for number, video in enumerate(self.videos):
-            by_size.setdefault(self.settings.choose_size(video.size), []).append(number)
+            by_size.setdefault(self.choose_size(video), []).append(number)
         return [
             (self._describe_group(size, numbers, is_alone=len(by_size) == 1), numbers)
             for size, numbers in by_size.items()
@@ -111,6 +111,10 @@ class ShardLayout(Generic[V]):
             for group, videos in self.groups
             for number, spans in enumerate(self._fill_shards(videos, group.shard))
         ]
+
+    def choose_size(self, video: PackVideo) -> Size:
+        """Return the size at which a video is stored."""
+        return self.settings.choose_size(video.size, video.pixel_ratio)
 
     def identify_file(self, shard: Shard, array: str) -> list[object]:
         """Return all that the file of `array` in `shard` depends on, except the settings."""
@@ -244,13 +248,13 @@ class StoredState(Generic[V]):
         )
 
     @cached_property
-    def _offsets(self) -> dict[tuple[str, str, Size, int], int]:
-        """(array, hash, size, length) of a stored video -> the index of its first frame.
+    def _offsets(self) -> dict[tuple[object, ...], int]:
+        """(array, hash, sizes, length) of a stored video -> the index of its first frame.
 
         The key has no name in it, so that a renamed video is copied too.
         """
         return {
-            (array, content_hash, video.size, video.count): offset
+            (array, content_hash, video.size, self.layout.choose_size(video), video.count): offset
             for video, offset in zip(self.layout.videos, self.layout.offsets, strict=False)
             for array, content_hash in video.hash_arrays(self.layout.settings).items()
         }
@@ -263,10 +267,11 @@ class StoredState(Generic[V]):
         None means that the store lacks the array, or has it only damaged.
         """
         copies: dict[str, range | None] = {}
+        sizes = video.size, self.layout.choose_size(video)
         for array, content_hash in video.hash_arrays(self.layout.settings).items():
             if array in arrays:
                 copies[array] = None
-                offset = self._offsets.get((array, content_hash, video.size, video.count))
+                offset = self._offsets.get((array, content_hash, *sizes, video.count))
                 if offset is not None:
                     indices = range(offset + span.start, offset + span.stop)
                     copies[array] = None if self.damage.has_frames(array, indices) else indices

@@ -90,6 +90,8 @@ class Frames:
     """For a segment with times: False if version 0.5 has located it, without their tolerance."""
     distortion: str = ""
     """Why the frames have another shape than a player shows; else empty."""
+    pixel_ratio: float = 0
+    """The width / height of a pixel. 0 means square, or that an earlier version has scanned it."""
     times: str = ""
     """The seconds of the stored frames in their recording, from `compress_times`.
 
@@ -231,6 +233,11 @@ class ScannedVideo:
     def size(self) -> Size:
         """The native size of its frames."""
         return self.frames.size
+
+    @property
+    def pixel_ratio(self) -> float:
+        """The width / height of a pixel."""
+        return self.frames.pixel_ratio or 1
 
     @property
     def count(self) -> int:

@@ -37,7 +37,7 @@ _FILE_END = b"]}}"
 _RARE_KEYS = {
     *("pattern", "object_ids", "is_filled", "has_overlap", "doubt", "odd_file", "shares"),
     *("options", "void_frames", "filling_values", "segment", "span", "dropped", "first_image"),
-    *("has_nearest_bounds", "distortion", "times", "former_urls", "samples"),
+    *("has_nearest_bounds", "distortion", "times", "former_urls", "samples", "pixel_ratio"),
 }
 """Fields that are written only if they are set, since every check reads the whole list."""
 

@@ -218,3 +218,53 @@ def test_hdr_that_is_shrunk_first_keeps_its_colours(tmp_path, monkeypatch, trans
     assert cv2.absdiff(expected, small).mean() < 1
     (for_tiny_store,) = video_index.read_frames(file, [0], None, (24, 32))
     assert np.array_equal(for_tiny_store, small)
+
+
+def read_stored_sizes(url):
+    store = Store(url)
+    starts = store.offsets.tolist()
+    return {name: store.stored_size(starts[n]) for n, name in enumerate(store.videos)}
+
+
+@pytest.fixture
+def tapes(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    (clips := tmp_path / "clips").mkdir()
+    wide = {"sample_aspect_ratio": Fraction(4, 3)}
+    encode(clips / "plain.mp4", render_frames(3), sample_aspect_ratio=Fraction(1280, 1281))
+    encode(clips / "tape.mp4", render_frames(4), **wide)
+    encode(clips / "upright.mp4", render_frames(5), rotation=90, **wide)
+    return {"plain": (16, 24), "tape": (16, 32), "upright": (32, 16)}
+
+
+@pytest.mark.parametrize(
+    "commands",
+    [
+        "pack clips",
+        "pack clips --size native --out n.zarr; pack n.zarr",
+        "import --own mine clips; pack mine",
+        "import --own mine clips; pack mine --engine dis",
+    ],
+)
+def test_the_short_side_keeps_the_shape_that_a_player_shows(vsodpipe, tapes, commands):
+    for command in f"{commands} --size short:16 --out s.zarr".split(";"):
+        code, _, err = vsodpipe(*command.split())
+        assert code == 0, err
+    assert read_stored_sizes("s.zarr") == tapes
+    assert "up to date" in "".join(vsodpipe(*command.split())[1:])
+    assert vsodpipe("pack", "s.zarr", "--remove", "plain")[0] == 0
+    assert read_stored_sizes("s.zarr") == {name: tapes[name] for name in ("tape", "upright")}
+
+
+def test_an_update_gives_squeezed_videos_their_shape(vsodpipe, tapes, monkeypatch, tmp_path):
+    command = ("pack", "clips", "--engine", "dis", "--size", "short:16", "--out")
+    assert vsodpipe(*command, "new.zarr")[0] == 0
+    with monkeypatch.context() as earlier_version:
+        earlier_version.setattr(video, "read_pixel_ratio", lambda _: 1)
+        assert vsodpipe(*command, "old.zarr")[0] == 0
+    (tmp_path / "clips/upright.mp4").unlink()
+    assert vsodpipe(*command, "old.zarr")[0] == 0
+    assert read_stored_sizes("old.zarr") == tapes | {"upright": (24, 16)}
+    for key in ("img", "flow"):
+        old, new = (Store(url).read(1, 2, key) for url in ("old.zarr", "new.zarr"))
+        np.testing.assert_array_equal(old, new)

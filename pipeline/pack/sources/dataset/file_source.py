@@ -83,6 +83,7 @@ class FileVideo:
     shared: Mapping[str, str]
     """The inputs that all videos share: the mask encoding and the fingerprint of the flow."""
     facts: FrameFacts = FrameFacts()
+    pixel_ratio: float = 1
 
     @property
     def count(self) -> int:
@@ -157,6 +158,7 @@ class FileSource:
                     inputs[video.name],
                     shared,
                     facts,
+                    self.listed.read_pixel_ratio(video),
                 )
             )
         return videos
@@ -500,6 +502,7 @@ def load_file_videos(store: Store) -> list[FileVideo]:
             inputs={key: record.inputs[f"{name}/{key}"] for key in keys},
             shared=shared,
             facts=FrameFacts.from_store(store, number),
+            pixel_ratio=store.get_pixel_ratio(number),
         )
         videos.append(video)
     return videos

@@ -161,6 +161,10 @@ class DecodedSource:
             for video in videos
             if video.name not in failed or video.name in old_videos
         ]
+        videos = [
+            scan.add_pixel_ratio(v) if v.url in self._by_url or context.is_rebuilt else v
+            for v in videos
+        ]
         videos = cut_rule.apply_cut_rule(videos, self.settings, self._by_url, context.reporter)
         videos = blank_videos.adopt_store_encodings(videos, context.stored, context.reporter)
         videos = naming.give_up_paths(label_arrays.complete_arrays(videos))
@@ -413,7 +417,8 @@ class DecodedSource:
         readers: list[RowReader] = []
         if computed := [array for array in arrays if array not in video.labels.arrays]:
             has_engine = self.settings.engine is not None  # which takes the native frames
-            needed_size = None if has_engine else self.settings.choose_size(video.size)
+            stored_size = self.settings.choose_size(video.size, video.pixel_ratio)
+            needed_size = None if has_engine else stored_size
             readers.append(decode.plan_decoded_rows(video, start, stop, computed, needed_size))
         if len(computed) < len(arrays):
             readers += _plan_label_readers(video, start, stop, arrays)

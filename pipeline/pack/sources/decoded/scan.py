@@ -179,6 +179,18 @@ def add_times(
     return replace(frames, times=compress_times(times))
 
 
+def add_pixel_ratio(video: ScannedVideo) -> ScannedVideo:
+    """Return `video` with the shape of its pixels, unless they are square or that is known."""
+    frames = video.frames
+    ratio = 1.0
+    if frames.files and not frames.pixel_ratio:
+        ratio = inheritance.find_pixel_ratio(decompress(frames.files)[0][1])
+    elif frames.distortion and not frames.pixel_ratio and recordings.has_unchanged_source(video):
+        stamp = locations.read_stamp(video.url)
+        ratio = video_files.read_pixel_ratio(locations.locate_file(video.url, stamp))
+    return video if ratio == 1 else replace(video, frames=replace(frames, pixel_ratio=ratio))
+
+
 def add_recorded_times(frames: Frames) -> Frames:
     """Return the `frames` of a folder with the times that `import` or `unpack` has left there."""
     times = inheritance.find_times([file for _, file in decompress(frames.files)])

@@ -82,6 +82,7 @@ class MemoryVideo:
     """Whether it has the object `VOID_ID`, and no key `ignore`."""
     has_lost_contrast: bool = field(default=False, compare=False)
     """Whether its images are floats in a range that is too narrow for 8 bits."""
+    pixel_ratio: float = 1
 
     @property
     def has_given_ids(self) -> bool:
