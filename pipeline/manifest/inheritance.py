@@ -50,6 +50,7 @@ class StoredPart(BaseModel):
     selections: tuple[Selection, ...] | None = None
     ends: dict[Name, tuple[Name, ...]] = {}
     """Video name -> names of its ends."""
+    inner_ends: dict[Name, tuple[Name, ...]] = {}
     recordings: dict[Name, Text] = {}
     """This and the next two hold the extent of each segment, by its name."""
     spans: dict[Name, Span] = {}
@@ -86,7 +87,10 @@ class StoredPart(BaseModel):
 def make_stored_part(split: Split) -> StoredPart:
     """Return the origin, selections, ends and extents of `split`, to be saved in a store."""
     ends = {video.name: video.ends for video in split.videos if video.ends is not None}
-    part = StoredPart(origin=split.origin, selections=split.selections, ends=ends)
+    inner_ends = {video.name: video.inner_ends for video in split.videos if video.inner_ends}
+    part = StoredPart(
+        origin=split.origin, selections=split.selections, ends=ends, inner_ends=inner_ends
+    )
     return part.add_extents({video.name: video.extent for video in split.videos})
 
 
@@ -114,6 +118,7 @@ class FolderRecord(BaseModel):
     selections: tuple[Selection, ...] | None = None
     cuts: tuple[Text, ...] = ()
     ends: tuple[Text, ...] | None = None
+    inner_ends: tuple[Text, ...] = ()
     extent: Extent | None = None
     """That of the folder's video, if this is a segment."""
     extent_by_stem: dict[Text, Extent] = {}
@@ -154,6 +159,7 @@ def make_folder_record(
     """
     cuts: list[str] = []
     ends = []
+    inner_ends = []
     has_ends = False
     extent_by_stem: dict[str, Extent] = {}
     for video, stems in videos:
@@ -166,11 +172,13 @@ def make_folder_record(
             if first_stem:
                 cuts.append(first_stem)
         ends += [stems[name] for name in video.list_ends() if name in stems]
+        inner_ends += [stems[name] for name in video.inner_ends or () if name in stems]
         has_ends |= video.ends is not None
     return FolderRecord(
         selections=split.selections,
         cuts=tuple(cuts),
         ends=tuple(ends) if has_ends else None,
+        inner_ends=tuple(inner_ends),
         extent=next(iter(extent_by_stem.values()), None) if len(videos) == 1 else None,
         extent_by_stem=extent_by_stem if len(videos) > 1 else {},
     )
@@ -274,7 +282,8 @@ def _apply_record(video: Video, record: FolderRecord) -> Video:
     name_by_stem = {PurePosixPath(frame.img).stem: frame.name for frame in video.frames}
     if record.ends is not None:
         ends = tuple(name_by_stem[stem] for stem in record.ends if stem in name_by_stem)
-        video = video.model_copy(update={"ends": ends})
+        inner = tuple(name_by_stem[stem] for stem in record.inner_ends if stem in name_by_stem)
+        video = video.model_copy(update={"ends": ends, "inner_ends": inner or None})
     return add_cuts(video, [name_by_stem[stem] for stem in record.cuts if stem in name_by_stem])
 
 
@@ -291,7 +300,9 @@ def copy_inherited_metadata(split: Split, copy: Split) -> Split:
         ends = None
         if video.ends is not None:
             ends = tuple(new_names[name] for name in video.ends if name in new_names)
-        fields = {"cuts": video.cuts, "ends": ends, **video.extent.as_fields()}
+        inner = tuple(new_names[name] for name in video.inner_ends or () if name in new_names)
+        fields = {"cuts": video.cuts, "ends": ends, "inner_ends": inner or None}
+        fields |= video.extent.as_fields()
         videos.append(copied_video.model_copy(update=fields))
     return copy.model_copy(update={"videos": tuple(videos), "selections": split.selections})
 

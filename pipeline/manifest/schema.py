@@ -171,6 +171,8 @@ class Video(_StrictModel):
     """Positions of the frames that begin a new shot; absent if they were not searched for."""
     ends: tuple[Name, ...] | None = None
     """In a selection: names of the original video's first and last annotated frame, if kept."""
+    inner_ends: tuple[Name, ...] | None = None
+    """Those of `ends` that are not the first or last frame of the original video, if any."""
     recording: Text | None = None
     """For a segment: the name of its recording. Code reads this and the next two as `extent`."""
     span: Span | None = None
@@ -229,6 +231,12 @@ class Video(_StrictModel):
         annotated = list(compress(self.list_names(), self.list_present("gt")))
         return tuple(dict.fromkeys(annotated[:1] + annotated[-1:]))
 
+    def list_inner_ends(self) -> tuple[str, ...]:
+        """Return those of `list_ends` that are not the first or last frame of the video."""
+        names = self.list_names()
+        outer = {names[0], names[-1]}.difference(self.inner_ends or ())
+        return tuple(name for name in self.list_ends() if name not in outer)
+
     @model_validator(mode="after")
     def _check_cuts(self) -> Self:
         if self.cuts and (
@@ -247,6 +255,7 @@ class VideoReference:
     cuts: Positions | None = None
     """Positions of the frames that begin a new shot, counted among the referenced frames."""
     ends: tuple[Name, ...] | None = None
+    inner_ends: tuple[Name, ...] | None = None
     recording: Text | None = None
     """For a segment: the name of its recording, which outlasts the segment in the store."""
     fingerprint: Fingerprint | None = None

@@ -148,9 +148,10 @@ def _expand_video(
     except ValueError as error:
         raise DataError(f"{error_prefix}/{reference.name}: {error}. {schema.REWRITE}") from error
     row = video.row if reference.row is None else reference.row
-    if (cuts, reference.ends, row) == (video.cuts, video.ends, video.row):
+    fields = {"cuts": cuts, "ends": reference.ends, "inner_ends": reference.inner_ends, "row": row}
+    if all(getattr(video, name) == value for name, value in fields.items()):
         return video
-    return video.model_copy(update={"cuts": cuts, "ends": reference.ends, "row": row})
+    return video.model_copy(update=fields)
 
 
 def encode_manifest(manifest: Manifest, folder: Path) -> bytes:
@@ -218,6 +219,7 @@ def make_reference(video: Video, frame_ranges: str) -> VideoReference:
         ranges=frame_ranges,
         cuts=None if video.cuts is None else ranges.format_positions(video.cuts),
         ends=video.ends,
+        inner_ends=video.inner_ends,
         recording=video.recording,
         fingerprint=video.fingerprint,
         row=video.row,

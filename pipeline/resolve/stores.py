@@ -206,6 +206,7 @@ def describe_videos(store: Store, only: Collection[str] | None = None) -> Iterat
             },
             cuts=tuple(store.cuts(video_index)) if store.metadata["has_cuts"] else None,
             ends=part.ends.get(video),
+            inner_ends=part.inner_ends.get(video),
             **part.find_extent(video, frames.list_names).as_fields(),
             fingerprint=fingerprints[video_index],
             row=first_rows[video_index],

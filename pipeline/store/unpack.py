@@ -104,6 +104,7 @@ def _write_records(store: Store, folder: Path, stills: bool) -> None:
             selections=part.selections,
             cuts=tuple(frames[cut] for cut in store.cuts(video)),
             ends=part.ends.get(name),
+            inner_ends=part.inner_ends.get(name, ()),
             extent=extent if extent.is_segment else None,
         )
         if text := record.dump():

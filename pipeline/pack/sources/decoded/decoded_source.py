@@ -582,8 +582,11 @@ def _describe_selection(
     """
     selections: tuple[Selection, ...] = ()
     ends = {}
+    inner_ends = {}
     for video in videos:
         record = video.frames.inherited
+        if record.inner_ends:
+            inner_ends[video.name] = record.inner_ends
         selections = selections or record.selections or ()
         if record.ends is not None:
             ends[video.name] = tuple(name for name in video.list_names() if name in record.ends)
@@ -594,7 +597,7 @@ def _describe_selection(
         selections += tuple(
             Selection(option=flag, of_frames=total) for flag in settings.frame_flags
         )
-    part = inheritance.StoredPart(selections=selections or None, ends=ends)
+    part = inheritance.StoredPart(selections=selections or None, ends=ends, inner_ends=inner_ends)
     return part.add_extents({video.name: video.extent for video in videos})
 
 

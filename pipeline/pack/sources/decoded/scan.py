@@ -218,7 +218,9 @@ def index_frame_folder(source: FoundVideo, settings: DecodeSettings) -> Frames:
     record = inheritance.read_folder_record(source.frames[0].img.parent)
     gaps = [n for n, frame in enumerate(source.frames) if n and frame.img.stem in record.cuts]
     extent = record.find_extent([frame.img.stem for frame in source.frames])
-    kept = inheritance.FolderRecord(selections=record.selections, ends=record.ends, extent=extent)
+    kept = inheritance.FolderRecord(
+        selections=record.selections, ends=record.ends, inner_ends=record.inner_ends, extent=extent
+    )
     scanned = describe_frames(content, index, numbers, gaps)
     first_image = hash_file(str(source.frames[0].img))
     scanned = replace(scanned, files=compress(files), record=kept.dump(), first_image=first_image)
