@@ -11,6 +11,9 @@ from typing import Any
 from vsodpipe import record_files
 from vsodpipe.service.server.settings import MASKS, VIDEOS
 
+REPLACE_REMEDY = 'To replace, repeat the request with "replace": true.'
+"""The page leaves this sentence out, and asks the user."""
+
 _SOURCES = re.escape(record_files.SOURCES_FOLDER)
 _UPLOADS = re.compile(rf"(?:[^\s'\"(]*/)?{_SOURCES}/\w[\w.-]*/({VIDEOS}|{MASKS})\b(/)?")
 """The folder of a dataset's uploaded videos or masks, at the start of a path."""
@@ -18,6 +21,7 @@ _SERVER_FOLDERS = re.compile(
     rf"(?<![^\s'\"(=])(?:(?:[^\s'\"(]*/)?{_SOURCES}/\S*/|(?:\./)?(?:datasets|manifests)/)(?=\w)"
 )
 """The folders before the name of a dataset, a manifest, or a mask that was drawn from labels."""
+_CHANGED_SOURCES = re.compile(r"\S+: its sources have changed since packing:")
 _SENTENCE_END = re.compile(r"(?<=[.?]) (?=[A-Z])")
 _OPTION = re.compile(r"(?<![^\s(])--([a-z][a-z-]*)(=)?")
 _COMMAND = re.compile(r"(?:(?<=: )|(?<=&& )|(?<=with )|(?<=[Rr]un )|(?<=[Uu]se ))vsodpipe ([a-z]+)")
@@ -50,7 +54,9 @@ def reword_message(text: str, *, is_about_uploads: bool = False) -> str:
     `is_about_uploads` is only needed for a text that names no uploaded file.
     """
     is_about_uploads = is_about_uploads or _UPLOADS.search(text) is not None
-    cause, *remedies = _SENTENCE_END.split(_shorten_paths(text))
+    cause, *remedies = _SENTENCE_END.split(_shorten_paths(text).removesuffix(f" {REPLACE_REMEDY}"))
+    if is_about_uploads:
+        cause = _CHANGED_SOURCES.sub("Not yet in the store:", cause)
     sentences = [_cut_off_program(cause)]
     for remedy in remedies:
         if is_about_uploads and (replacement := _find_upload_remedy(remedy)):

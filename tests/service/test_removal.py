@@ -9,16 +9,14 @@ import pytest
 
 pytest.importorskip("starlette", reason="the extra serve is not installed")
 
-from starlette.testclient import TestClient
 
 import vsodpipe as vp
-from helpers.routed import settings_of
+from helpers.routed import connect, settings_of
 from helpers.videos import render_shot, write_file, write_masks
 from vsodpipe.manifest.source import read_outline
 from vsodpipe.resolve import compact
 from vsodpipe.service.data import removal
-from vsodpipe.service.jobs.hub import Hub
-from vsodpipe.service.server.app import create_app
+from vsodpipe.service.data.pairing_process import Pairing
 from vsodpipe.store.reader import Store
 
 SIZE = (36, 48)
@@ -36,7 +34,7 @@ def settings(tmp_path, monkeypatch):
 @pytest.fixture
 def client(settings):
     """The service in this process. It queues jobs, and starts none."""
-    return TestClient(create_app(settings, Hub()), base_url="http://127.0.0.1:8765")
+    return connect(settings)
 
 
 def upload(*names):
@@ -94,7 +92,7 @@ def test_manifests_lose_the_video_and_nothing_else(
         "toy.json": False,
     }
 
-    planned = removal.plan_removal("toy", "-b: é #[1].mp4", settings)
+    planned = removal.plan_removal("toy", "-b: é #[1].mp4", Pairing(), settings)
     job = client.post(link("-b: é #[1]")).json()["job"]
     assert not removal.finish_removal(planned, settings)  # as after a job that has failed
     assert list_frames() == before and len(list_uploads()) == 6
@@ -117,7 +115,7 @@ def test_manifests_lose_the_video_and_nothing_else(
 def test_a_video_that_is_not_packed_goes_with_its_masks(client):
     upload("ant", "bee")
     plan = client.get(link("bee")).json()
-    assert plan == {"masks": 4, "is_stored": False, "is_last": False, "manifests": []}
+    assert plan == {"masks": 4, "others": [], "is_stored": False, "is_last": False, "manifests": []}
     assert client.post(link("bee")).json() == {"job": None}
     assert list_uploads() == ["ant", "ant.mp4"]
     assert client.post(link("bee")).status_code == 404

@@ -22,6 +22,7 @@ from helpers.videos import render_shot, write_file
 from vsodpipe.errors import DataError, UsageError
 from vsodpipe.io.files import write_bytes
 from vsodpipe.service.data import removal, sorting, sources, upload
+from vsodpipe.service.data.pairing_process import Pairing
 from vsodpipe.service.jobs import requests
 from vsodpipe.service.server.app import assemble_app
 from vsodpipe.store.reader import Store
@@ -79,7 +80,7 @@ def test_an_upload_is_kept_listed_and_deleted(settings, tmp_path):
         (["gt/480p/cat/0.png", "gt/480p/dog/0.png"], ["cat/0.png", "dog/0.png"]),
         (["masks/dog/0.png", "masks/.DS_Store", "__MACOSX/._0.png", "list.txt"], ["dog/0.png"]),
         (["all/cat/1/0.png", "all/cat/2/0.png"], ["cat/1/0.png", "cat/2/0.png"]),
-        (["0.png"], ["0.png"]),
+        (["0.png"], ["cat/0.png"]),
     ],
 )
 def test_masks_lose_the_folders_around_their_videos(tmp_path, names, kept):
@@ -111,7 +112,7 @@ def test_two_archives_of_frames_or_labels_become_one_store(settings, monkeypatch
     vp.commands.pack(values.pop("name"), **values, engine="dis", size=32, quiet=True)
     store = Store("datasets/a.zarr")
     assert list(store.videos) == ["cat", "dog"] and store.has("gt").sum() == 6
-    plan = removal.plan_removal("a", listed["videos"][0]["name"], settings)
+    plan = removal.plan_removal("a", listed["videos"][0]["name"], Pairing(), settings)
     assert plan.video == "cat" and len(plan.masks) == (0 if "COCO" in form else 3)
 
 

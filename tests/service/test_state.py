@@ -3,6 +3,7 @@
 import json
 import os
 import shutil
+import threading
 import time
 from collections.abc import Iterator
 from contextlib import chdir
@@ -39,8 +40,7 @@ def settings(source: Source, tmp_path: Path) -> Settings:
 
 
 @pytest.fixture
-def client(settings: Settings, monkeypatch: pytest.MonkeyPatch) -> Iterator[TestClient]:
-    monkeypatch.setattr(inventory, "RESCAN_SECONDS", 0.0)
+def client(settings: Settings) -> Iterator[TestClient]:
     with TestClient(assemble_app(settings, data_state.create_router(settings))) as made:
         yield made
 
@@ -139,7 +139,6 @@ def test_the_curves_of_a_run_grow(client, settings) -> None:
 def test_unchanged_folders_are_not_read_again(
     settings: Settings, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(inventory, "RESCAN_SECONDS", 0.0)
     past = time.time() - 60
     for folder, _, _ in os.walk(settings.data):
         os.utime(folder, (past, past))
@@ -257,3 +256,23 @@ def test_still_images_whose_names_look_like_frames(tmp_path: Path) -> None:
     (video,) = client.get("/api/data/DUTS_train").json()["videos"]
     answer = client.get("/api/data/DUTS_train/frames", params={"video": video["name"]})
     assert [frame["name"] for frame in answer.json()["frames"]] == names
+
+
+def test_a_request_during_a_scan_gets_the_next_one(settings, monkeypatch):
+    datasets = inventory.Inventory(settings)
+    assert "TINY_test" in [row["name"] for row in datasets.list_datasets()]
+    scan = datasets._scan
+    answers = []
+    second = threading.Thread(target=lambda: answers.extend(datasets.list_datasets()))
+
+    def scan_and_change():
+        monkeypatch.setattr(datasets, "_scan", scan)
+        rows = scan()
+        shutil.rmtree(settings.data / "TINY_test")
+        second.start()
+        return rows
+
+    monkeypatch.setattr(datasets, "_scan", scan_and_change)
+    datasets.list_datasets()
+    second.join()
+    assert answers and "TINY_test" not in [row["name"] for row in answers]

@@ -4,15 +4,18 @@ Folders are only listed again after their modification time changes, so an uncha
 one stat per folder.
 """
 
+import hashlib
 import json
 import math
 import mmap
+import os
 import re
 import threading
 import time
 from collections import Counter, defaultdict
 from collections.abc import Callable
 from dataclasses import dataclass
+from itertools import chain
 from pathlib import Path
 from typing import Any, TypeVar
 from urllib.parse import quote
@@ -23,16 +26,16 @@ from vsodpipe.errors import DataError, VsodpipeError
 from vsodpipe.flows.records import record as flow_record
 from vsodpipe.io import images
 from vsodpipe.resolve import names
-from vsodpipe.runtime.stamps import Stamp
+from vsodpipe.runtime.stamps import Stamp, read_stamp
 from vsodpipe.service.data import stores as store_contents
 from vsodpipe.service.server.settings import Settings
 
 T = TypeVar("T")
 
-RESCAN_SECONDS = 2.0
-"""Time for which an overview of the data root is reused."""
 FLAT_SECONDS = 10.0
 """Time for which the counts of a flat dataset are reused, as it has no folder for each video."""
+CLOCK_TICK_NS = 2 * 10**9
+"""The coarsest resolution of the times of files."""
 _DATASET = re.compile(rb'(?<!\\)"(?:dataset|origin)":\s*("(?:[^"\\]|\\.){1,255}")')
 
 
@@ -95,21 +98,21 @@ class Inventory:
         self._settings = settings
         self._cache: dict[str, _CacheEntry] = {}
         self._lock = threading.Lock()
-        self._scanned_at = -RESCAN_SECONDS
+        self._started_scans = 0
+        self._last_scan = 0
+        """The number of the scan that has given `_last`."""
         self._last: list[dict[str, Any]] = []
         self._paths: dict[str, Path] = {}
 
     def list_datasets(self) -> list[dict[str, Any]]:
-        """Return all datasets as JSON values, possibly from a moment ago."""
-        # while one request updates the overview, others get the previous one
-        if self._lock.acquire(blocking=not self._last):
-            try:
-                if time.monotonic() - self._scanned_at >= RESCAN_SECONDS:
-                    self._last = self._scan()
-                    self._scanned_at = time.monotonic()
-            finally:
-                self._lock.release()
-        return self._last
+        """Return all datasets as JSON values, from a scan that has begun after this call."""
+        earlier_scans = self._started_scans
+        with self._lock:  # requests that wait here share the next scan
+            if self._last_scan <= earlier_scans:
+                self._started_scans += 1
+                self._last = self._scan()
+                self._last_scan = self._started_scans
+            return self._last
 
     def locate_dataset(self, name: str) -> Path | None:
         """Return the folder or store of a dataset; cached, as the viewer asks for every image."""
@@ -137,7 +140,7 @@ class Inventory:
         except (OSError, ValueError, KeyError, TypeError, AttributeError, VsodpipeError):
             return None
         # not cached while recent: a second change within one clock tick would be missed
-        if time.time_ns() - stamp.mtime_ns > 2e9:
+        if time.time_ns() - stamp.mtime_ns > CLOCK_TICK_NS:
             self._cache[key] = _CacheEntry(stamp, now, value)
         return value
 
@@ -250,6 +253,22 @@ def _measure_images(folder: Path) -> tuple[int, int]:
     """Return the number and total bytes of the images in a folder."""
     files = folders.list_images(folder)
     return len(files), sum(file.stat().st_size for file in files if file.exists())
+
+
+def stamp_files(*paths: Path) -> str | None:
+    """Return a hash of the names and stamps of all files at or below `paths`.
+
+    It is None while a file is so recent that another change could keep its time.
+    """
+    digest = hashlib.sha256()
+    newest_ns = 0
+    walks = (os.walk(path, followlinks=True) for path in paths)
+    below = (os.path.join(top, name) for top, _, files in chain(*walks) for name in files)
+    for file in chain(map(str, filter(Path.is_file, paths)), below):
+        if stamp := read_stamp(file):  # else a broken link, which opening the dataset reports
+            newest_ns = max(newest_ns, stamp.mtime_ns)
+            digest.update(ascii((file, *stamp)).encode())
+    return digest.hexdigest() if abs(time.time_ns() - newest_ns) > CLOCK_TICK_NS else None
 
 
 def sum_file_sizes(path: Path) -> int:

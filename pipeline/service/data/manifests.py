@@ -63,4 +63,5 @@ def _describe_manifest(file: Path) -> tuple[dict[str, Any], list[_Listing]]:
         }
         for split in outline.datasets
     ]
-    return {"name": file.name, "modified": file.stat().st_mtime, "splits": splits}, stores
+    about = {"name": file.name, "modified": file.stat().st_mtime, "splits": splits}
+    return {**about, "hold_out": outline.arguments and outline.arguments.hold_out}, stores

@@ -26,7 +26,9 @@ def check_upload(file: Path) -> None:
     """Raise DataError unless `file` is a safe archive, or a video that can be decoded."""
     if file.suffix.lower() not in images.VIDEO_SUFFIXES:
         if not archive.is_archive(file):
-            raise DataError(f"{file}: not an archive (zip, tar).")
+            raise DataError(
+                f"{file}: is cut short, damaged, or not an archive (zip, tar). Create it again."
+            )
         archive.list_members(file)
         return
     with open(file, "rb") as opened:

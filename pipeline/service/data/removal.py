@@ -1,8 +1,10 @@
-"""Taking an uploaded video out of its dataset: the store, its manifests, and the upload.
+"""Taking an uploaded video or its masks out of a dataset: the store, manifests, and the upload.
 
 A job of `pack --remove` changes the store. Only then do the manifests lose the video, and the
 upload goes last, so a job that fails or is cancelled loses nothing. The manifests are edited, not
 selected again: that would move quantiles, and with them other frames and the sides of a split.
+
+A video that loses its masks leaves the store too, until the next `pack`.
 """
 
 import json
@@ -10,30 +12,32 @@ import os
 import time
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
-from dataclasses import dataclass
-from pathlib import Path, PurePath
+from dataclasses import dataclass, replace
+from pathlib import Path
 from typing import Any
 
-from vsodpipe import record_files
-from vsodpipe.datasets.naming import folders
 from vsodpipe.datasets.removal import Removal
 from vsodpipe.errors import DataError, UsageError, few
 from vsodpipe.io.files import remove, remove_atomically, write_bytes
 from vsodpipe.manifest import schema
 from vsodpipe.manifest.schema import CompactSplit, Outline, Split, Video
 from vsodpipe.manifest.source import read_outline
-from vsodpipe.provenance.records.source_list import find_origin
+from vsodpipe.provenance.records.converted_labels import CONVERTED_FOLDER
+from vsodpipe.provenance.records.scanned import ScannedVideo
 from vsodpipe.resolve.compact import locate_store
 from vsodpipe.resolve.stores import describe_videos
 from vsodpipe.runtime import locks
-from vsodpipe.service.data.sorting import LABEL_SUFFIXES, get_stem
+from vsodpipe.service.data import stores
+from vsodpipe.service.data.pairing import count_stored_masks, index_stored_videos, list_videos
+from vsodpipe.service.data.pairing_process import Pairing
+from vsodpipe.service.data.sorting import LABEL_SUFFIXES, get_stem, list_files
 from vsodpipe.service.server.settings import MASKS, VIDEOS, Settings
 from vsodpipe.store.reader import Store
 
 
 @dataclass(frozen=True)
 class UploadRemoval:
-    """What belongs to an uploaded video."""
+    """What belongs to an uploaded video, or to its masks."""
 
     dataset: str
     upload: str
@@ -41,53 +45,86 @@ class UploadRemoval:
     masks: Sequence[str]
     """Files, relative to the dataset's folder of masks."""
     video: str | None = None
-    """Its name in the store; None if it is not packed."""
+    """Its name in the store; None if the store stays as it is."""
     fingerprint: str | None = None
     """That of the store with the video."""
     is_last: bool = False
     """Whether the store has no other video. A store cannot be empty, so it is deleted."""
+    keeps_video: bool = False
+    """Whether only the masks go. The upload and the manifests then stay for the next `pack`."""
+    others: Sequence[str] = ()
+    """Further uploads that lose their masks, as these are in the same export."""
+    other_videos: Sequence[str] = ()
+    """Further videos that leave the store for that reason."""
+    drawn: Sequence[str] = ()
+    """The folders with the masks that `pack` has drawn from labels, relative to the data root."""
 
     @property
     def store_name(self) -> str:
         """The store in the data root."""
         return f"{self.dataset}.zarr"
 
+    @property
+    def stored_videos(self) -> list[str]:
+        """The videos that leave the store."""
+        return [] if self.video is None else [self.video, *self.other_videos]
 
-def plan_removal(dataset: str, upload: str, settings: Settings) -> UploadRemoval:
+    @property
+    def outcome(self) -> str:
+        """The message of the job that has finished it."""
+        if self.keeps_video:
+            return f"removed the masks of {self.upload}. Prepare packs the video again."
+        return f"removed {self.upload} from the store, its manifests and the uploads"
+
+
+def plan_removal(
+    dataset: str, upload: str, pairing: Pairing, settings: Settings, *, keeps_video: bool = False
+) -> UploadRemoval:
     """Return what belongs to an upload. Raises DataError and UsageError if it cannot be removed."""
-    folder = settings.sources / dataset
-    path = settings.data / f"{dataset}.zarr"
-    store = Store(str(path)) if path.exists() else None
-    place = (record_files.SOURCES_FOLDER, dataset, VIDEOS, upload)  # the data root may have moved
-    video = None
-    if store is not None:
-        video = find_origin(store, lambda url: PurePath(url).parts[-4:] == place)
-    masks = _list_masks(folder, upload, video.masks if video else ())
-    if store is None or video is None:
-        return UploadRemoval(dataset, upload, masks)
-    is_removed = Removal([video.name]).is_removed
-    if others := [name for name in store.videos if name != video.name and is_removed(name)]:
+    root = settings.sources / dataset / MASKS
+    stored = index_stored_videos(dataset, settings)
+    files_of = {path.name: set[Path]() for path in list_videos(root.parent)}
+    files_of |= {video.path.name: set(video.files) for video in pairing.videos}
+    files = files_of.pop(upload, set())
+    if upload in stored:
+        files.update(map(Path, stores.list_label_files(stored[upload].labels)))
+    if files_of and not keeps_video:  # an export may also have the labels of other videos
+        files = {file for file in files if file.suffix.lower() not in LABEL_SUFFIXES}
+    files.update(list_files(root / get_stem(root.with_name(VIDEOS) / upload)))
+    others = sorted(name for name in files_of if keeps_video and files & files_of[name])
+    masks = [file.relative_to(root).as_posix() for file in files if file.is_relative_to(root)]
+    masks = sorted(mask for mask in masks if (root / mask).is_file())
+    removal = UploadRemoval(dataset, upload, masks, keeps_video=keeps_video, others=others)
+
+    leaving = [stored[name] for name in (upload, *others) if name in stored]
+    if keeps_video:  # `pack` never takes masks from a stored video
+        leaving = list(filter(count_stored_masks, leaving))
+    if not leaving:
+        return removal
+    store = Store(str(settings.data / removal.store_name))
+    names = [video.name for video in leaving]
+    is_removed = Removal(names).is_removed
+    if matching := [name for name in store.videos if name not in names and is_removed(name)]:
         raise UsageError(
-            f"{upload}: the * in its name would also remove {few(others)}. Leave it out with a "
-            f"selection instead: video != {video.name!r}"
+            f"{upload}: the * in its name would also remove {few(matching)}. Leave it out with a "
+            f"selection instead: video != {names[0]!r}"
         )
-    return UploadRemoval(
-        dataset, upload, masks, video.name, store.fingerprint, len(store.videos) == 1
+    return replace(
+        removal,
+        video=names[0],
+        other_videos=names[1:],
+        fingerprint=store.fingerprint,
+        is_last=len(store.videos) == len(names),
+        drawn=_list_drawn_folders(leaving, settings),
     )
 
 
-def _list_masks(folder: Path, upload: str, packed: Sequence[str]) -> list[str]:
-    """Return the uploaded masks of a video; `pack` might give those that stay to another one."""
-    masks = folder / MASKS
-    own = masks / get_stem(folder / VIDEOS / upload)
-    files = {*own.rglob("*"), *map(Path, packed)}
-    if len(folders.list_entries(folder / VIDEOS)) == 1:  # whose masks need no folder
-        files.update(folders.list_entries(masks))
-    else:  # an export may also have the labels of other videos
-        files = {f for f in files if f.suffix.lower() not in LABEL_SUFFIXES or own in f.parents}
-    root = masks.resolve()
-    existing = {file.resolve() for file in files if file.is_file()}
-    return sorted(str(file.relative_to(root)) for file in existing if file.is_relative_to(root))
+def _list_drawn_folders(videos: Sequence[ScannedVideo], settings: Settings) -> list[str]:
+    """Return the folders of converted masks, by which `pack` would still miss a video's labels."""
+    files = (file for video in videos for file in stores.list_label_files(video.labels))
+    parents = {Path(file).parent.parent for file in files}
+    drawn = (path for path in parents if path.parent.parent == settings.data / CONVERTED_FOLDER)
+    return sorted(path.relative_to(settings.data).as_posix() for path in drawn)
 
 
 def describe_removal(removal: UploadRemoval, settings: Settings) -> dict[str, Any]:
@@ -100,6 +137,7 @@ def describe_removal(removal: UploadRemoval, settings: Settings) -> dict[str, An
             manifests.append({"name": file.name, "emptied": emptied, "is_deleted": is_deleted})
     return {
         "masks": len(removal.masks),
+        "others": removal.others,
         "is_stored": removal.video is not None,
         "is_last": removal.is_last,
         "manifests": manifests,
@@ -107,7 +145,7 @@ def describe_removal(removal: UploadRemoval, settings: Settings) -> dict[str, An
 
 
 def remove_without_job(removal: UploadRemoval, settings: Settings) -> None:
-    """Remove a video that is not packed, or the last one with its store."""
+    """Remove what is not packed, or the last video with its store."""
     if removal.is_last:
         path = settings.data / removal.store_name
         with locks.hold_lock_or_raise(
@@ -127,7 +165,7 @@ def finish_removal(removal: UploadRemoval, settings: Settings) -> bool:
         store = Store(str(settings.data / removal.store_name))
     except DataError:  # which the job has reported
         return False
-    if removal.video in store.videos:
+    if not set(removal.stored_videos).isdisjoint(store.videos):
         return False
     _update_manifests(removal, store, settings)
     _delete_upload(removal, settings)
@@ -138,6 +176,8 @@ def _find_manifests(
     removal: UploadRemoval, settings: Settings
 ) -> Iterator[tuple[Path, Outline, list[Split | CompactSplit]]]:
     """Yield the manifests that a removal would outdate, and their datasets in the store."""
+    if removal.keeps_video:
+        return
     path = os.path.realpath(settings.data / removal.store_name)
 
     def is_own(outline: Outline, split: Split | CompactSplit, file: Path) -> bool:
@@ -206,7 +246,10 @@ def _delete_upload(removal: UploadRemoval, settings: Settings) -> None:
     folder = settings.sources / removal.dataset
     for mask in removal.masks:
         remove(folder / MASKS / mask)
-    remove(folder / VIDEOS / removal.upload)
+    for drawn in removal.drawn:
+        remove(settings.data / drawn)
+    if not removal.keeps_video:
+        remove(folder / VIDEOS / removal.upload)
     for inner, _, _ in os.walk(folder, topdown=False):
         with suppress(OSError):  # it is not empty
             os.rmdir(inner)

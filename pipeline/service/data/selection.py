@@ -5,14 +5,10 @@ the tables of the latest datasets in memory, so that an expression is evaluated 
 """
 
 import base64
-import hashlib
-import os
 import threading
-import time
 from collections.abc import Callable
 from dataclasses import asdict, dataclass
 from functools import cache
-from itertools import chain
 from pathlib import Path
 from typing import Annotated, Any
 
@@ -31,8 +27,7 @@ from vsodpipe.manifest.schema import Video
 from vsodpipe.resolve import names
 from vsodpipe.resolve.dataset import Dataset, list_datasets
 from vsodpipe.runtime.progress import Reporter
-from vsodpipe.runtime.stamps import read_stamp
-from vsodpipe.service.data.inventory import Inventory
+from vsodpipe.service.data.inventory import Inventory, stamp_files
 from vsodpipe.service.data.stores import JPEG_QUALITY, locate_metadata, open_store
 from vsodpipe.service.server import schemas
 from vsodpipe.service.server.settings import Settings
@@ -48,8 +43,6 @@ CLOSEUP_HEIGHT = 1080
 """Height in pixels for which masks are outlined, thinly enough to leave their border visible."""
 THUMBNAIL_SIDE = 160
 """Longer side of a thumbnail in pixels: twice what the page shows, for dense screens."""
-CLOCK_TICK_NS = 2 * 10**9
-"""The coarsest resolution of the times of files."""
 
 
 @dataclass(frozen=True)
@@ -181,7 +174,7 @@ class _OpenDatasets:
             raise HTTPException(404, f"{name}: no such dataset.")
         with self._opening:
             metadata_file = locate_metadata(path) if names.is_store(path) else path
-            stamp = _stamp_files(metadata_file, self._settings.data / card.PRIVATE_FOLDER)
+            stamp = stamp_files(metadata_file, self._settings.data / card.PRIVATE_FOLDER)
             dataset = self._datasets.get(name)
             if dataset is None or stamp is None or dataset.stamp != stamp:
                 datasets = list_datasets(names.open_source(name, data=self._settings.data))
@@ -200,22 +193,6 @@ class _OpenDatasets:
         if version not in (None, statistics.version):
             raise HTTPException(409, f"{name}: has changed. Reload the page.")
         return statistics
-
-
-def _stamp_files(*paths: Path) -> str | None:
-    """Return a hash of the names and stamps of all files at or below `paths`.
-
-    It is None while a file is so recent that another change could keep its time.
-    """
-    digest = hashlib.sha256()
-    newest_ns = 0
-    walks = (os.walk(path, followlinks=True) for path in paths)
-    below = (os.path.join(top, name) for top, _, files in chain(*walks) for name in files)
-    for file in chain(map(str, filter(Path.is_file, paths)), below):
-        if stamp := read_stamp(file):  # else a broken link, which opening the dataset reports
-            newest_ns = max(newest_ns, stamp.mtime_ns)
-            digest.update(ascii((file, *stamp)).encode())
-    return digest.hexdigest() if abs(time.time_ns() - newest_ns) > CLOCK_TICK_NS else None
 
 
 def _describe_selection(statistics: _Statistics, expression: where.Expression) -> dict[str, Any]:

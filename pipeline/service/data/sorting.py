@@ -1,22 +1,28 @@
 """Sorting the files of an upload into the videos and the masks of its dataset.
 
 An archive is unpacked with its folders, in which discovery finds the clips. Masks and labels keep
-their folders, and `pack` matches them to the videos as it does for `--masks`.
+their folders, and `pack` matches them to the videos as it does for `--masks`. Masks without a
+folder get one, so that they stay with their video when others arrive.
 """
 
 import filecmp
+import glob
 import os
-from collections.abc import Container, Sequence
+import re
+from collections.abc import Collection, Container, Sequence
 from contextlib import suppress
+from itertools import count
 from pathlib import Path
 
 from vsodpipe.datasets.discovery import folder_videos, mask_siblings
-from vsodpipe.datasets.importing.annotations import annotation_masks, array_masks, yolo
+from vsodpipe.datasets.importing.annotations import annotation_masks, array_masks, label_files, yolo
+from vsodpipe.datasets.importing.annotations.label_review import LabelReview
 from vsodpipe.datasets.masks import mask_survey
 from vsodpipe.datasets.naming import folders
 from vsodpipe.errors import DataError, UsageError, few
 from vsodpipe.io import archive, images
 from vsodpipe.runtime.progress import Reporter
+from vsodpipe.service.replacing import refuse_replacing
 from vsodpipe.service.server.settings import MASKS, VIDEOS
 
 EXPORT_SUFFIXES = (*annotation_masks.LABEL_SUFFIXES, *array_masks.ARRAY_SUFFIXES)
@@ -25,11 +31,12 @@ LABEL_SUFFIXES = (*EXPORT_SUFFIXES, yolo.SUFFIX, ".yaml", ".yml", ".names")
 """These also have YOLO's labels and its names of classes."""
 
 
-def add_file(file: Path, folder: Path) -> list[str]:
+def add_file(file: Path, folder: Path, *, may_replace: bool = False) -> list[str]:
     """Move a video, labels, or the content of an archive into a dataset's `folder`.
 
-    Returns the files that are left out. A mask replaces an earlier one. Raises DataError, before
-    anything is moved, if nothing is of use, and for another video under a name that is taken.
+    Returns the files that are left out. Before anything is moved, it raises DataError if nothing is
+    of use or another video has the same name, and `refuse_replacing` for masks or labels that would
+    replace different ones.
     """
     root = file.with_name("unpacked")
     if file.suffix.lower() in (*images.VIDEO_SUFFIXES, *EXPORT_SUFFIXES):
@@ -46,15 +53,26 @@ def add_file(file: Path, folder: Path) -> list[str]:
 
     masks = _select_masks([path for path in files if path not in targets], root)
     _check_one_kind(masks, folder)
-    for group in ([*filter(_is_image, masks)], [path for path in masks if not _is_image(path)]):
-        outer = _find_outer_folder(group, root, {*known, *videos}) if group else root
-        targets |= {mask: folder / MASKS / mask.relative_to(outer) for mask in group}
-    if new_names := sorted(videos.keys() - known.keys()):
-        # Tools give all their exports one name, and the earlier one has other videos.
-        for mask in masks:
-            is_taken = not _is_image(mask) and targets[mask].exists()
-            if is_taken and not known.keys() <= videos.keys():
-                targets[mask] = folder / MASKS / f"with_{new_names[0]}" / mask.relative_to(root)
+    video_names = {*known, *videos}
+    if mask_images := list(filter(_is_image, masks)):
+        outer = _find_outer_folder(mask_images, root, video_names)
+        target = folder / MASKS
+        if _are_loose(mask_images, root, video_names):
+            outer = mask_images[0].parent
+            target /= _choose_owner(file, folder, known, videos)
+        targets |= {mask: target / mask.relative_to(outer) for mask in mask_images}
+    if labels := [path for path in masks if not _is_image(path)]:
+        outer = _find_outer_folder(labels, root, video_names)
+        for label in labels:
+            place = _place_export(label, folder / MASKS / label.relative_to(outer))
+            if _would_replace(label, place) and _is_of_new_videos(label, known, videos):
+                first_new = min(videos.keys() - known.keys())
+                place = folder / MASKS / f"with_{first_new}" / label.relative_to(root)
+            targets[label] = place
+    replaced = [targets[mask] for mask in masks if _would_replace(mask, targets[mask])]
+    if replaced and not may_replace:
+        names = few([path.relative_to(folder / MASKS).as_posix() for path in replaced], 3)
+        raise refuse_replacing(f"{file.name}: would replace the uploaded {names} of {folder.name}.")
 
     left_out = [path.relative_to(root).as_posix() for path in files if path not in targets]
     if not targets:
@@ -68,6 +86,12 @@ def add_file(file: Path, folder: Path) -> list[str]:
 def get_stem(video: Path) -> str:
     """Return the name of the video in a file or a folder of frames."""
     return video.name if video.is_dir() else video.stem
+
+
+def is_class_list(file: Path) -> bool:
+    """Return whether a file among YOLO's labels only names their classes."""
+    is_text = file.suffix.lower() in set(LABEL_SUFFIXES).difference(EXPORT_SUFFIXES)
+    return is_text and not any(map(str.isdigit, file.stem))
 
 
 def _find_videos(root: Path, files: Sequence[Path], title: str) -> dict[str, list[Path]]:
@@ -133,6 +157,74 @@ def _select_masks(files: Sequence[Path], root: Path) -> list[Path]:
     return masks
 
 
+def _are_loose(masks: Sequence[Path], root: Path, video_names: Container[str]) -> bool:
+    """Return whether masks are those of one video, which neither they nor their folders name."""
+    if len({mask.parent for mask in masks}) > 1 or any(m.stem in video_names for m in masks):
+        return False
+    parents = (parent for parent in masks[0].parents if root in parent.parents)
+    is_unnamed = all(folders.guess_kind(p) == "gt" and p.name not in video_names for p in parents)
+    return is_unnamed and all(any(map(str.isdigit, mask.stem)) for mask in masks)
+
+
+def _choose_owner(file: Path, folder: Path, known: Collection[str], sent: Collection[str]) -> str:
+    """Return the folder for the loose masks of an archive, which also has the videos `sent`.
+
+    Raises DataError if the masks could be those of several videos.
+    """
+    if sent:
+        return min(sent) if len(sent) == 1 else ""  # `pack` may know them by the names of frames
+    title = archive.strip_suffixes(file)
+    # the page names an archive of dropped files after the dataset
+    is_untitled = file.name == f"{folder.name}.tar" or folders.guess_kind(Path(title)) == "gt"
+    if is_untitled and len(known) <= 1:
+        return min(known, default="")
+    stem, *ending = re.split(r"[-_. ](?=[^-_. ]+$)", title)
+    names = [title, stem] if ending and folders.guess_kind(Path(ending[0])) == "gt" else [title]
+    if not is_untitled and (owners := [name for name in names if name in known]):
+        return owners[0]  # as for cat.zip and cat_masks.zip
+    if not known or (len(known) == 1 and not list_files(folder / MASKS)):
+        return title  # whose video may follow
+    raise DataError(
+        f"{file.name}: does not say which video its masks belong to. Put them into a folder with "
+        f"the name of their video, such as {min(known)}/."
+    )
+
+
+def _place_export(file: Path, target: Path) -> Path:
+    """Return `target`, or a numbered name if an export of other frames has that name.
+
+    Labelling tools give all their exports one name. A correction gets the name of the export that
+    it corrects.
+    """
+    frames = _list_labelled_frames(file) if _would_replace(file, target) else None
+    if not frames:
+        return target
+    numbered = (target.with_stem(f"{target.stem}-{number}") for number in count(2))
+    others = sorted(target.parent.glob(f"{glob.escape(target.stem)}-[0-9]*{target.suffix}"))
+    overlapping = (p for p in (target, *others) if not frames.isdisjoint(_list_labelled_frames(p)))
+    return next(overlapping, None) or next(path for path in numbered if not path.exists())
+
+
+def _list_labelled_frames(file: Path) -> set[str]:
+    """Return the names of the frames in an export; none for labels of other kinds."""
+    if file.suffix.lower() in annotation_masks.LABEL_SUFFIXES:
+        with suppress(DataError):  # which the pairing reports
+            return {str(name) for name, _ in label_files.read_export(file, LabelReview(()))}
+    return set()
+
+
+def _is_of_new_videos(file: Path, known: Collection[str], sent: Collection[str]) -> bool:
+    """Return whether labels come with new videos, and name none of those that stay behind."""
+    others = set(known).difference(sent)
+    frames = _list_labelled_frames(file)
+    names_other = any(name in frame for name in others for frame in frames)
+    return bool(others and set(sent).difference(known)) and not names_other
+
+
+def _would_replace(file: Path, target: Path) -> bool:
+    return target.exists() and not filecmp.cmp(file, target, shallow=False)
+
+
 def _check_one_kind(masks: Sequence[Path], folder: Path) -> None:
     """Raise DataError for mask images beside an export, as `pack` would read only the export."""
     earlier = list_files(folder / MASKS) if masks else []
@@ -176,8 +268,14 @@ def _find_outer_folder(masks: Sequence[Path], root: Path, video_names: Container
             break
         if folder.name in video_names:
             return folder.parent
-    is_one_video = common != root and any(mask.parent == common for mask in masks)
-    return common.parent if is_one_video else common
+    if not any(mask.parent == common for mask in masks):
+        return common
+    # They are those of one video, which cat/GT names as well as cat.
+    named = (
+        f for f in (common, *common.parents) if root in f.parents and not folders.guess_kind(f)
+    )
+    own = next(named, common)
+    return root if own == root else own.parent
 
 
 def list_files(folder: Path) -> list[Path]:

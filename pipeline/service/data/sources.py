@@ -18,16 +18,15 @@ from starlette.exceptions import HTTPException
 from starlette.requests import Request
 from starlette.responses import Response
 
-from vsodpipe import record_files
 from vsodpipe.datasets import card
 from vsodpipe.datasets.naming import folders
 from vsodpipe.errors import UsageError
-from vsodpipe.io import images
 from vsodpipe.io.files import remove
+from vsodpipe.service.data import pairing
 from vsodpipe.service.data import removal as removals
 from vsodpipe.service.data.inventory import sum_file_sizes
 from vsodpipe.service.data.sorting import LABEL_SUFFIXES, get_stem, list_files
-from vsodpipe.service.jobs import conflicts
+from vsodpipe.service.jobs import conflicts, processes
 from vsodpipe.service.senders import Sender
 from vsodpipe.service.server import schemas
 from vsodpipe.service.server.settings import MASKS, VIDEOS, Settings
@@ -40,14 +39,13 @@ def create_router(settings: Settings) -> APIRouter:
     """Return the routes. They read the disk in threads."""
     router = APIRouter()
     removing = asyncio.Lock()
+    pairings = pairing.Pairings(settings, processes.build_environment(settings))
 
     @router.get("/api/sources", response_model=schemas.SourcesList)
     def list_sources() -> dict[str, Any]:
         """List the uploaded videos and masks of each dataset, and how `pack` names them."""
-        datasets = map(
-            _describe_sources, sorted({*folders.list_entries(settings.sources)} - {settings.inputs})
-        )
-        return {"sources": list(datasets)}
+        datasets = filter(_has_uploads, sorted(folders.list_entries(settings.sources)))
+        return {"sources": list(map(_describe_sources, datasets))}
 
     @router.delete("/api/sources/{dataset}/{kind}/{name}", status_code=204)
     def delete_source(dataset: str, kind: str, name: str) -> Response:
@@ -57,10 +55,33 @@ def create_router(settings: Settings) -> APIRouter:
             remove(settings.sources / dataset)
         return Response(status_code=204)
 
+    @router.get("/api/sources/{dataset}/pairing")
+    def get_pairing(dataset: str) -> pairing.PairingTable:
+        """Return the frames and masks of each uploaded video, as `pack` will pair them."""
+        if not (re.fullmatch(NAME, dataset) and _has_uploads(settings.sources / dataset)):
+            raise HTTPException(404, "no such uploads.")
+        return pairing.describe_pairing(dataset, pairings.pair_dataset(dataset), settings)
+
+    async def plan_removal(
+        request: Request, dataset: str, name: str, only_masks: bool
+    ) -> removals.UploadRemoval:
+        """Return the requested removal. It is refused while a job needs what it would change."""
+        upload = await asyncio.to_thread(_find_upload, dataset, VIDEOS, name, settings)
+        paired = await asyncio.to_thread(pairings.pair_dataset, dataset)
+        # or the store could change while it is read
+        _check_is_free(request, dataset, name, is_exclusive=False)
+        removal = await asyncio.to_thread(
+            removals.plan_removal, dataset, upload.name, paired, settings, keeps_video=only_masks
+        )
+        _check_is_free(request, dataset, name, is_exclusive=removal.video is not None)
+        return removal
+
     @router.get("/api/sources/{dataset}/videos/{name}/removal", response_model=schemas.RemovalPlan)
-    async def get_removal(request: Request, dataset: str, name: str) -> dict[str, Any]:
-        """Say what removing an uploaded video would do to masks, store and manifests."""
-        removal = await _plan_removal(request, dataset, name, settings)
+    async def get_removal(
+        request: Request, dataset: str, name: str, only_masks: bool = False
+    ) -> dict[str, Any]:
+        """Say what removing an uploaded video, or its masks, would do to store and manifests."""
+        removal = await plan_removal(request, dataset, name, only_masks)
         return await asyncio.to_thread(removals.describe_removal, removal, settings)
 
     @router.post(
@@ -69,11 +90,11 @@ def create_router(settings: Settings) -> APIRouter:
         responses={202: {"model": schemas.RemovalStart}},
     )
     async def remove_video(
-        request: Request, response: Response, dataset: str, name: str
+        request: Request, response: Response, dataset: str, name: str, only_masks: bool = False
     ) -> dict[str, Any]:
-        """Remove an uploaded video from store, manifests and uploads; `job` is null if done."""
+        """Remove an uploaded video, or its masks, also from the store; `job` is null if done."""
         async with removing:
-            removal = await _plan_removal(request, dataset, name, settings)
+            removal = await plan_removal(request, dataset, name, only_masks)
             if removal.video is not None and not removal.is_last:
                 response.status_code = 202
                 return {
@@ -87,6 +108,11 @@ def create_router(settings: Settings) -> APIRouter:
     return router
 
 
+def _has_uploads(folder: Path) -> bool:
+    """Return whether a folder is that of a dataset; `import` unpacks its archives beside them."""
+    return any(folders.list_entries(folder / kind) for kind in (VIDEOS, MASKS))
+
+
 def _find_upload(dataset: str, kind: str, name: str, settings: Settings) -> Path:
     is_known = re.fullmatch(NAME, dataset) and kind in (VIDEOS, MASKS)
     for path in folders.list_entries(settings.sources / dataset / kind) if is_known else []:
@@ -95,25 +121,14 @@ def _find_upload(dataset: str, kind: str, name: str, settings: Settings) -> Path
     raise HTTPException(404, "no such upload.")
 
 
-async def _plan_removal(
-    request: Request, dataset: str, name: str, settings: Settings
-) -> removals.UploadRemoval:
-    """Return the requested removal. It is refused while a job needs what it would change."""
-    upload = await asyncio.to_thread(_find_upload, dataset, VIDEOS, name, settings)
-
-    def check_is_free(is_exclusive: bool) -> None:
-        locks: conflicts.Locks = {conflicts.get_dataset_group(dataset): is_exclusive}
-        if job := request.app.state.jobs.queue.find_conflict(locks):
-            raise HTTPException(
-                409,
-                f"{upload.name}: cannot be removed while job {job['id']} ({job['kind']}) uses "
-                f"{dataset}. Wait for it, or cancel it.",
-            )
-
-    check_is_free(is_exclusive=False)  # or the store could change while it is read
-    removal = await asyncio.to_thread(removals.plan_removal, dataset, upload.name, settings)
-    check_is_free(is_exclusive=removal.video is not None)
-    return removal
+def _check_is_free(request: Request, dataset: str, upload: str, *, is_exclusive: bool) -> None:
+    locks: conflicts.Locks = {conflicts.get_dataset_group(dataset): is_exclusive}
+    if job := request.app.state.jobs.queue.find_conflict(locks):
+        raise HTTPException(
+            409,
+            f"{upload}: cannot be removed while job {job['id']} ({job['kind']}) uses {dataset}. "
+            "Wait for it, or cancel it.",
+        )
 
 
 def check_name(dataset: str, settings: Settings) -> None:
@@ -125,15 +140,11 @@ def check_name(dataset: str, settings: Settings) -> None:
 
 def _describe_sources(folder: Path) -> dict[str, Any]:
     """Return the videos of a dataset, its masks by folder, and the arguments of `pack`."""
-    videos = sorted(folders.list_entries(folder / VIDEOS), key=lambda v: images.natural_key(v.name))
+    videos = pairing.list_videos(folder)
     masks = {
         path.name: len(list_files(path)) if path.is_dir() else 1
         for path in sorted(folders.list_entries(folder / MASKS))
     }
-    source_dir = f"{record_files.SOURCES_FOLDER}/{folder.name}"
-    arguments = {"name": f"{source_dir}/{VIDEOS}", "out": f"{folder.name}.zarr"}
-    if any(video.is_dir() for video in videos):  # or `pack` would take the folder for a dataset
-        arguments["name"] += "/*"
     labels = {
         file.relative_to(folder / MASKS).parts[0]
         for file in list_files(folder / MASKS)
@@ -146,5 +157,5 @@ def _describe_sources(folder: Path) -> dict[str, Any]:
         ],
         "masks": masks,
         "labels": sorted(labels),
-        "pack_arguments": arguments | ({"masks": f"{source_dir}/{MASKS}"} if masks else {}),
+        "pack_arguments": pairing.build_pack_arguments(folder),
     }

@@ -33,20 +33,22 @@ from starlette.responses import Response
 from vsodpipe import record_files
 from vsodpipe.datasets import card
 from vsodpipe.errors import DataError, UsageError
-from vsodpipe.io import images
+from vsodpipe.io import archive, images
 from vsodpipe.io.disk_space import measure_free_bytes
 from vsodpipe.io.files import read_json, remove, write_bytes
 from vsodpipe.runtime.progress import escape_unprintable
-from vsodpipe.service.data import inputs, sorting
+from vsodpipe.service.data import copy_access, inputs, sorting
 from vsodpipe.service.data import sources as source_files
 from vsodpipe.service.data.inputs import InputBatch
+from vsodpipe.service.data.predicted_videos import keep_video
 from vsodpipe.service.input_files import ARCHIVE_SUFFIXES, compute_checksum
 from vsodpipe.service.jobs import ownership, processes, requests
 from vsodpipe.service.jobs.queue import OPEN
 from vsodpipe.service.plain_text import is_plain_line
+from vsodpipe.service.replacing import refuse_replacing
 from vsodpipe.service.senders import Sender
 from vsodpipe.service.server import schemas
-from vsodpipe.service.server.settings import Settings
+from vsodpipe.service.server.settings import VIDEOS, Settings
 
 KEPT_SECONDS = 7 * 24 * 3600
 """Unfinished uploads, and those with a failed import, are deleted after this time."""
@@ -78,6 +80,8 @@ class UploadRequest(BaseModel):
     """Instead of an import: keep its videos and masks under this name, for `pack`; no job."""
     is_new: bool = False
     """With `sources`: refuse the upload (409) if a dataset or another upload has that name."""
+    replace: bool = False
+    """Replace masks, labels or an imported archive of the same name, instead of refusing (412)."""
     inputs: InputBatch | None = None
     """Instead of an import: the bytes are those of these files, one after the other; no job."""
     crc32c: Annotated[str, Field(pattern="^[0-9a-f]{8}$")] | None = None
@@ -102,6 +106,7 @@ class Uploads:
         self._settings = settings
         self._busy = set[str]()
         self._starting = asyncio.Lock()
+        self._sorting = asyncio.Lock()
         self._folder = settings.state / "uploads"
 
     async def start_upload(self, request: Request, about: UploadRequest) -> dict[str, Any]:
@@ -111,6 +116,8 @@ class Uploads:
             kept = await self.delete_stale(request.app.state.jobs)
             upload_id = _choose_id(about)
             sender = Sender.read_headers(request.headers)
+            if about.inputs is not None:
+                copy_access.claim_folder(about.inputs.folder, sender, self._settings)
             if all(upload.folder.name != upload_id for upload in kept):
                 await self._make_room([upload for upload in kept if upload.sender == sender])
             upload = await run_in_threadpool(self._create_upload, upload_id, about, sender)
@@ -235,6 +242,8 @@ class Uploads:
                     f"{about.sources}: someone has begun a dataset of this name. Choose another "
                     "name, or open that dataset to add to it.",
                 )
+            if about.dataset is not None:
+                _check_import(about.dataset, about, self._settings)
             free_bytes = measure_free_bytes(self._folder)
             if free_bytes is not None and about.bytes > free_bytes:
                 raise HTTPException(507, f"{about.name}: not enough disk space on the server.")
@@ -304,7 +313,10 @@ class Uploads:
                     await run_in_threadpool(inputs.add_batch, whole, batch, self._settings)
                 else:
                     target = self._settings.sources / about["sources"]
-                    state["left_out"] = await run_in_threadpool(sorting.add_file, whole, target)
+                    async with self._sorting:  # or two uploads could both find a name free
+                        state["left_out"] = await run_in_threadpool(
+                            sorting.add_file, whole, target, may_replace=about.get("replace", False)
+                        )
             except OSError as error:
                 raise HTTPException(507, f"cannot be written: {error.strerror}.") from None
             finally:
@@ -312,7 +324,8 @@ class Uploads:
             return state
         if about.get("predict") is not None:
             kind = "predict"
-            arguments = {**about["predict"], "names": [str(whole)]}
+            video = await run_in_threadpool(keep_video, whole, self._settings)
+            arguments = {**about["predict"], "names": [video]}
         else:
             own = about["dataset"] not in card.load_cards(self._settings.data)
             kind = "import"
@@ -380,6 +393,20 @@ def _check_name(about: UploadRequest, settings: Settings) -> None:
         raise UsageError(
             f"{about.dataset} is a known dataset: expected its official archive. Choose another "
             "name for your own videos."
+        )
+
+
+def _check_import(dataset: str, about: UploadRequest, settings: Settings) -> None:
+    """Refuse an archive that `import` would unpack in the place of earlier files."""
+    folder = settings.sources / dataset
+    is_imported = (settings.data / dataset).is_dir()
+    if not is_imported and (folder / VIDEOS).is_dir():
+        raise UsageError(f"{dataset}: is a dataset of uploaded videos. Choose another name.")
+    is_taken = is_imported and (folder / archive.strip_suffixes(Path(about.name))).is_dir()
+    if is_taken and not _is_video(about.name) and not about.replace:
+        raise refuse_replacing(
+            f"{about.name}: would replace the videos that {dataset} has from an archive of this "
+            "name. To add videos, rename the archive."
         )
 
 

@@ -98,7 +98,8 @@ export const showFilter = (dataset, stats, onselect) => {
     [operand, createHistogram(operand, about, stats.columns[operand.replace("video.", "")], (range) => dragRange(operand, range))]));
   shown = { dataset, stats, histograms, onselect, selection: null };
   if (adopted.dataset !== dataset) {
-    at("where").value = "";
+    at("where").value = at("selection-name").value = proposedName = "";
+    at("save-fault").textContent = "";
     at("filter").elements.scope.value = stats.videos.length < FEW_VIDEOS ? "frames" : "videos";
   }
   for (const id of ["kept", "terms", "where-fault"]) at(id).replaceChildren();
@@ -151,7 +152,7 @@ export const drawFilter = (dataset) => {
   at("save").disabled = isPending || !isSettled() || !shown.selection.frames;
   const job = listManifestJobs(dataset.name).find((each) => each.arguments.name && each.arguments.names?.length === 1);
   const isSaved = job?.state === "done" && !isPending && manifest?.name === `${job.arguments.name}.json`;
-  redraw(at("saved"), job && createJobCard({ ...job, message: job.state === "done" ? "" : job.message }, "Manifest"),
+  redraw(at("saved"), job && createJobCard({ ...job, page_message: job.state === "done" ? "" : job.page_message }, "Manifest"),
     isSaved && h("a", { class: "button main", href: linkStep("train", dataset.name), "data-key": "saved" }, "Train on it"));
 };
 

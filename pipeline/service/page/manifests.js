@@ -53,9 +53,14 @@ export const describeManifest = ({ splits }) => splits.map(({ dataset, split, vi
   `${dataset}: ${counted(videos.length, "video")}, ${counted(frames, "frame")}${split === "val" ? ", held out" : ""}`).join(". ");
 
 // Offer the shares for validation, or say why a dataset with so many videos cannot be split.
-export const offerShares = (select, dataset, videos) => {
+// The `saved` share of an existing split is chosen until the user takes another.
+export const offerShares = (select, dataset, videos, saved = null) => {
   const reason = HELD_OUT.test(dataset) ? "held out" : videos < 2 ? "one video" : "";
   if (select.options.length && !select.disabled) select.dataset.share = select.value;
-  setChoices(select, reason ? [["", `None: ${reason}`]] : SHARES, select.dataset.share ?? DEFAULT_SHARE);
+  const preset = typeof saved === "number" ? `${dataset} ${saved}` : "";
+  if (preset && preset !== select.dataset.preset) select.dataset.share = saved;
+  select.dataset.preset = preset;
+  const shares = preset ? [...new Map([...SHARES, [String(saved), `${Math.round(100 * saved)} %`]])] : SHARES;
+  setChoices(select, reason ? [["", `None: ${reason}`]] : shares, select.dataset.share ?? DEFAULT_SHARE);
   select.disabled = Boolean(reason);
 };

@@ -1,6 +1,8 @@
-// Removing an uploaded video from its dataset, after a question that says what goes with it.
+// Removing an uploaded video or its masks from its dataset, after a question that says what goes with it.
 import { ask, counted } from "./dom.js";
-import { listJobs, noteJob, refresh, refreshSoon, state } from "./state.js";
+import { listJobs, noteJob, refresh, state } from "./state.js";
+
+export const REMOVAL_TITLE = "Remove from the store";
 
 // The job that takes a video out of a dataset's store, unless the store was packed since.
 export const findRemoval = (dataset) => {
@@ -21,11 +23,18 @@ const writeQuestion = (dataset, video, plan) => [
   ...plan.manifests.map(describeLoss),
 ].filter(Boolean).join("\n");
 
-export const removeVideo = async (dataset, video) => {
-  const url = `/api/sources/${dataset}/videos/${encodeURIComponent(video)}/removal`;
-  if (!confirm(writeQuestion(dataset, video, await ask(url)))) return;
+const writeMaskQuestion = (dataset, video, plan) => [
+  `Remove the masks of ${video} from ${dataset}?\n`,
+  plan.masks && `This deletes ${counted(plan.masks, "uploaded file")}, and cannot be undone.`,
+  plan.others.length && `The same labels are those of ${plan.others.join(", ")}, which lose their masks too.`,
+  plan.is_stored && (plan.is_last ? "The store has nothing else, and is deleted until you prepare again." : "What loses its masks leaves the store until you prepare again."),
+  "All videos and manifests stay.",
+].filter(Boolean).join("\n");
+
+export const removeVideo = async (dataset, video, onlyMasks = false) => {
+  const url = `/api/sources/${dataset}/videos/${encodeURIComponent(video)}/removal?only_masks=${onlyMasks}`;
+  if (!confirm((onlyMasks ? writeMaskQuestion : writeQuestion)(dataset, video, await ask(url)))) return;
   const { job } = await ask(url, { method: "POST" });
   if (job && !state.jobs.has(job.id)) noteJob(job);
   await refresh();
-  refreshSoon();
 };

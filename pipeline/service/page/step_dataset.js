@@ -109,6 +109,7 @@ const drawStatistics = (dataset) => {
     loadStatistics(name);
   }
   const { stats, isLoading, fault } = statistics;
+  const [job] = jobs;
   at("videos").hidden = !stats;
   if (stats) {
     drawFilter(dataset);
@@ -117,9 +118,8 @@ const drawStatistics = (dataset) => {
       statistics.manifest = manifest;
       markVideos();
     }
-    return redraw(at("measuring"));
+    return redraw(at("measuring"), job?.page_warnings.length && createJobCard({ ...job, page_message: "" }));
   }
-  const [job] = jobs;
   const compute = () => submitJobs(["stats", { names: [name] }]).catch(complain);
   const offer = () => h("p", { class: "soft" }, "Measure motion, masks and duplicates, to select videos and frames by them. ",
     createButton("Compute statistics", `statistics-${name}`, compute));

@@ -1,8 +1,8 @@
 // Step 2: compute the flow, pack a store and split it, with one button.
 import { ask, at, attempt, bytes, counted, createButton, createFault, duration, h, redraw, setChoices } from "./dom.js";
 import { createJobCard } from "./jobs.js";
-import { offerShares } from "./manifests.js";
-import { findRemoval } from "./removal.js";
+import { findManifests, offerShares } from "./manifests.js";
+import { REMOVAL_TITLE, findRemoval } from "./removal.js";
 import { cancelJob, complain, emit, findProject, isOpen, linkStep, listJobs, readAddress, refresh, state, submitJobs } from "./state.js";
 import { countUnsent, listUploadFaults } from "./step_videos.js";
 
@@ -38,8 +38,9 @@ const buildPackArguments = ({ name, dataset, sources }) => {
 };
 
 const planJobs = async (project) => {
-  const { name, dataset } = project;
-  const jobs = [];
+  const { name, dataset, sources } = project;
+  const firstPacks = sources && dataset ? (await ask(`/api/sources/${name}/pairing`)).first_packs : [];
+  const jobs = firstPacks.map((values) => ["pack", values]);
   if (dataset && dataset.form !== "store") {
     // new flow gets the settings of the flow that the data root already has
     const proposal = (await ask(`/api/data/${encodeURIComponent(name)}`)).flow_arguments;
@@ -52,18 +53,19 @@ const planJobs = async (project) => {
   return [...jobs, ["manifest", { names: [name], ...(holdOut ? { hold_out: holdOut } : {}) }], ["stats", { names: [name] }]];
 };
 
-// The jobs of the dataset's latest preparation, in their order.
+// The latest job of each kind that prepares the dataset, in their order. A failed first pack stays until a later one is done.
 export const findPreparation = ({ name, dataset, sources }) => {
   const isOwn = ({ kind, arguments: values }) =>
     kind in TITLES && !values.dry_run && !(kind === "manifest" && values.name) && (values.out === `${name}.zarr` || [values.name, ...(values.names ?? [])].includes(name));
-  const order = Object.keys(TITLES);
-  const jobs = [];
-  for (const job of dataset || sources ? listJobs().filter(isOwn) : []) {
-    if (jobs.length && order.indexOf(job.kind) >= order.indexOf(jobs[0].kind)) break;
-    jobs.unshift(job);
-  }
-  return jobs;
+  const own = dataset || sources ? listJobs().filter(isOwn) : [];
+  const packed = own.find((job) => job.kind === "pack" && job.state === "done")?.id ?? 0;
+  const firstPacks = own.filter((job) => job.arguments.masks === "none" && job.id > packed && job.state !== "cancelled");
+  const latest = Object.keys(TITLES).flatMap((kind) => own.find((job) => job.kind === kind) ?? []);
+  return [...new Set([...firstPacks.reverse(), ...latest])];
 };
+
+// The first job of a preparation that has failed or was cancelled. The statistics are optional.
+export const findUnfinished = (jobs) => jobs.find((job) => job.kind !== "stats" && !isOpen(job) && job.state !== "done");
 
 const requestEstimate = async (key, values) => {
   estimates.set(key, null);
@@ -100,11 +102,12 @@ const describeEstimate = (project) => {
   if (!estimates.has(key)) estimateTimer = setTimeout(() => requestEstimate(key, values), ESTIMATE_DELAY_MS);
   const answer = estimates.get(key);
   const job = state.jobs.get(answer);
-  if (answer instanceof Error || job?.state === "failed") return [h("span", { class: "fault" }, (job ?? answer).message)];
+  if (answer instanceof Error || job?.state === "failed") return [h("span", { class: "fault" }, job?.page_message ?? answer.message)];
   if (job?.state !== "done") return [job?.state === "cancelled" ? "No estimate." : "Estimating…"];
   const { frames, bytes: size, seconds, proposal } = job.summary;
   return ["Estimate: ", h("b", {}, counted(frames, "frame")), ", a store of ", h("b", {}, bytes(size)),
-    ...(seconds >= 1 ? [", in ", h("b", {}, duration(seconds))] : []), ".", ...describeProposal(project, proposal)];
+    ...(seconds >= 1 ? [", in ", h("b", {}, duration(seconds))] : []), ".", ...describeProposal(project, proposal),
+    ...job.page_warnings.map((warning) => h("span", { class: "warning" }, ` ${warning}`))];
 };
 
 // Show the settings that a dataset has, in the fields that they fix.
@@ -136,7 +139,7 @@ const drawUploads = ({ name }) => {
   return unsent > 0 || unfinished.length > 0;
 };
 
-const describeResult = ({ kind, summary, message }) =>
+const describeResult = ({ kind, summary, page_message: message }) =>
   kind === "pack" && summary?.frames ? `${counted(summary.frames, "frame")}, ${bytes(summary.bytes)}` : message;
 
 export const drawPrepare = (project) => {
@@ -148,14 +151,16 @@ export const drawPrepare = (project) => {
   const jobs = isRemoving ? [removal] : findPreparation(project);
   const isRunning = jobs.some(isOpen);
   const { name, dataset, sources } = project;
+  const split = dataset && findManifests(dataset).list.find((manifest) => manifest.name === `${name.toLowerCase()}-split.json`);
   // a still image counts as a video
-  offerShares(at("hold-out"), name, Math.max(sources?.videos.length ?? 0, dataset?.videos || dataset?.frames || 0));
+  offerShares(at("hold-out"), name, Math.max(sources?.videos.length ?? 0, dataset?.videos || dataset?.frames || 0), split?.hold_out);
   const isUploading = drawUploads(project);
   at("prepare").querySelector("button.main").disabled = isRunning || isUploading || !(sources?.videos.length || dataset);
   if (isUploading) clearTimeout(estimateTimer);
   if (!isRunning) redraw(at("estimate"), ...(isUploading ? ["The estimate follows the upload."] : describeEstimate(project)));
   const isDone = project.dataset && jobs.length > 0 && jobs.every((job) => job.state === "done" || job.kind === "stats");
-  redraw(at("preparation"), ...jobs.map((job) => createJobCard({ ...job, message: describeResult(job) }, isRemoving ? "Remove a video" : TITLES[job.kind])),
+  redraw(at("preparation"), ...jobs.map((job) => createJobCard({ ...job, page_message: describeResult(job) }, isRemoving ? REMOVAL_TITLE : TITLES[job.kind])),
+    !isRunning && findUnfinished(jobs) && h("p", { class: "warning" }, "The preparation is not finished. Prepare goes on where it has stopped."),
     isDone && h("a", { class: "button main", href: linkStep("dataset", project.name), "data-key": "next" }, "Next: look at the dataset"),
     !jobs.length && h("dl", { class: "explanation" },
       h("dt", {}, "Flow"), h("dd", {}, "The motion of every pixel from each frame to the next. Shot boundaries are detected on the way."),

@@ -1,7 +1,7 @@
 // Step 1: upload videos and masks, and see which belong together.
 import { ask, at, bytes, count, counted, createButton, createFault, h, name, redraw, table } from "./dom.js";
 import { createJobCard } from "./jobs.js";
-import { findRemoval, removeVideo } from "./removal.js";
+import { REMOVAL_TITLE, findRemoval, removeVideo } from "./removal.js";
 import { complain, emit, findProject, isOpen, linkStep, readAddress, refresh, state } from "./state.js";
 import { createArchive, listChosenFiles, sendFile } from "./upload.js";
 
@@ -13,6 +13,7 @@ let uploads = Promise.resolve(); // files are sent one after the other
 const unsent = []; // the dataset of each file that waits or is being sent
 const faults = new Map(); // by dataset: why files of the latest drop were not taken
 const newNames = new Set(); // datasets that this page has named, and of which no file has arrived
+let pairing = {}; // the `sources` for which it was asked, and the latest `answer`
 let refusal = {}; // the `dataset` and `message` of the latest Remove, if it failed
 
 export const countUnsent = (dataset) => unsent.filter((each) => each === dataset).length;
@@ -72,6 +73,7 @@ export const addSources = (files) => {
   const isTree = others.some(({ path }) => LABELS.test(path)) || new Set(others.map(({ path }) => path.replace(/[^/]*$/, ""))).size > 1;
   const isJoined = ({ path }) => IMAGE.test(path) || (isTree && !ARCHIVE.test(path));
   const queue = visible.filter((each) => !isJoined(each)).map(({ file }) => file);
+  queue.sort((a, b) => ARCHIVE.test(a.name) - ARCHIVE.test(b.name)); // masks follow their videos
   if (visible.some(isJoined)) queue.push(createArchive(`${dataset}.tar`, visible.filter(isJoined)));
   if (!countUnsent(dataset)) faults.set(dataset, []);
   unsent.push(...queue.map(() => dataset));
@@ -79,40 +81,59 @@ export const addSources = (files) => {
   for (const file of queue) uploads = uploads.then(() => sendSource(file, dataset));
 };
 
-const removeMasks = async (dataset, entries, listed) => {
-  if (!confirm(`Delete the uploaded masks ${listed}?`)) return;
+// The server's pairing of videos and masks. It is asked for after each refresh, once all files are sent.
+const findPairing = (sources) => {
+  if (pairing.sources !== sources && !countUnsent(sources.name)) {
+    const asked = { sources, answer: pairing.sources?.name === sources.name ? pairing.answer : null };
+    pairing = asked;
+    ask(`/api/sources/${sources.name}/pairing`).catch(({ message }) => ({ problem: message })).then((answer) => {
+      asked.answer = answer;
+      emit("change");
+    });
+  }
+  return { videos: [], unused: [], warnings: [], ...(pairing.sources?.name === sources.name && pairing.answer) };
+};
+
+const removeUnused = async (dataset, { title, entries }) => {
+  if (!confirm(`Delete the uploaded ${title}?`)) return;
   for (const entry of entries) await ask(`/api/sources/${dataset}/masks/${encodeURIComponent(entry)}`, { method: "DELETE" });
   await refresh();
 };
 
-const createRemoveButton = (dataset, label, remove, disabled) => {
-  const onclick = async () => {
-    refusal = await remove().then(() => ({}), ({ message }) => ({ dataset, message }));
-    emit("change");
+const listSources = (sources, isRemoving) => {
+  const dataset = sources.name;
+  const createRemoveButton = (text, label, remove) => {
+    const onclick = async () => {
+      refusal = await remove().then(() => ({}), ({ message }) => ({ dataset, message }));
+      emit("change");
+    };
+    return createButton(text, `remove-${dataset}-${label}`, onclick, { class: "link", "aria-label": `remove ${label}`, disabled: isRemoving });
   };
-  return createButton("Remove", `remove-${dataset}-${label}`, onclick, { class: "link", "aria-label": `remove ${label}`, disabled });
-};
-
-const listSources = ({ name: dataset, videos, masks, labels }, isRemoving) => {
-  const shared = Object.keys(masks).filter((entry) => !videos.some((video) => video.stem === entry));
-  const exports = shared.filter((entry) => labels.includes(entry));
-  const strays = shared.filter((entry) => !labels.includes(entry));
-  // the masks of an only video need no folder
-  const isLoose = videos.length === 1 && strays.length === Object.keys(masks).length && strays.every((entry) => IMAGE.test(entry));
-  const countMasks = (video) => (isLoose ? strays.length : Object.hasOwn(masks, video.stem) ? masks[video.stem] : 0);
+  const { videos, unused, problem, warnings } = findPairing(sources);
+  const rows = new Map(videos.map((video) => [video.name, video]));
+  const describeMasks = ({ masks, origins, stem }) => {
+    if (masks === undefined) return "…";
+    if (masks === 0) return "none";
+    const origin = origins.length ? listSome(origins, 2) : "the store";
+    return [masks === null ? h("span", { class: "fault" }, "not paired") : count(masks), origin !== `${stem}/` && h("span", { class: "soft" }, " from ", name(origin))];
+  };
   const columns = [
     ["video", (video) => name(video.name)],
     ["size", (video) => bytes(video.bytes)],
-    ["masks", (video) => (countMasks(video) ? count(countMasks(video)) : exports.length ? "see labels" : "none")],
-    ["", (video) => createRemoveButton(dataset, video.name, () => removeVideo(dataset, video.name), isRemoving)],
+    ["frames", ({ frames }) => (frames === undefined ? "…" : frames === null ? h("span", { class: "fault" }, "unreadable") : count(frames))],
+    ["masks", describeMasks],
+    ["remove", (video) => [createRemoveButton("Video", video.name, () => removeVideo(dataset, video.name)),
+      ![0, undefined].includes(video.masks) && createRemoveButton("Masks", `the masks of ${video.name}`, () => removeVideo(dataset, video.name, true))]],
   ];
-  const listed = listSome(strays, 3);
   return [
-    videos.length && table("Uploaded videos", columns, videos),
-    exports.length && h("p", { class: "note" }, "Labels, which Prepare matches to the videos: ", name(listSome(exports, 3)), ". ",
-      createRemoveButton(dataset, "these labels", () => removeMasks(dataset, exports, listSome(exports, 3)), isRemoving)),
-    strays.length && !isLoose && h("p", { class: "warning" }, "These masks are in no folder with the name of a video: ", name(listed),
-      ". Add their videos, or rename the folders. ", createRemoveButton(dataset, "these masks", () => removeMasks(dataset, strays, listed), isRemoving)),
+    sources.videos.length && table("Uploaded videos", columns, sources.videos.map((video) => ({ ...video, ...rows.get(video.name) }))),
+    ...[problem, ...videos.map((video) => video.problem)].filter(Boolean).map(createFault),
+    ...warnings.map((warning) => h("p", { class: "warning" }, warning)),
+    unused.length && h("p", { class: "warning" }, "No video gets these masks. Drop their videos, or drop them again in folders with the names of their videos."),
+    unused.length && table("Masks without a video", [
+      ["masks", ({ title }) => name(title)],
+      ["remove", (group) => createRemoveButton("Masks", group.title, () => removeUnused(dataset, group))],
+    ], unused),
   ];
 };
 
@@ -128,7 +149,7 @@ export const drawVideos = (project) => {
   const isRemoving = Boolean(removal) && isOpen(removal);
   redraw(at("source-faults"), ...listUploadFaults(project.name).map(createFault), refusal.dataset === project.name && createFault(refusal.message));
   redraw(at("sources"),
-    removal && createJobCard(removal, "Remove a video"),
+    removal && createJobCard(removal, REMOVAL_TITLE),
     ...(sources ? listSources(sources, isRemoving) : [h("p", { class: "soft" }, remark)]),
     canGoOn && h("a", { class: "button main", href: linkStep("prepare", project.name), "data-key": "next" }, "Next: prepare"));
 };

@@ -60,8 +60,7 @@ const sendPart = async (file, upload) => {
   }
 };
 
-// Send a file for a purpose: {dataset}, {predict} or {sources}. Return the finished upload.
-export const sendFile = async (file, purpose, bar, status) => {
+const sendWhole = async (file, purpose, bar, status) => {
   let upload = await beginUpload(file, purpose);
   do {
     [bar.max, bar.value] = [file.size, upload.offset];
@@ -71,6 +70,13 @@ export const sendFile = async (file, purpose, bar, status) => {
   localStorage.removeItem(getResumeKey(file, purpose));
   return upload;
 };
+
+// Send a file for a purpose: {dataset}, {predict} or {sources}. Return the finished upload.
+// If the server has other files of the same names, the user decides whether to replace them.
+export const sendFile = (file, purpose, bar, status) => sendWhole(file, purpose, bar, status).catch((fault) => {
+  if (fault.status !== 412 || !confirm(`${fault.message}\n\nReplace?`)) throw fault;
+  return sendWhole(file, { ...purpose, replace: true }, bar, status);
+});
 
 const readEntry = async (entry) => {
   if (entry.isFile) return [{ path: entry.fullPath.slice(1), file: await new Promise((...settle) => entry.file(...settle)) }];
