@@ -23,12 +23,10 @@ from vsodpipe.manifest import schema
 from vsodpipe.manifest.schema import CompactSplit, Outline, Split, Video
 from vsodpipe.manifest.source import read_outline
 from vsodpipe.provenance.records.converted_labels import CONVERTED_FOLDER
-from vsodpipe.provenance.records.scanned import ScannedVideo
 from vsodpipe.resolve.compact import locate_store
 from vsodpipe.resolve.stores import describe_videos
 from vsodpipe.runtime import locks
-from vsodpipe.service.data import stores
-from vsodpipe.service.data.pairing import count_stored_masks, index_stored_videos, list_videos
+from vsodpipe.service.data.pairing import StoredVideo, index_stored_videos, list_videos
 from vsodpipe.service.data.pairing_process import Pairing
 from vsodpipe.service.data.sorting import LABEL_SUFFIXES, get_stem, list_files
 from vsodpipe.service.server.settings import MASKS, VIDEOS, Settings
@@ -87,7 +85,7 @@ def plan_removal(
     files_of |= {video.path.name: set(video.files) for video in pairing.videos}
     files = files_of.pop(upload, set())
     if upload in stored:
-        files.update(map(Path, stores.list_label_files(stored[upload].labels)))
+        files.update(stored[upload].files)
     if files_of and not keeps_video:  # an export may also have the labels of other videos
         files = {file for file in files if file.suffix.lower() not in LABEL_SUFFIXES}
     files.update(list_files(root / get_stem(root.with_name(VIDEOS) / upload)))
@@ -98,7 +96,7 @@ def plan_removal(
 
     leaving = [stored[name] for name in (upload, *others) if name in stored]
     if keeps_video:  # `pack` never takes masks from a stored video
-        leaving = list(filter(count_stored_masks, leaving))
+        leaving = [video for video in leaving if video.masks]
     if not leaving:
         return removal
     store = Store(str(settings.data / removal.store_name))
@@ -119,10 +117,9 @@ def plan_removal(
     )
 
 
-def _list_drawn_folders(videos: Sequence[ScannedVideo], settings: Settings) -> list[str]:
+def _list_drawn_folders(videos: Sequence[StoredVideo], settings: Settings) -> list[str]:
     """Return the folders of converted masks, by which `pack` would still miss a video's labels."""
-    files = (file for video in videos for file in stores.list_label_files(video.labels))
-    parents = {Path(file).parent.parent for file in files}
+    parents = {file.parent.parent for video in videos for file in video.files}
     drawn = (path for path in parents if path.parent.parent == settings.data / CONVERTED_FOLDER)
     return sorted(path.relative_to(settings.data).as_posix() for path in drawn)
 
