@@ -204,7 +204,7 @@ def _parse_checkpoint(file: Path, content: dict[str, Any], model: str) -> Checkp
 
 
 def _adopt_checkpoint(file: Path, content: dict[str, Any], names: Sequence[str]) -> Checkpoint:
-    """Return the `content` that `save` wrote as a checkpoint of another network, with a note.
+    """Return the `content` that `save` wrote as a checkpoint of another network.
 
     Raises WeightsError unless the weights fit exactly one of the user's networks `names`.
     """
@@ -233,11 +233,12 @@ def _adopt_checkpoint(file: Path, content: dict[str, Any], names: Sequence[str])
             f"{file}: has weights of {trained}, which fit {few([c.model for c in fitting])}. "
             f"Name the class, as in FILE.py:{saved.model}."
         )
-    note = f"note: {file} was trained as {trained}({', '.join(saved.stage.data.inputs)}), and its "
-    note += f"weights fit {saved.model}"
     if dropped := [f"{k}={v}" for k, v in options.items() if k not in vars(saved.stage.network)]:
-        note += f", which does not take its options {', '.join(dropped)}"
-    log.warning(escape_unprintable(note))
+        warning = (
+            f"{file} was trained as {trained}, with options that {saved.model} does not take: "
+            f"{', '.join(dropped)}"
+        )
+        log.warning(escape_unprintable(warning))
     return saved
 
 

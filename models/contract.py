@@ -19,18 +19,18 @@ used:
                       which replaces the call of forward and loss; with further arguments alike
     augment_batch, count_loss_terms   functions in the same file, as in `vsodpipe.models`
 
-A warning names whatever else the file has of that interface, as it is not used.
+A training is refused if the file has other names of that interface, and does not use them itself.
 
 Legend: B batch size, T frames per clip, N annotated frames in a batch, H W height and width.
 """
 
 from __future__ import annotations
 
+import ast
 import inspect
-import logging
 import sys
 import typing
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import field, make_dataclass, replace
 from functools import cache, cached_property, partial, wraps
 from types import ModuleType, UnionType
@@ -71,8 +71,6 @@ BUILD_NAMES = (
 
 Loss = Callable[..., Tensor]
 
-log = logging.getLogger(__name__)
-
 
 class ModuleModel:
     """Implements `vsodpipe.models.Model` for the class of a network.
@@ -85,11 +83,15 @@ class ModuleModel:
     _objective_keys: tuple[str, ...] = ()
 
     def __init__(
-        self, network: type[nn.Module], criterion: Loss | None = None, file: str | None = None
+        self,
+        network: type[nn.Module],
+        criterion: Loss | None = None,
+        module: ModuleType | None = None,
     ) -> None:
         self.network = network
         self.criterion = criterion
-        self.__file__ = file
+        self.__file__ = getattr(module, "__file__", None)
+        self._module = module
         self.clip_sampler = getattr(network, "clip_sampler", None)
         self.sample_transform = getattr(network, "sample_transform", None)
 
@@ -102,6 +104,10 @@ class ModuleModel:
             return objective(network, sample, stage, epoch, **_select_keys(sample, names))
 
         self.objective = call
+
+    def list_unused_names(self) -> list[str]:
+        """Return a message for each hook or constant that its file defines without effect."""
+        return [] if self._module is None else list(_explain_unused_names(self._module))
 
     @property
     def has_default_loss(self) -> bool:
@@ -262,7 +268,7 @@ def wrap_class(
         module = sys.modules.get(network.__module__)
     module_loss = getattr(module, "loss", None)
     loss = loss or (module_loss if callable(module_loss) else None)
-    model = ModuleModel(network, loss, getattr(module, "__file__", None))
+    model = ModuleModel(network, loss, module)
     for name, function in (_find_hooks(module) if module else {}).items():
         if name == "objective":
             model.use_objective(function)
@@ -271,30 +277,50 @@ def wrap_class(
     return cast("Model", model)
 
 
-@cache
 def _find_hooks(module: ModuleType) -> dict[str, Callable[..., Any]]:
-    """Return the HOOKS of a file without `build`, and warn of all that it defines in vain."""
-    source = getattr(module, "__file__", module.__name__)
-    hooks = {}
-    for name, arguments in HOOKS.items():
+    """Return the HOOKS of a file without `build` that take the right arguments."""
+    return {
+        name: function
+        for name, function, signature in _list_named_functions(module)
+        if _takes_arguments(signature, len(HOOKS[name]), may_take_more=name == "objective")
+    }
+
+
+def _list_named_functions(
+    module: ModuleType,
+) -> Iterator[tuple[str, Callable[..., Any], inspect.Signature]]:
+    """Yield the functions of a file that are named like HOOKS."""
+    for name in HOOKS:
         function = getattr(module, name, None)
-        if not callable(function) or isinstance(function, type):
-            continue
-        signature = inspect.signature(getattr(function, "forward", function))
-        if _takes_arguments(signature, len(arguments), may_take_more=name == "objective"):
-            hooks[name] = function
-        elif list(signature.parameters) != ["trial"]:  # that of a search of hyperparameters
-            log.warning(
-                f"{source}: {name} is not used, as it does not take ({', '.join(arguments)}). "
-                "Give it these arguments, or another name."
+        if callable(function) and not isinstance(function, type):
+            yield name, function, inspect.signature(getattr(function, "forward", function))
+
+
+def _explain_unused_names(module: ModuleType) -> Iterator[str]:
+    """Yield a message for the HOOKS and BUILD_NAMES that neither training nor the file uses."""
+    source = getattr(module, "__file__", module.__name__)
+    hooks = _find_hooks(module)
+    for name, _, signature in _list_named_functions(module):
+        is_of_search = list(signature.parameters) == ["trial"]  # a search of hyperparameters
+        if not (name in hooks or is_of_search or _reads_name(module, name)):
+            yield (
+                f"{source}: {name} would not be used, as it does not take "
+                f"({', '.join(HOOKS[name])}). Give it these arguments, or another name."
             )
-    unused = [name for name in BUILD_NAMES if hasattr(module, name)]
+    unused = [n for n in BUILD_NAMES if hasattr(module, n) and not _reads_name(module, n)]
     if unused and not hasattr(module, "build"):
-        log.warning(
-            f"{source}: has no build, so these are not used: {', '.join(unused)}. Add build, "
+        yield (
+            f"{source}: has no build, so these would not be used: {', '.join(unused)}. Add build, "
             "Options, STAGES and loss, or choose other names."
         )
-    return hooks
+
+
+def _reads_name(module: ModuleType, name: str) -> bool:
+    """Return whether the code of `module` uses `name`, which then has a purpose of its own."""
+    return any(
+        isinstance(node, ast.Name) and node.id == name and isinstance(node.ctx, ast.Load)
+        for node in ast.walk(ast.parse(inspect.getsource(module)))
+    )
 
 
 def _takes_arguments(signature: inspect.Signature, count: int, may_take_more: bool) -> bool:

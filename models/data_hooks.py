@@ -71,23 +71,26 @@ def _check_cached_data(name: str, stage: Stage) -> None:
         )
 
 
-def warn_of_unused_hooks(
-    name: str, network: Any, stage: Stage, warn: Callable[[str], None]
-) -> None:
-    """Warn if a built `network` has a hook, or takes reference frames, without effect."""
+def refuse_unused_hooks(name: str, network: Any, stage: Stage) -> None:
+    """Raise UsageError if a built `network` has a hook, or takes references, without effect."""
     model = models.load(name)
     remedy = "at the top level of the file" if inspect.ismodule(model) else "in or beside the class"
     for hook in ARGUMENTS:
         if callable(getattr(network, hook, None)) and getattr(model, hook, None) is None:
-            warn(f"{name}: training does not use its {hook}. Define that {remedy}.")
+            raise UsageError(f"{name}: training would not use its {hook}. Define that {remedy}.")
     if getattr(model, "has_default_loss", False):
         for hook in ("loss", "objective"):
             if callable(getattr(type(network), hook, None)):
-                warn(f"{name}: training does not use its {hook}. Define that beside the class.")
+                raise UsageError(
+                    f"{name}: training would not use its {hook}. Define that beside the class, "
+                    "or rename it."
+                )
     arguments = inspect.signature(network.forward).parameters
     for key in ("ref_img", "ref_flow"):
         if stage.data.references and key in arguments and key not in stage.data.inputs:
-            warn(f"{name}.forward: does not get {key}. Remove the default of that argument.")
+            raise UsageError(
+                f"{name}.forward: would not get {key}. Remove the default of that argument."
+            )
 
 
 def can_call(function: object, argument_count: int) -> bool:

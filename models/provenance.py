@@ -106,6 +106,8 @@ class TrainingProvenance(ManifestHashes, FlowProvenance, total=False):
     """Stage -> dataset -> the videos that select the best checkpoint."""
     best_chosen_on: dict[str, dict[str, list[str]]]
     """The names of the same videos, without hashes."""
+    not_validated_on: dict[str, dict[str, list[str]]]
+    """Stage -> dataset -> its further videos, which overlap training data."""
     vsodpipe: str
     """The version of vsodpipe. This and the next key are added on saving."""
     torch: str

@@ -255,6 +255,7 @@ def _run_tasks(
                     raise
                 submit([number])
                 continue
+            watch.check_versions()  # of the workers that have joined since
             finished_count += 1
             for message in messages:
                 inbox.receive(*message)

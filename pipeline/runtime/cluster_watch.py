@@ -41,14 +41,15 @@ class ClusterWatch:
         self._lock = threading.Lock()
         self._devices: dict[str, tuple[str, str]] = {}
         self._compared_workers: set[str] = set()
-        self._unfit_workers: list[str] = []
+        self._other_versions: dict[str, str] = {}
+        """Worker -> its version, if that is not this one."""
         self._last_lines: dict[str, str] = {}
 
     @contextmanager
     def keep_watching(self) -> Iterator[None]:
         """Report now, and during the block whatever changes.
 
-        Raises VsodpipeError if a worker could not even load a task, which would end it.
+        Raises VsodpipeError as `check_versions` does.
         """
         stopped = threading.Event()
 
@@ -59,11 +60,7 @@ class ClusterWatch:
                     self.report_changes()
 
         self.report_changes()
-        if self._unfit_workers:
-            raise VsodpipeError(
-                f"--cluster {self._address}: an older version, or none, is installed on "
-                f"{few(self._unfit_workers, 3)}. Install this one there, and restart the workers."
-            )
+        self.check_versions()
         thread = threading.Thread(target=poll, name="cluster watch", daemon=True)
         thread.start()
         try:
@@ -71,6 +68,17 @@ class ClusterWatch:
         finally:
             stopped.set()
             thread.join(POLL_SECONDS)
+
+    def check_versions(self) -> None:
+        """Raise VsodpipeError if a worker has another version, whose results may differ."""
+        with self._lock:
+            versions = dict(self._other_versions)
+        if versions:
+            raise VsodpipeError(
+                f"--cluster {self._address}: {next(iter(versions.values()))} is installed on "
+                f"{few(list(versions), 3)}, and here {describe_version()}. Install this version "
+                "there, and restart the workers."
+            )
 
     def note_device(self, worker: str, device: str) -> None:
         """Note that the worker with this address computes on `device`."""
@@ -86,8 +94,9 @@ class ClusterWatch:
             self._report("count", self._say, describe_workers(len(workers), self._address, link))
             self._report("stall", log.warning, _describe_stall(workers, self._address))
             self._compare_versions(workers)
-            self._unfit_workers = [worker for worker in self._unfit_workers if worker in workers]
             with self._lock:
+                for worker in self._other_versions.keys() - workers:
+                    del self._other_versions[worker]
                 self._devices = {key: self._devices[key] for key in self._devices.keys() & workers}
         self.report_devices()
 
@@ -111,18 +120,11 @@ class ClusterWatch:
             return
         self._compared_workers.update(arrivals)
         versions = self._client.run(describe_version, workers=arrivals, on_error="return")
-        others: dict[str, list[str]] = {}
         for worker, version in versions.items():
             if version != describe_version() and not isinstance(version, OSError):  # else it left
-                name = version if isinstance(version, str) else "an older one, or none"
-                self._unfit_workers += [] if isinstance(version, str) else [worker]
-                others.setdefault(name, []).append(worker)
-        for version, addresses in others.items():
-            log.warning(
-                f"cluster: another version runs on {counted(len(addresses), 'worker')} "
-                f"({few(addresses, 3)}): {version}, and here {describe_version()}. Tasks may fail "
-                "or give other results: install this version there, and restart the workers."
-            )
+                name = version if isinstance(version, str) else "an older version, or none,"
+                with self._lock:
+                    self._other_versions[worker] = name
 
 
 @cache

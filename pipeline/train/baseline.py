@@ -1,14 +1,12 @@
-"""Show whether fine-tuning helps: validate the initial weights, and compare the result with them.
+"""Validate the initial weights of a fine-tuning, and make them the first candidate for `best.pt`.
 
-The metrics of this *baseline* are in `run.json`, where a resumed run and the report find them. The
-baseline is no candidate for `best.pt`.
+The metrics of this *baseline* are in `run.json`, where a resumed run and the report find them.
 """
 
 from collections.abc import Sequence
 
-from vsodpipe.errors import few, shell
 from vsodpipe.models import checkpoint
-from vsodpipe.models.provenance import INIT_STAGE, read_run_json
+from vsodpipe.models.provenance import read_run_json
 from vsodpipe.score.metrics.table import add_old_keys, rename_old_keys
 from vsodpipe.train import run_folder, validate
 from vsodpipe.train.settings import StageRun
@@ -22,18 +20,28 @@ def validate_initial_weights(run: StageRun, state: TrainState) -> None:
         metrics = validate.compute_metrics(job, state, run.data.validation, run.reporter.say)
         run.reporter.say(f"before training: {validate.format_metrics(metrics)}")
         run_folder.record_initial_metrics(job, add_old_keys(metrics))
-        _warn_of_seen_videos(run)
+        state.best_metric = metrics[validate.get_key(run.stage)]
+        run_folder.save_best(run, state, -1, add_old_keys(metrics))
 
 
-def _warn_of_seen_videos(run: StageRun) -> None:
-    seen = run.provenance.get("trained_on", {}).get(INIT_STAGE, {}).values()
-    fingerprints = {fingerprint for videos in seen for fingerprint in videos.values()} - {None}
-    validated = run.provenance.get("validated_on", {}).get(run.stage.name, {}).values()
-    if names := [name for videos in validated for name in videos if videos[name] in fingerprints]:
-        run.reporter.warn(
-            f"the initial weights were trained on the validation videos {few(names)}, so the "
-            "metrics before and after training are optimistic. Validate on other videos."
-        )
+def inherit_best(previous: StageRun, run: StageRun, state: TrainState) -> None:
+    """Make the best weights so far the first candidate of a later stage of a fine-tuning.
+
+    That needs the same network and the same validation videos in both stages.
+    """
+    job = run.job
+    is_continued = not (run.stage.from_scratch or run.stage.transfer)
+    videos = _list_validation_videos(run)
+    if not (is_continued and videos and videos == _list_validation_videos(previous)):
+        return
+
+    def copy_best() -> float | None:
+        if "initial_metrics" not in read_run_json(job.run):
+            return None
+        metrics = rename_old_keys(run_folder.copy_best(previous, run))
+        return metrics.get(validate.get_key(run.stage))
+
+    state.best_metric = job.ranks.run_on_main(copy_best)
 
 
 def report_gain(stage_runs: Sequence[StageRun], index: int, state: TrainState) -> None:
@@ -49,16 +57,16 @@ def report_gain(stage_runs: Sequence[StageRun], index: int, state: TrainState) -
     videos = [_list_validation_videos(stage_run) for stage_run in stage_runs]
     if baseline is None or videos[index] != videos[0] or videos[0] in videos[index + 1 :]:
         return
-    run.reporter.say(
-        f"stage {run.stage.name}: proxy {key} {baseline:.3f} before training, "
-        f"{state.best_metric:.3f} after the best epoch"
-    )
-    if not validate.is_better(run.stage, state.best_metric, baseline):
-        initial = run.job.init[0] if run.job.init else stage_runs[0].stage.pretrained
-        run.reporter.warn(
-            f"stage {run.stage.name}: no epoch beats the initial weights on the validation data. "
-            "Annotate frames of more videos, or predict such videos with "
-            f"{shell('--checkpoint', initial)}"
+    if state.best_metric == baseline:
+        run.reporter.say(
+            f"stage {run.stage.name}: no epoch beats the initial weights (proxy {key} "
+            f"{baseline:.3f}), so they are the result. Annotate frames of more videos, or lower "
+            "the learning rate."
+        )
+    else:
+        run.reporter.say(
+            f"stage {run.stage.name}: proxy {key} {baseline:.3f} before training, "
+            f"{state.best_metric:.3f} after the best epoch"
         )
 
 

@@ -8,21 +8,25 @@ import math
 from collections.abc import Sequence
 
 import torch
+from torch import nn
 
 from vsodpipe import __version__, attribute_names, models, record_files
-from vsodpipe.arrays import is_sparse_key
+from vsodpipe.arrays import SOFT_MASKS, is_sparse_key
+from vsodpipe.datasets.masks import mask_decoding
 from vsodpipe.errors import DataError, UsageError, VsodpipeError, counted, shell
 from vsodpipe.flows.records.remedy import format_flow_remedy
 from vsodpipe.io.files import shorten_location, write_bytes
-from vsodpipe.manifest import freshness
+from vsodpipe.manifest import freshness, mask_encodings
 from vsodpipe.manifest.source import Source
-from vsodpipe.models import recipe
+from vsodpipe.models import contract, data_hooks, recipe
 from vsodpipe.models.optimisers import SCHEDULES
 from vsodpipe.models.recipe import Stage
 from vsodpipe.resolve.choice import choose_store
 from vsodpipe.resolve.dataset import Dataset
 from vsodpipe.resolve.differences import Kind, StoreRequirements
+from vsodpipe.runtime.progress import Reporter
 from vsodpipe.runtime.python_call import spell_options
+from vsodpipe.store.reader import Store
 from vsodpipe.stream import loader
 from vsodpipe.stream.reading.readers import FileReader, Reader, Sample, find_sparse_maps
 from vsodpipe.train.distributed import check_agreement
@@ -57,24 +61,36 @@ def check_inputs(stage: Stage, training: Sequence[Dataset], validation: Sequence
             _require_flow(dataset)
 
 
+def check_hooks(job: Job, data_by_stage: Sequence[StageData], network: nn.Module) -> None:
+    """Raise UsageError if an own `network` has a hook or an argument that would go unused."""
+    if not models.is_own(job.model):
+        return
+    model = models.load(job.model)
+    for problem in getattr(model, "list_unused_names", list)():
+        raise UsageError(problem)
+    data_hooks.refuse_unused_hooks(job.model, network, job.stages[0])
+    # An argument such as `label=None` would keep its default, whatever the data has.
+    functions = (network, getattr(model, "criterion", None), getattr(model, "objective", None))
+    names = [
+        name
+        for function in functions
+        if function is not None
+        for name in contract.list_optional_arguments(function)
+    ]
+    refuse_attributes([dataset for data in data_by_stage for dataset in data.training], names)
+
+
 def refuse_attributes(datasets: Sequence[Dataset], keys: Sequence[str]) -> None:
     """Raise UsageError if one of the `keys` that a network asks for is an attribute."""
-    if explanation := explain_attributes(datasets, keys):
-        raise UsageError(explanation)
-
-
-def explain_attributes(datasets: Sequence[Dataset], keys: Sequence[str]) -> str:
-    """Return why the first of `keys` that is an attribute or its flag is not passed; else empty."""
     for key in keys:
         name = key.removeprefix(attribute_names.FLAG_PREFIX)
         for dataset in datasets:
             if _has_attribute(dataset, name):
-                return (
+                raise UsageError(
                     f"{name} is an attribute of {dataset.name}, and train and fit pass no "
-                    "attributes to a network, its loss or its transform. Write your own loop over "
-                    "a VideoDataset, as examples/classify_clips.py does."
+                    "attributes to a network, its loss or its transform. Remove its use, or write "
+                    "your own loop over a VideoDataset, as examples/classify_clips.py does."
                 )
-    return ""
 
 
 def _has_attribute(dataset: Dataset, name: str) -> bool:
@@ -121,6 +137,37 @@ def check_stored_maps(stage: Stage, datasets: Sequence[Dataset], readers: Sequen
             if FileReader(dataset).holds(key) and not reader.holds(key):
                 command = shell("vsodpipe", "pack", dataset.source.file)
                 raise DataError(f"the store of {dataset.name} has no {key} yet. Run: {command}")
+
+
+def check_soft_masks_are_stored(dataset: Dataset, store: Store, reporter: Reporter) -> None:
+    """Raise DataError if an earlier version of `pack` has binarised the soft masks of `dataset`."""
+    if not (dataset.has_local_files and dataset.is_available()):
+        reporter.say(
+            f"note: an earlier version has packed {store.url}. If its mask files have grey levels, "
+            "pack them again with --force to train on those."
+        )
+        return
+    encoding = dataset.mask_encoding
+    for file in mask_encodings.list_masks(dataset.videos, dataset.root):
+        levels = mask_decoding.read_soft_mask(file, encoding)
+        if ((levels > 0) & (levels < 255)).any():
+            raise DataError(
+                f"{store.url} only has binary masks, but the recipe has data.masks=soft, and "
+                f"{shorten_location(file)} is soft. Pack the store again with --force, or use "
+                f"{spell_options(set='data.masks=binary')}."
+            )
+
+
+def check_soft_masks_are_read(job: Job, dataset: Dataset, data: recipe.Data) -> None:
+    """Raise UsageError if a store that is read frame by frame has grey levels that `data` wants."""
+    if not (data.labels and data.masks == "soft" and dataset.source.store):
+        return
+    store = job.open_store(dataset.source.store.url)
+    if SOFT_MASKS in store.arrays:
+        raise UsageError(
+            f"with data.source=files, {store.url} only gives binary masks, but the recipe has "
+            f"data.masks=soft. Use {spell_options(set='data.source=store')}."
+        )
 
 
 def check_same_recipe(job: Job) -> None:

@@ -69,7 +69,7 @@ def initialise_network(job: Job, stage_index: int, previous_weights: StateDict |
         )
         states = [item.state_dict for item in checkpoints]
     elif stage_index == 0 and job.init:
-        checkpoints = distributed.share_checkpoints(job.ranks, lambda: _read_init(job))
+        checkpoints = distributed.share_checkpoints(job.ranks, lambda: read_init_checkpoints(job))
         _check_init_stages(stage, checkpoints)
         states = [item.state_dict for item in checkpoints]
         is_plain = checkpoints[0].is_plain
@@ -124,6 +124,20 @@ def check_transfers(job: Job) -> None:
             )
 
 
+def check_init_is_kept(job: Job, initial: Sequence[checkpoint.Checkpoint]) -> None:
+    """Raise UsageError if a later stage starts from scratch, and so drops weights of `--init`."""
+    first, *later = job.stages
+    restarting = [stage.name for stage in later if stage.from_scratch]
+    is_joined_later = any(first.name in stage.init_from for stage in later)
+    if is_joined_later and [saved.stage.name for saved in initial] == [first.name]:
+        return  # these weights lack the part that starts from scratch
+    if initial and restarting:
+        raise UsageError(
+            f"--init applies to stage {first.name}, but stage {restarting[0]} would start again "
+            f"without those weights. To fine-tune them, run only: --stage {later[-1].name}"
+        )
+
+
 def prefetch_later_weights(job: Job, stage_index: int, network: nn.Module) -> None:
     """Download the pretrained weights that are needed later, so that a failure comes early.
 
@@ -138,7 +152,8 @@ def prefetch_later_weights(job: Job, stage_index: int, network: nn.Module) -> No
             _build_network(job.model, stage, load_backbone=True)  # only for its download
 
 
-def _read_init(job: Job) -> list[checkpoint.Checkpoint]:
+def read_init_checkpoints(job: Job) -> list[checkpoint.Checkpoint]:
+    """Return the checkpoints from which the first stage starts."""
     return [read_init(job.model, file) for file in locate_initial_weights(job)]
 
 

@@ -9,7 +9,7 @@ Under DDP, every rank runs this file, and most steps wait for the others; see `d
 """
 
 import math
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from contextlib import ExitStack
 from pathlib import Path
 
@@ -33,12 +33,15 @@ from vsodpipe.train import (
     review,
     run_folder,
     run_provenance,
+    same_flow,
+    unseen,
     validate,
 )
 from vsodpipe.train.epoch_loop import start_stage
 from vsodpipe.train.options import TrainOptions, explain_errors, prepare_job, summarise_run
 from vsodpipe.train.settings import Job, Position, StageData, StageRun
 from vsodpipe.train.stage_data import (
+    HeldOut,
     add_ignored_pixels,
     apply_training_inputs,
     open_clips,
@@ -73,6 +76,8 @@ def train(job: Job, reporter: Reporter, *, resume: bool = False) -> Path:
 
     # Load the weights before packing any store, so that missing weights leave no files.
     network = initial_weights.load_network(job, start.stage, saved)
+    if saved is None:
+        checks.check_hooks(job, data, network)
     initial_weights.prefetch_later_weights(job, start.stage, network)
 
     with job.claims:  # until the end, other trainings must not repack this run's stores
@@ -112,6 +117,8 @@ def train(job: Job, reporter: Reporter, *, resume: bool = False) -> Path:
                 review.announce_stage(stage_run, state)
                 if start == Position():
                     baseline.validate_initial_weights(stage_run, state)
+                elif start == Position(index):
+                    baseline.inherit_best(stage_runs[index - 1], stage_run, state)
                 with start_stage(stage_run, state, start, loggers) as trainer:
                     for epoch in range(start.epoch, stage_run.stage.epochs):
                         trainer.train_epoch(epoch)
@@ -169,21 +176,36 @@ def _check_start(job: Job, resume: bool) -> None:
 
 
 def _select_data(job: Job, reporter: Reporter, resume: bool) -> list[StageData]:
-    """Return the data of each stage. Raises DataError if the manifest is outdated for it."""
+    """Return the data of each stage. Raises DataError if it is outdated, or does not fit."""
     stages = [apply_training_inputs(job.model, stage) for stage in job.stages]
     stages = [add_ignored_pixels(job.model, stage, job.source) for stage in stages]
-    held_out = job.ranks.run_on_main(lambda: run_folder.read_held_out(job.run)) if resume else {}
-    with job.ranks.fail_together():
-        data = [
+
+    def select_all(held_out: Mapping[str, HeldOut]) -> list[StageData]:
+        return [
             select_data(
                 stage, job.source, strict=job.strict_data, held_out=held_out.get(stage.name)
             )
             for stage in stages
         ]
+
+    held_out = job.ranks.run_on_main(lambda: run_folder.read_held_out(job.run)) if resume else {}
+    with job.ranks.fail_together():
+        data = select_all(held_out)
         review.warn_of_changed_sources(job, data, reporter)
         checks.check_current(job.source, data)
     run_provenance.check_same_data(job, data)
-    return data
+    if resume:
+        return data
+    unseen_videos = job.ranks.run_on_main(lambda: _check_new_data(job, data, reporter))
+    return select_all(unseen_videos) if unseen_videos else data
+
+
+def _check_new_data(job: Job, data: Sequence[StageData], reporter: Reporter) -> dict[str, HeldOut]:
+    """Compare the data with itself and with --init; return the validation videos that change."""
+    initial = initial_weights.read_init_checkpoints(job) if job.init else []
+    initial_weights.check_init_is_kept(job, initial)
+    same_flow.check_flow(job, data, initial)
+    return unseen.choose_validation_videos(data, initial, reporter)
 
 
 def _pack_validation_vectors(job: Job, data: Sequence[StageData], reporter: Reporter) -> None:

@@ -129,10 +129,15 @@ def _is_within(own: Split, other: Split) -> bool:
 
 
 def _keep_named_videos(dataset: Dataset, record: RunRecord) -> Dataset:
-    """Return `dataset` without the videos that the run has neither trained nor validated on."""
+    """Return `dataset` without the videos that were added after the run began."""
+    known = (
+        record.get("trained_on", {}),
+        record.get("validated_on", {}),
+        record.get("not_validated_on", {}),
+    )
     names = {
         video
-        for videos_by_stage in (record.get("trained_on", {}), record.get("validated_on", {}))
+        for videos_by_stage in known
         for stage in record.get("stages", ())
         for video in videos_by_stage.get(stage, {}).get(dataset.name, ())
     }

@@ -65,7 +65,7 @@ from vsodpipe.store.reader import Store
 from vsodpipe.store.settings import PackSettings, format_size
 from vsodpipe.stream.reading import sources
 from vsodpipe.stream.reading.readers import is_zero_flow
-from vsodpipe.train import review
+from vsodpipe.train import checks, review
 from vsodpipe.train.settings import Job, StageData
 
 MAX_DISK_SHARE = 0.25
@@ -95,13 +95,14 @@ def pack_missing_stores(
             stores = [_pack_with_features(stage_store, encoder) for stage_store in stage_stores]
         elif stage.data.takes_backward_flow:
             stores = list(map(_provide_both_directions, stage_stores))
-            _review_given_stores(stage_stores, stores)
+            _check_given_stores(stage_stores, stores, is_new_run=saved is None)
         elif stage.data.source == "files":
-            review.warn_of_unread_soft_masks(job, datasets[0], stage.data, reporter)
+            if saved is None:
+                checks.check_soft_masks_are_read(job, datasets[0], stage.data)
             stores = []
         elif stage.data.source == "store" or datasets[0].is_stored:
             stores = list(map(_require_store, stage_stores))
-            _review_given_stores(stage_stores, stores)
+            _check_given_stores(stage_stores, stores, is_new_run=saved is None)
         else:
             stores = _pack_or_fall_back(job, stage, stage_stores, saved, reporter)
         if stores:
@@ -347,12 +348,14 @@ def _began_with_files(
     return any(stage_store.dataset.name not in stored_names for stage_store in stage_stores)
 
 
-def _review_given_stores(stage_stores: Sequence[StageStore], stores: Sequence[Store]) -> None:
-    """Warn of what stores lack that were not packed for this stage."""
+def _check_given_stores(
+    stage_stores: Sequence[StageStore], stores: Sequence[Store], *, is_new_run: bool
+) -> None:
+    """Check what stores may lack that were not packed for this stage."""
     for stage_store, store in zip(stage_stores, stores, strict=True):
         data = stage_store.data
-        if data.labels and data.masks == "soft" and store.may_lack_soft_masks:
-            review.report_binary_masks(stage_store.dataset, store, stage_store.reporter)
+        if is_new_run and data.labels and data.masks == "soft" and store.may_lack_soft_masks:
+            checks.check_soft_masks_are_stored(stage_store.dataset, store, stage_store.reporter)
         review.warn_of_small_frames(store, data, stage_store.reporter)
 
 

@@ -4,25 +4,21 @@ Nothing here affects the weights, so a first reading can skip this file.
 """
 
 import math
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from contextlib import suppress
 
 import torch
 from torch import nn
 
 from vsodpipe import models
-from vsodpipe.arrays import SOFT_MASKS
-from vsodpipe.datasets.masks import mask_decoding
 from vsodpipe.errors import DataError, counted, few, shell
-from vsodpipe.io.files import shorten_location
-from vsodpipe.manifest import mask_encodings
 from vsodpipe.manifest.mask_encodings import sample_annotated_frames
-from vsodpipe.models import contract, data_hooks, variants
+from vsodpipe.models import variants
 from vsodpipe.models.optimisers import find_group, find_group_module
 from vsodpipe.models.provenance import TrainingProvenance
 from vsodpipe.models.recipe import Data, Optim, Stage
 from vsodpipe.provenance import changes
-from vsodpipe.resolve.dataset import Dataset, list_datasets
+from vsodpipe.resolve.dataset import list_datasets
 from vsodpipe.runtime import torch_precision
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.runtime.python_call import spell_options
@@ -30,7 +26,6 @@ from vsodpipe.score.dataset_names import NON_TEST_SPLITS
 from vsodpipe.store.reader import Store
 from vsodpipe.stream.loader import Clips
 from vsodpipe.stream.sampling.shard_window import REMOTE_WINDOW
-from vsodpipe.train.checks import explain_attributes
 from vsodpipe.train.overview import format_overview
 from vsodpipe.train.run_provenance import account_for_datasets, find_changed_data
 from vsodpipe.train.settings import Job, Position, StageData, StageRun
@@ -60,7 +55,6 @@ def review_new_run(job: Job, data: Sequence[StageData], reporter: Reporter) -> N
     """Say what the user may want to change before the run has cost any time."""
     report_missing_datasets(job, data, reporter)
     propose_fine_tuning(job, data[0], reporter)
-    warn_of_dropped_init(job, reporter.warn)
     _note_unused_void(job, data, reporter)
     _propose_tf32(job, reporter)
     _review_cpu_bf16(job, reporter)
@@ -120,34 +114,6 @@ def announce_stage(run: StageRun, state: TrainState) -> None:
         _warn_of_test_data(stage, run.data, reporter)
         _report_unused_datasets(run)
         report_masks(stage, run.clips, run.data, reporter)
-        if not is_built_in:
-            data_hooks.warn_of_unused_hooks(job.model, state.network, stage, reporter.warn)
-            _warn_of_attribute_arguments(run, state.network)
-
-
-def _warn_of_attribute_arguments(run: StageRun, network: nn.Module) -> None:
-    """Warn of an argument such as `label=None`, which keeps its default whatever the data has."""
-    model = models.load(run.job.model)
-    functions = (network, getattr(model, "criterion", None), getattr(model, "objective", None))
-    names = [
-        name
-        for function in functions
-        if function is not None
-        for name in contract.list_optional_arguments(function)
-    ]
-    if explanation := explain_attributes(run.data.training, names):
-        run.reporter.warn(explanation)
-
-
-def warn_of_dropped_init(job: Job, warn: Callable[[str], None]) -> None:
-    """Warn if a later stage starts from scratch, and so drops weights of `--init`."""
-    restarting = [stage.name for stage in job.stages[1:] if stage.from_scratch]
-    if job.init and restarting and job.ranks.is_main:
-        warn(
-            f"--init applies to stage {job.stages[0].name}, but stage {restarting[0]} starts "
-            "again without those weights. To fine-tune all of them, run only the last stage: "
-            f"--stage {job.stages[-1].name}"
-        )
 
 
 def _propose_tf32(job: Job, reporter: Reporter) -> None:
@@ -284,37 +250,6 @@ def _explain_unnamed(stage: Stage, data: StageData) -> str:
         settings.append("data.without_flow=zero")
     which = "them" if len(splits) == len(data.left_out) else "those with masks"
     return f"the recipe does not name them. To include {which}: {spell_options(set=settings)}"
-
-
-def report_binary_masks(dataset: Dataset, store: Store, reporter: Reporter) -> None:
-    """Warn that an earlier version of `pack` has, or may have, binarised soft masks."""
-    if not (dataset.has_local_files and dataset.is_available()):
-        reporter.say(
-            f"note: an earlier version has packed {store.url}. If its mask files have grey levels, "
-            "pack them again with --force to train on those."
-        )
-        return
-    encoding = dataset.mask_encoding
-    for file in mask_encodings.list_masks(dataset.videos, dataset.root):
-        levels = mask_decoding.read_soft_mask(file, encoding)
-        if ((levels > 0) & (levels < 255)).any():
-            reporter.warn(
-                f"{store.url} only has binary masks, but the recipe has data.masks=soft, and "
-                f"{shorten_location(file)} is soft. Pack the store again with --force."
-            )
-            return
-
-
-def warn_of_unread_soft_masks(job: Job, dataset: Dataset, data: Data, reporter: Reporter) -> None:
-    """Warn if a store that is read frame by frame has grey levels, which the stage would use."""
-    if not (data.labels and data.masks == "soft" and dataset.source.store):
-        return
-    store = job.open_store(dataset.source.store.url)
-    if SOFT_MASKS in store.arrays:
-        reporter.warn(
-            f"with data.source=files, {store.url} only gives binary masks, but the recipe has "
-            f"data.masks=soft. Use {spell_options(set='data.source=store')}."
-        )
 
 
 def warn_of_small_frames(store: Store, data: Data, reporter: Reporter) -> None:

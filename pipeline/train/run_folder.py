@@ -171,7 +171,7 @@ def _save_finished_stage(run: StageRun, state: TrainState, resume_at: Position) 
 
 
 def save_best(run: StageRun, state: TrainState, epoch: int, metrics: dict[str, float]) -> None:
-    """Write STAGE-best.pt and best.pt, with the validation `metrics` after `epoch`."""
+    """Write STAGE-best.pt and best.pt, with the `metrics` after `epoch`; -1: before training."""
     job = run.job
     if not job.ranks.is_main:
         return
@@ -180,6 +180,15 @@ def save_best(run: StageRun, state: TrainState, epoch: int, metrics: dict[str, f
     training_state = {"epoch": epoch, "proxy": metrics, "progress": progress}
     checkpoint.save(file, job.model, run.stage, state.eval_network, training_state, run.provenance)
     write_bytes(job.last.with_name("best.pt"), file.read_bytes())
+
+
+def copy_best(previous: StageRun, run: StageRun) -> dict[str, float]:
+    """Copy the best weights of the `previous` stage to STAGE-best.pt; return their metrics."""
+    last = run.job.last
+    content = weights_io.load(last.with_name(f"{previous.stage.name}-best.pt"))
+    content["training"]["progress"] = _describe_progress(run, Position(), ended=False)
+    weights_io.write_atomically(content, last.with_name(f"{run.stage.name}-best.pt"))
+    return dict(content["training"]["proxy"])
 
 
 def _describe_progress(run: StageRun, position: Position, *, ended: bool) -> trained.Progress:

@@ -64,6 +64,7 @@ def build_provenance(
     missing_datasets = {}
     validated_on = {}
     validation_videos = {}
+    not_validated_on = {}
     if job.init:
         init_files = locate_initial_weights(job)
         trained_on[INIT_STAGE], segments[INIT_STAGE] = trained.read_training_videos(init_files)
@@ -77,6 +78,7 @@ def build_provenance(
         validation_videos[stage.name] = {
             dataset.name: [video.name for video in dataset.videos] for dataset in data.validation
         }
+        not_validated_on[stage.name] = _list_omitted_videos(job, data)
         if not any(reader.packing for reader in stage_clips.readers):  # only stores have `packing`
             stages_from_files.append(stage.name)
 
@@ -101,7 +103,19 @@ def build_provenance(
         "recipe_also_names": missing_datasets,
         "validated_on": validated_on,
         "best_chosen_on": validation_videos,
+        "not_validated_on": not_validated_on,
     }
+
+
+def _list_omitted_videos(job: Job, data: StageData) -> dict[str, list[str]]:
+    """Return validation dataset -> its videos that are left out, as they overlap training data."""
+    omitted = {}
+    for dataset in data.validation if data.stage.validate.split != "train" else ():
+        kept = {video.name for video in dataset.videos}
+        videos = job.source.split(dataset.name).videos
+        if names := [video.name for video in videos if video.name not in kept]:
+            omitted[dataset.name] = names
+    return omitted
 
 
 def describe_stores(clips: Sequence[Clips]) -> dict[str, str]:

@@ -41,7 +41,7 @@ HeldOut = Mapping[str, Collection[str]]
 def select_data(
     stage: Stage, source: Source, *, strict: bool = False, held_out: HeldOut | None = None
 ) -> StageData:
-    """Return the data of `stage` in a manifest. A run that has begun passes its `held_out`.
+    """Return the data of `stage` in a manifest. `held_out` fixes its validation videos.
 
     Raises DataError if the manifest has none of the recipe's datasets, or with `strict` not all of
     them, and if flow is missing.
@@ -180,25 +180,34 @@ def split_off_validation(
     """Return the datasets to train on, and those to validate on.
 
     The recipe key `validate.split` decides: "none", "val" (the val splits of the manifest), "train"
-    (random recordings of `datasets`, or else the videos `held_out`), or the name of a dataset.
+    (random recordings of `datasets`), or the name of a dataset. If `held_out` has videos, exactly
+    those are validated on.
     """
     choice = stage.validate.split
     if choice == "none":
         return datasets, []
-    if choice == "val":
-        return datasets, [other for other in list_datasets(source) if other.split.split == "val"]
-    if choice != "train":  # the name of a dataset
-        return datasets, [Dataset.from_name(source, choice)]
+    if choice != "train":
+        if choice == "val":
+            candidates = [other for other in list_datasets(source) if other.split.split == "val"]
+        else:
+            candidates = [Dataset.from_name(source, choice)]
+        return datasets, _select_named(candidates, held_out) if held_out else candidates
     held_out = held_out or _sample_held_out(datasets, stage)
     training = []
-    validation = {}  # by name, since a recipe may name a dataset twice
     for dataset in datasets:
         names = set(held_out.get(dataset.name, ()))
-        kept_videos = [video for video in dataset.videos if video.name not in names]
-        held_out_videos = [video for video in dataset.videos if video.name in names]
-        training.append(dataset.select_videos(kept_videos))
-        validation[dataset.name] = dataset.select_videos(held_out_videos)
-    return training, list(validation.values())
+        training.append(dataset.select_videos([v for v in dataset.videos if v.name not in names]))
+    return training, _select_named(datasets, held_out)
+
+
+def _select_named(datasets: Sequence[Dataset], held_out: HeldOut) -> list[Dataset]:
+    """Return the parts of `datasets` that `held_out` names, each once, and none that is empty."""
+    parts = {}
+    for dataset in datasets:
+        names = set(held_out.get(dataset.name, ()))
+        if videos := [video for video in dataset.videos if video.name in names]:
+            parts[dataset.name] = dataset.select_videos(videos)
+    return list(parts.values())
 
 
 def is_unusable_still_dataset(stage: Stage, split: Split) -> bool:
@@ -223,7 +232,7 @@ def _sample_held_out(datasets: Sequence[Dataset], stage: Stage) -> HeldOut:
     splitter = hold_out.Splitter(splits, RelatedVideos([], [], []))
     drawn = {split.dataset: _draw_whole_videos(split, stage) for split in splits}
     settings = hold_out.HoldOut(stage.validate.held_out, stage.seed)
-    try:  # the search for leaks warns of a recording that has to be divided
+    try:
         return splitter.choose_all(settings, SilentReporter(), drawn)
     except DataError as error:
         raise DataError(

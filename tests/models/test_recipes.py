@@ -157,17 +157,18 @@ def test_init_takes_the_result_of_a_run_of_smcf(
 
 
 @pytest.mark.usefixtures("built")
-def test_init_warns_if_a_later_stage_drops_its_weights(source, tmp_path, capsys):
+def test_init_is_refused_if_a_later_stage_would_drop_its_weights(source, tmp_path, capsys):
     first = job("smcf", source, tmp_path / "first", "network.group=2", "epochs=1", "scales=[1.0]")
     quiet = Reporter(quiet=True)
     train_job.train(first, quiet)
     tuning = replace(first, init=(first.run,), stages=first.stages[2:], run=tmp_path / "tuned")
     train_job.train(tuning, quiet)
     assert "--init" not in capsys.readouterr().err
-    train_job.train(replace(first, init=(first.run,), run=tmp_path / "again"), quiet)
-    warning = " ".join(capsys.readouterr().err.split())
-    assert "stage pretrain_flow starts again without those weights" in warning
-    assert "--stage finetune" in warning
+    again = replace(first, init=(first.run,), run=tmp_path / "again")
+    with pytest.raises(UsageError, match=r"pretrain_flow would start again .* --stage finetune$"):
+        train_job.train(again, quiet)
+    assert not again.run.exists()
+    train_job.train(replace(again, init=(first.last.with_name("pretrain_rgb.pt"),)), quiet)
 
 
 @pytest.mark.slow

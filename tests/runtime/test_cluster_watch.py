@@ -61,14 +61,13 @@ def test_missing_and_paused_workers_are_reported_while_the_job_waits(scheduler, 
 
 
 @pytest.mark.slow
-def test_another_version_and_the_devices_are_reported(scheduler, warnings_queue, monkeypatch):
+def test_the_devices_are_reported_and_another_version_is_refused(scheduler, monkeypatch):
     def compute(network, device):
         cluster.report_device(device)
         return len(network)
 
     scheduler.scale(1)
     scheduler.wait_for_workers(1, 120)
-    monkeypatch.setattr("distributed.Client.run", lambda *_, **__: {"tcp://old:1": "0.0.9"})
     said = []
     large = partial(compute, bytes(11 * 2**20))  # dask would warn of so large a task
     results = cluster.map_unordered(
@@ -76,7 +75,9 @@ def test_another_version_and_the_devices_are_reported(scheduler, warnings_queue,
     )
     assert list(results) == [11 * 2**20] * 3
     assert said[-1] == "computing with 1 worker on 1 cuda device"
-    assert "another version runs on 1 worker (tcp://old:1)" in warnings_queue.get_nowait()
+    monkeypatch.setattr("distributed.Client.run", lambda *_, workers, **__: {workers[0]: "0.0.9"})
+    with pytest.raises(VsodpipeError, match=r"0\.0\.9 is installed on tcp://"):
+        list(cluster.map_unordered(abs, [1], scheduler.scheduler_address))
     monkeypatch.setattr(
         "distributed.Client.run", lambda *_, workers, **__: {workers[0]: ImportError()}
     )

@@ -73,9 +73,9 @@ def test_train_refuses_an_attribute(train, parts):
         {"function": OBJECTIVE.format(", label=None", "img")},
     ],
 )
-def test_an_argument_with_a_default_gets_a_warning(train, parts):
+def test_an_argument_with_a_default_is_refused_too(train, parts):
     code, err = train(**parts)
-    assert code == 0 and f"warning: {EXPLANATION}" in err, err
+    assert code == 2 and EXPLANATION in err, err
 
 
 def test_other_names_keep_their_errors(train):

@@ -96,7 +96,7 @@ def test_another_class_loads_a_run_if_the_weights_fit(call, source, caplog):
     models._registered.clear()
     Path("other.py").write_text(NETWORK.replace("Base", "Other"))
     assert "has changed" not in call("test other.py --checkpoint run --manifest tiny")
-    assert "trained as Base(img), and its weights fit Other" in caplog.text
+    assert not caplog.text
     assert [folder.name for folder in Path("run").glob("maps*")] == ["maps-Other"]
     call("inspect run --network other.py")
     call("predict TINY_test --checkpoint run --network other.py --no-overlay --out predicted")

@@ -125,13 +125,16 @@ def test_the_store_of_the_user_serves_if_it_is_exact(train, vsodpipe, compressio
 
 @pytest.mark.slow
 @pytest.mark.parametrize("dataset, has_lost", [("TINY_train", True), ("TINY_test", False)])
-def test_an_earlier_store_gets_a_warning_only_for_lost_masks(train, vsodpipe, dataset, has_lost):
+def test_an_earlier_store_is_refused_only_for_lost_masks(train, vsodpipe, dataset, has_lost):
     vsodpipe("pack", dataset, "--size", "native")
     file = Path(f"datasets/{dataset}.zarr/zarr.json")
     root = json.loads(file.read_text())
     del root["attributes"]["keeps_soft_masks"]
     file.write_text(json.dumps(root))
     settings = [SOFT, f'data.datasets=["{dataset}"]']
-    err, _ = train(*settings, "data.source=store", manifest=dataset)
-    assert ("only has binary masks" in err) == has_lost
+    options = [word for key in (*settings, "data.source=store") for word in ("--set", key)]
+    code, _, err = vsodpipe(
+        "train", "plainnet", "--manifest", dataset, "--stage", "debug", *options
+    )
+    assert (code, "only has binary masks" in err) == (2 * has_lost, has_lost)
     assert f"streams from datasets/{dataset}.exact.zarr" in train(*settings, manifest=dataset)[0]

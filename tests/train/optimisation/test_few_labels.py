@@ -13,7 +13,7 @@ import torch
 from helpers import small_job
 from vsodpipe import models
 from vsodpipe.errors import DataError, UsageError
-from vsodpipe.models import checkpoint, choose, recipe
+from vsodpipe.models import checkpoint, choose, recipe, trained
 from vsodpipe.report.runs import read_curves
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.train import epoch_loop, stage_data, validate
@@ -53,6 +53,11 @@ def make_job(source, tmp_path, *changes, bias=None):
     torch.nn.init.constant_(network.head.bias, bias)
     checkpoint.save(tmp_path / "first.pt", "plainnet", job.stages[0], network, {}, {})
     return replace(job, init=(tmp_path / "first.pt",))
+
+
+def has_same_weights(*paths):
+    states = (checkpoint.read(path, None).state_dict for path in paths)
+    return len(set(map(trained.weights_sha256, states))) == 1
 
 
 def test_only_our_small_stages_have_a_minimum():
@@ -189,7 +194,7 @@ def test_a_limit_of_the_repeats_is_named(source, tmp_path):
 
 @pytest.mark.parametrize(
     ("metric", "start", "best", "has_helped"),
-    [("j_mean", 0.5, 0.6, True), ("dice", 0.6, 0.6, False), ("mae", 0.3, 0.4, False)],
+    [("j_mean", 0.5, 0.6, True), ("dice", 0.6, 0.6, False), ("mae", 0.3, 0.3, False)],
 )
 def test_a_resumed_run_ends_with_both_scores(
     source, tmp_path, monkeypatch, metric, start, best, has_helped
@@ -203,11 +208,31 @@ def test_a_resumed_run_ends_with_both_scores(
         train(job)
     with pytest.raises(KeyboardInterrupt):
         train(job, resume=True)
-    said, warned = train(job, resume=True)
-    assert said.endswith(f"{metric} {start:.3f} before training, {best:.3f} after the best epoch")
-    assert ("no epoch beats" not in warned) == has_helped
+    said, _ = train(job, resume=True)
+    result = checkpoint.read(job.run, None)
+    assert result.training["proxy"][metric] == best
+    assert trained.describe_unfinished(result) is None
+    assert (
+        said.endswith(f"{start:.3f} before training, {best:.3f} after the best epoch") == has_helped
+    )
+    assert ("no epoch beats the initial weights" in said) != has_helped
+    assert has_same_weights(job.run, job.init[0]) != has_helped
     (curves,) = read_curves(job.events)
     assert (curves["proxies"]["step"], curves["proxies"][metric]) == ([0, 1, 2], [start, 0.6, 0.4])
+
+
+@pytest.mark.parametrize(("last", "keeps_initial"), [(0.4, True), (0.6, False)])
+def test_the_initial_weights_compete_in_every_stage(
+    source, tmp_path, monkeypatch, last, keeps_initial
+):
+    job = make_job(source, tmp_path, "validate.split=TINY_test", "steps_per_epoch=1", bias=0)
+    job = replace(job, stages=(job.stages[0], replace(job.stages[0], name="second")))
+    scores = [{"j_mean": value} for value in (0.5, 0.3, last)]
+    monkeypatch.setattr(validate, "compute_metrics", Mock(side_effect=scores))
+    train(job)
+    assert has_same_weights(job.run, job.init[0]) == keeps_initial
+    assert has_same_weights(job.run, job.last.with_name("best.pt"))
+    assert trained.describe_unfinished(checkpoint.read(job.run, None)) is None
 
 
 def test_a_run_with_the_keys_of_0_8_resumes(source, tmp_path, monkeypatch):
@@ -251,12 +276,13 @@ def test_the_first_validation_changes_no_training(source, tmp_path, monkeypatch)
     torch.testing.assert_close(checkpoint.read(job.last, None).state_dict, validated)
 
 
-def test_a_second_round_warns_of_validation_videos_that_the_first_has_seen(source, tmp_path):
+def test_a_second_round_does_not_validate_on_what_the_first_has_seen(source, tmp_path):
     train(first := make_job(source, tmp_path, "steps_per_epoch=1"))
-    for split in ("train", "TINY_test"):
-        job = make_job(source, tmp_path / split, "steps_per_epoch=1", f"validate.split={split}")
-        _, warned = train(replace(job, init=(first.run,)))
-        assert ("were trained on the validation videos" in warned) == (split == "train")
+    job = make_job(source, tmp_path / "second", "steps_per_epoch=1", "validate.split=train")
+    with pytest.raises(DataError, match="no validation video is left"):
+        train(replace(job, init=(first.run,)))
+    job = make_job(source, tmp_path / "second", "steps_per_epoch=1", "validate.split=TINY_test")
+    assert "before training" in train(replace(job, init=(first.run,)))[0]
 
 
 def test_a_missing_store_is_asked_for_with_its_vectors(source, tmp_path):
