@@ -13,7 +13,7 @@ import torch
 from torch import Tensor
 
 from vsodpipe import models, record_files
-from vsodpipe.errors import VsodpipeError, WeightsError, few
+from vsodpipe.errors import UsageError, VsodpipeError, WeightsError, few
 from vsodpipe.io import derived
 from vsodpipe.io.text import read_toml
 from vsodpipe.models import checkpoint, recipe, weights_io
@@ -79,24 +79,43 @@ def describe_unfinished(saved: checkpoint.Checkpoint) -> str | None:
     return f"{part}, before {following}" if following else part
 
 
-def describe_edited_recipe(saved: checkpoint.Checkpoint) -> str | None:
-    """Return a warning if `recipe.toml` of a run differs from the recipe in its checkpoint."""
-    run = saved.file.parent.parent
-    file = run / record_files.RECIPE
+def _read_edited_recipe(saved: checkpoint.Checkpoint) -> dict[str, Any] | None:
+    """Return the stage in the `recipe.toml` of a run; empty if it is invalid, None without one."""
+    file = saved.file.parent.parent / record_files.RECIPE
     is_of_run = saved.file.parent.name == "checkpoints" and saved.provenance and file.is_file()
     if not is_of_run or saved.trained_as or saved.model not in models.names():
         return None
     try:
         table = read_toml(file)[saved.stage.name]
-        edited = recipe.to_dict(recipe.stage_from_dict(table, models.load(saved.model).Options))
-        trained = recipe.to_dict(saved.stage)
-        keys = derived.list_changed_keys(trained, edited)
-        changes = few([derived.describe_change(key, trained, edited) for key in keys])
+        return recipe.to_dict(recipe.stage_from_dict(table, models.load(saved.model).Options))
     except (VsodpipeError, KeyError, TypeError):
-        changes = f"its stage {saved.stage.name}"
-    if not changes:
-        return None
-    return (
-        f"{file} was edited, and is ignored: the checkpoint has its own recipe, with {changes}. "
-        f"To train with the edited one, pass it as {name_option('recipe')} to a new run."
-    )
+        return {}
+
+
+def describe_edited_recipe(saved: checkpoint.Checkpoint) -> str:
+    """Return the keys in which `recipe.toml` of a run differs from the recipe in its checkpoint."""
+    edited = _read_edited_recipe(saved)
+    trained = recipe.to_dict(saved.stage)
+    return "" if edited is None else few(derived.list_changed_keys(trained, edited))
+
+
+def check_inference_recipe(saved: checkpoint.Checkpoint) -> None:
+    """Raise UsageError if `recipe.toml` of a run has an edit that may be meant for inference.
+
+    Inference follows the recipe in the checkpoint. Other edits can only be for the next training.
+    """
+
+    def select_keys(stage: Mapping[str, Any]) -> dict[str, Any]:
+        keys = ("size", "keep_shape", "resize", "predict_frames")
+        return {"maps": stage["maps"], **{key: stage["data"][key] for key in keys}}
+
+    if not (stage := _read_edited_recipe(saved)):
+        return
+    trained, edited = select_keys(recipe.to_dict(saved.stage)), select_keys(stage)
+    keys = derived.list_changed_keys(trained, edited)
+    if changes := [derived.describe_change(key, trained, edited) for key in keys]:
+        raise UsageError(
+            f"{saved.file.parent.parent / record_files.RECIPE}: was edited, but inference follows "
+            f"the recipe in the checkpoint, with {few(changes)}. Undo the edit. To train with it, "
+            f"pass a copy as {name_option('recipe')} to a new run."
+        )
