@@ -91,7 +91,7 @@ def run(options: ReportOptions, reporter: Reporter) -> Outcome:
         "metrics": {
             key: {"heading": metric.heading, "less": metric.less} for key, metric in METRICS.items()
         },
-        "manifests": [str(source.file) for source in evaluated_sources],
+        "manifests": [str(report_runs.locate_manifest(source)) for source in evaluated_sources],
         "datasets": list(datasets.values()),
         "comparison": _test_significance(evaluation),
         "differences": _list_run_differences(runs, folders, reporter),

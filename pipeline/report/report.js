@@ -21,7 +21,7 @@
   const s = (name, attributes = {}, ...children) =>
     fill(document.createElementNS(NAMESPACE, name), attributes, children);
   const name = (text) => h("bdi", {}, text);
-  const number = (value, digits = 3) => (value == null ? "-" : value.toFixed(digits));
+  const number = (value, digits = 3) => (value == null ? "-" : value.toFixed(digits).replace(/^-(?=[0.]+$)/, ""));
   const colour = (place) => `m${place % COLOURS}${place >= COLOURS ? " dash" : ""}`;
   const place = (method) => data.methods.indexOf(method);
   const swatch = (at) => h("span", { class: `swatch ${colour(at)}`, "aria-hidden": "true" });
@@ -468,7 +468,7 @@
   }
   if (data.strips.length) {
     section("frames", "Frames",
-      h("p", { class: "note" }, "The best and worst videos by the first score of the protocol, averaged over all methods, and those where the methods differ most. Move the slider with the arrow keys."),
+      h("p", { class: "note" }, "The best and worst videos by the first score of the protocol, averaged over the methods without trivial baselines, and those where the methods differ most. Move the slider with the arrow keys."),
       h("ul", { class: "key" },
         h("li", {}, h("span", { class: "swatch over" }), "false foreground"),
         h("li", {}, h("span", { class: "swatch missed" }), "missed foreground")),

@@ -17,6 +17,7 @@ import numpy as np
 from numpy.typing import NDArray
 from PIL import Image as PILImage
 
+from vsodpipe import record_files
 from vsodpipe.datasets.masks import mask_survey
 from vsodpipe.errors import counted
 from vsodpipe.io import images
@@ -80,7 +81,7 @@ def build_strips(
         The data of each strip for `report.js`; the thumbnails as base64 WebP, indexed by strip,
         frame and layer (image, mask, ...); and notes on what is omitted.
     """
-    choices, omitted_videos = choose_videos(result)
+    choices, omitted_videos = choose_videos(result, folders)
     notes = []
     if omitted_videos:
         limit = f"{MAX_STRIPS} per page"
@@ -129,14 +130,21 @@ def build_strips(
     return strips, thumbnails, notes
 
 
-def choose_videos(result: EvalResult) -> tuple[list[ChosenVideo], int]:
+def choose_videos(
+    result: EvalResult, folders: Sequence[match_maps.Folder]
+) -> tuple[list[ChosenVideo], int]:
     """Return the videos to show, and the number of others omitted because of `MAX_STRIPS`.
 
     Videos are ranked by the first metric of the protocol, averaged over the methods, and by its
-    range over the methods. The limit is shared among the datasets in round-robin order.
+    range over the methods; baselines do not count. The limit is shared among the datasets in
+    round-robin order.
     """
     scores = tables.group_by_dataset(result)
-    per_dataset = [_choose_in_dataset(dataset, methods) for dataset, methods in scores.items()]
+    per_dataset = []
+    for dataset, methods in scores.items():
+        own_folders = [folder for folder in folders if folder.dataset.name == dataset]
+        ranking_methods = {f.method: methods[f.method] for f in _drop_baselines(own_folders)}
+        per_dataset.append(_choose_in_dataset(dataset, ranking_methods))
     candidates: list[ChosenVideo] = []
     for one_per_dataset in zip_longest(*per_dataset):
         candidates += filter(None, one_per_dataset)
@@ -145,6 +153,11 @@ def choose_videos(result: EvalResult) -> tuple[list[ChosenVideo], int]:
         candidates[:MAX_STRIPS], key=lambda choice: dataset_order.index(choice.dataset)
     )
     return choices, len(candidates) - len(choices)
+
+
+def _drop_baselines(folders: Sequence[match_maps.Folder]) -> Sequence[match_maps.Folder]:
+    """Return the folders that are not of a trivial baseline; all if there are no others."""
+    return [f for f in folders if not (f.path / record_files.BASELINE).is_file()] or folders
 
 
 def _choose_in_dataset(dataset: str, methods: ResultsByMethod) -> list[ChosenVideo]:
@@ -239,7 +252,8 @@ def _build_strip(
         for method_index in range(len(folders))
     ]
     # Only some points of the plot get thumbnails. A point is an index into `plotted_frames`.
-    opening_point = _choose_first_frame(choice.reasons[0], np.array(j_by_method, np.float64))
+    ranking_j = [j_by_method[folders.index(folder)] for folder in _drop_baselines(folders)]
+    opening_point = _choose_first_frame(choice.reasons[0], np.array(ranking_j, np.float64))
     shown_points = sorted(
         {opening_point, *images.sample_evenly(range(len(plotted_frames)), FRAMES_PER_STRIP)}
     )

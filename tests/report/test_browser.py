@@ -4,6 +4,7 @@ Needs Playwright's Python package and a Chromium of the system (`apt-get install
 """
 
 import json
+import re
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -131,6 +132,19 @@ def test_a_quoted_metric_outside_the_protocol_is_shown(
         assert "0.927" in row.inner_text() and "0.016" not in row.inner_text()
         page.get_by_label("show all scores").check()
         assert "0.016" in row.inner_text()
+
+
+def test_a_tiny_negative_score_is_zero_and_can_be_best(
+    browser: Any, page_file: Path, tmp_path: Path
+) -> None:
+    text = re.sub(r'"j_decay":[-\d.e]+', '"j_decay":-0.0001', page_file.read_text())
+    (tmp_path / "page.html").write_text(text)
+    with browser.new_context() as context:
+        page = context.new_page()
+        page.goto((tmp_path / "page.html").as_uri())
+        page.get_by_label("show all scores").check()
+        cell = page.locator("section[aria-labelledby=scores] [title='-0.0001']").first
+        assert (cell.inner_text(), cell.get_attribute("class")) == ("0.000", "best")
 
 
 def test_validation_scores_are_drawn_as_estimates(page: Any) -> None:

@@ -7,6 +7,7 @@ import re
 from collections.abc import Callable
 from html.parser import HTMLParser
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import cv2
@@ -140,6 +141,22 @@ def test_quoted_scores_from_a_spreadsheet(tmp_path: Path) -> None:
         (tmp_path / "q.csv").write_text("\r\n".join(map(separator.join, rows)))
         (row,) = read_quoted(tmp_path / "q.csv", ["DAVIS_test"])["DAVIS_test"]
         assert row == {"name": "x", "source": "y", "total": {"mae": 0.5}}
+
+
+def test_baselines_do_not_rank_videos(tmp_path: Path) -> None:
+    scores = {"network": {"kite": 0.9, "swan": 0.6}, "blob": {"kite": 0.0, "swan": 0.5}}
+    result = {"methods": {}}
+    folders = []
+    for method, by_video in scores.items():
+        videos = {video: {"jf": value} for video, value in by_video.items()}
+        evaluation = {"protocol": {"headline": ["jf"]}, "videos": videos}
+        result["methods"][method] = {"datasets": {"D": evaluation}}
+        path = tmp_path / method
+        folders.append(match_maps.Folder(method, path, path, SimpleNamespace(name="D")))
+    (tmp_path / "blob").mkdir()
+    (tmp_path / "blob/.baseline.json").touch()
+    chosen, _ = report_strips.choose_videos(result, folders)
+    assert {c.video: c.reasons for c in chosen} == {"kite": ("best",), "swan": ("worst",)}
 
 
 @pytest.mark.slow
