@@ -193,6 +193,22 @@ def test_frames_behind_the_url(source: Source, url: str, tmp_path: Path) -> None
         images.read_image(found.path("none.jpg"))
 
 
+def test_an_unfit_starlette_is_an_error(settings, monkeypatch):
+    monkeypatch.delattr(data_files.FileResponse, "set_stat_headers")
+    with pytest.raises(errors.VsodpipeError, match="starlette .* is not supported"):
+        data_files.create_router(settings)
+
+
+def test_the_rules_for_paths_need_no_hook_of_starlette(settings, monkeypatch):
+    for method in ("lookup_path", "get_response", "file_response"):
+        monkeypatch.delattr(data_files.StaticFiles, method)
+    for name in ("open.txt", ".hidden.txt"):
+        write_bytes(settings.data / name, b"x")
+    client = TestClient(assemble_app(settings))
+    assert client.get("/data/open.txt").status_code == 200
+    assert client.get("/data/.hidden.txt").status_code == 404
+
+
 def test_the_token_goes_to_the_service_alone(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("VSODPIPE_SERVER", "http://host:8765/")
     assert remote.get_storage_options("http://host:8765/data/x") == {}

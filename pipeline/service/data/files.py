@@ -10,6 +10,7 @@ served at the resulting URL, so that manifests work without changes.
 """
 
 import os
+import stat
 import zipfile
 from collections.abc import Iterator
 from email.utils import formatdate
@@ -17,7 +18,9 @@ from importlib import resources
 from pathlib import Path
 from urllib.parse import urlsplit
 
+import starlette
 from fastapi import APIRouter
+from starlette.concurrency import run_in_threadpool
 from starlette.datastructures import Headers
 from starlette.exceptions import HTTPException
 from starlette.requests import Request
@@ -27,7 +30,7 @@ from starlette.staticfiles import NotModifiedResponse, StaticFiles
 from starlette.types import Receive, Scope, Send
 
 from vsodpipe import record_files
-from vsodpipe.errors import use_slashes
+from vsodpipe.errors import VsodpipeError, use_slashes
 from vsodpipe.io import images
 from vsodpipe.manifest.saving import make_root_relative
 from vsodpipe.manifest.source import resolve_root
@@ -138,20 +141,29 @@ def describe_file(path: str | os.PathLike[str], status: os.stat_result) -> dict[
     }
 
 
-class ServedFolder(StaticFiles):
+class ServedFolder:
     """Serves the files of one folder.
 
     Hidden files, including unfinished ones, are not served. Links may only lead outside the folder
     if they point to images, as imports create them. The files that a committed update of a store
     has yet to move are served, since they are part of the store.
+
+    It is no subclass of `StaticFiles`, whose next version might no longer call these rules.
     """
 
     def __init__(self, folder: os.PathLike[str]) -> None:
-        super().__init__(directory=folder, check_dir=False)
         self._root = os.path.realpath(folder)
+        self._static = StaticFiles()
+        """Only reads requests; it has no folder."""
+        if not hasattr(FileResponse, "set_stat_headers"):  # without it, an ETag could be outdated
+            raise VsodpipeError(
+                f"starlette {starlette.__version__} is not supported. Run: "
+                "pip install starlette==1.11.2"
+            )
 
-    async def check_config(self) -> None:
-        """Do nothing, as the folder may be created later."""
+    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+        response = await self.get_response(self._static.get_path(scope), scope)
+        await response(scope, receive, send)
 
     def locate(self, path: str) -> str:
         """Return the absolute path of a file, without any check."""
@@ -181,17 +193,16 @@ class ServedFolder(StaticFiles):
             return _is_hidden(f"{store}/{name}")
         return _is_hidden(path.removesuffix(f"/{COMMIT}"))
 
-    def file_response(
-        self,
-        full_path: str | os.PathLike[str],
-        stat_result: os.stat_result,
-        scope: Scope,
-        status_code: int = 200,
-    ) -> Response:
+    async def get_response(self, path: str, scope: Scope) -> Response:
         """Return the response for a file; Starlette handles ranges."""
-        headers = describe_file(full_path, stat_result)
-        answer = _ReplaceableFileResponse(full_path, status_code, headers, headers["content-type"])
-        if self.is_not_modified(answer.headers, Headers(scope=scope)):
+        if scope["method"] not in ("GET", "HEAD"):
+            raise HTTPException(405, headers={"allow": "GET, HEAD"})
+        real_path, status = await run_in_threadpool(self.lookup_path, path)
+        if status is None or not stat.S_ISREG(status.st_mode):
+            raise HTTPException(404)
+        headers = describe_file(real_path, status)
+        answer = _ReplaceableFileResponse(real_path, 200, headers, headers["content-type"])
+        if self._static.is_not_modified(answer.headers, Headers(scope=scope)):
             return NotModifiedResponse(answer.headers)
         return answer
 
