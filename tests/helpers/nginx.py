@@ -6,9 +6,11 @@ import socket
 import subprocess
 import time
 from contextlib import contextmanager, suppress
+from pathlib import Path
 
 import pytest
 
+EXAMPLE = Path(__file__).parents[2] / "examples/nginx.conf"
 MAIN = """daemon off; master_process off; pid nginx.pid; events {{}}
 http {{ access_log off; {temporary} {sites} }}"""
 TEMPORARY = ("client_body", "proxy", "fastcgi", "uwsgi", "scgi")
@@ -36,6 +38,16 @@ def run_nginx(folder, sites, port):
             yield process
         finally:
             process.terminate()
+
+
+def format_example_site(folder, port, url):
+    """Return the site of the example in front of `url`, and write its certificate to `folder`."""
+    request = "req -x509 -newkey rsa:2048 -nodes -days 2 -keyout key.pem -out certificate.pem"
+    names = "-subj /CN=lab -addext subjectAltName=IP:127.0.0.1"
+    subprocess.run(f"openssl {request} {names}".split(), cwd=folder, check=True)
+    site = EXAMPLE.read_text().replace("/etc/ssl/vsodpipe", str(folder))
+    site = site.replace("127.0.0.1:8765", url.removeprefix("http://"))
+    return site.replace("listen 443", f"listen 127.0.0.1:{port}")
 
 
 def format_plain_proxy(port, url):

@@ -18,8 +18,7 @@ JOB_MS = 600_000
 
 def sign_in(page: Any, server: Server) -> None:
     """Open the address that the server prints."""
-    token = server.headers["Authorization"].removeprefix("Bearer ")
-    page.goto(f"{server.url}/#token={token}")
+    page.goto(f"{server.url}/#token={server.token}")
     page.locator("#steps li").first.wait_for()
 
 

@@ -43,6 +43,10 @@ class Server:
     headers: dict[str, str] = field(default_factory=dict)
     """Headers of every request; at first those with the token."""
 
+    @property
+    def token(self) -> str:
+        return self.headers["Authorization"].removeprefix("Bearer ")
+
     def ask(
         self, method: str, path: str, body: Any = None, headers: dict[str, str] | None = None
     ) -> Answer:

@@ -142,7 +142,8 @@ def test_ctrl_c_leaves_or_cancels(server: Server) -> None:
     piped.send_signal(signal.SIGINT)
     said = piped.communicate(timeout=240)[1].decode()
     assert piped.returncode == 130 and f"job {job['id']} keeps running" in said
-    assert f"curl -X POST {server.url}/api/jobs/{job['id']}/cancel" in said
+    assert '-X POST -H "Authorization: Bearer $(cat ' in said and server.token not in said
+    assert f'.token)" {server.url}/api/jobs/{job["id"]}/cancel' in said
     assert server.get(f"/api/jobs/{job['id']}").json["state"] == "running"
     master, slave = pty.openpty()
     terminal = child(server, stdin=slave, stderr=slave)  # the same request: the same job

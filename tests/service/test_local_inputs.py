@@ -98,6 +98,7 @@ def test_an_import_over_a_bad_connection(server, remotely, vsodpipe, monkeypatch
         monkeypatch.context() as patch,
         proxy("127.0.0.1", int(server.url.rpartition(":")[2])) as between,
     ):
+        patch.setenv("VSODPIPE_TOKEN", server.token)  # as the proxy has another port
         patch.setattr(client.time, "sleep", lambda _: None)
         patch.setattr(part_size, "MAX_BYTES", 3000)
         between.plan = lambda number: ("pass", "drop", "pass", "truncate")[number % 4]

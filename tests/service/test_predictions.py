@@ -84,6 +84,7 @@ def test_a_local_video_is_sent_and_its_results_come_back(
     server: Server, vsodpipe: Run, tmp_path: Path, video_file: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Also over a bad connection, which breaks off every other request or response."""
+    monkeypatch.setenv("VSODPIPE_TOKEN", server.token)  # as the proxy has another port
     monkeypatch.setattr(client.time, "sleep", lambda _: None)
     monkeypatch.setattr(part_size, "MAX_BYTES", 1000)
     with proxy("127.0.0.1", int(server.url.rpartition(":")[2])) as between:

@@ -11,7 +11,7 @@ import pytest
 from starlette.requests import HTTPConnection
 
 import vsodpipe as vp
-from helpers.nginx import format_plain_proxy, run_nginx
+from helpers.nginx import format_example_site, format_plain_proxy, run_nginx
 from helpers.routed import settings_of
 from helpers.serving import quiet_port, serving
 from helpers.videos import render_shot, write_file
@@ -20,7 +20,6 @@ from vsodpipe.runtime.progress import Counter, Reporter
 from vsodpipe.service import client, part_size
 from vsodpipe.service.server import guard, telemetry
 
-EXAMPLE = Path(__file__).parents[2] / "examples/nginx.conf"
 TOKEN = "a-token-for-the-tests"
 PACK = ("pack", "cat.mp4", "--engine", "dis", "--size", "32", "--json")
 
@@ -57,13 +56,8 @@ def test_commands_and_streams_pass_a_plain_proxy(guarded, vsodpipe, tmp_path, mo
 @pytest.mark.slow
 def test_the_example_serves_over_tls(guarded, tmp_path):
     write_large_video(tmp_path / "cat.mp4")
-    request = "req -x509 -newkey rsa:2048 -nodes -days 2 -keyout key.pem -out certificate.pem"
-    names = "-subj /CN=lab -addext subjectAltName=IP:127.0.0.1"
-    subprocess.run(f"openssl {request} {names}".split(), cwd=tmp_path, check=True)
     port = quiet_port()
-    site = EXAMPLE.read_text().replace("/etc/ssl/vsodpipe", str(tmp_path))
-    site = site.replace("127.0.0.1:8765", guarded.url.removeprefix("http://"))
-    site = site.replace("listen 443", f"listen 127.0.0.1:{port}")
+    site = format_example_site(tmp_path, port, guarded.url)
     url = f"https://127.0.0.1:{port}/vsodpipe"
     trust = {"SSL_CERT_FILE": str(tmp_path / "certificate.pem"), "VSODPIPE_SERVER": url}
 

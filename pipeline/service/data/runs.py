@@ -1,28 +1,38 @@
-"""The runs of a server, with their scores, reports and saliency maps."""
+"""The runs of a server, with their state, scores, reports and saliency maps."""
 
 import glob
 import math
+import time
+from collections import defaultdict
+from collections.abc import Iterable, Sequence
 from contextlib import suppress
+from functools import lru_cache
 from pathlib import Path
 from typing import Any
 
 from vsodpipe import record_files
 from vsodpipe.datasets.naming import folders
-from vsodpipe.errors import DataError
+from vsodpipe.errors import DataError, VsodpipeError
 from vsodpipe.io.files import read_json
 from vsodpipe.score import saved
 from vsodpipe.score.protocols import METRICS
 from vsodpipe.service.data.inventory import Inventory, build_url, sum_file_sizes
+from vsodpipe.service.jobs.job_record import JobRecord, get_default_folder
+from vsodpipe.service.jobs.kinds import Rule, confine_value
 from vsodpipe.service.server.settings import Settings
 
 RUN_RECORDS = (record_files.RUN, record_files.A2S_CHAIN)
 """Files that mark a folder as a run, of one network or a chain."""
 FINAL_STEPS = "stage2-*"
 """The runs inside a chain whose networks are evaluated."""
+JOB_KINDS = ("train", "test", "eval", "report")
+"""The jobs that work on a run, in their order."""
 SIZE_SECONDS = 300.0
 """Seconds for which the size of a folder is kept, unless its own entries change."""
 SCORE_CHECK_SECONDS = 30.0
 """Seconds for which a comparison of a result with its files is kept."""
+_CONTINUED_OPTIONS = ("model", "manifest", "device", "workers")
+"""The arguments of a training that its run does not replace when it is resumed."""
 
 
 def find_maps(
@@ -46,38 +56,119 @@ def find_maps(
     return rows
 
 
-def describe_runs(inventory: Inventory, root: Path) -> list[dict[str, Any]]:
-    """Return all runs, newest first."""
+def describe_runs(
+    inventory: Inventory, settings: Settings, jobs: Sequence[JobRecord]
+) -> list[dict[str, Any]]:
+    """Return all runs, newest first. `jobs` are of the `JOB_KINDS`, the newest first too.
+
+    A training that has no folder yet counts too, and so does the latest one on a manifest if it has
+    stopped before its first step.
+    """
+    root = settings.runs
+    jobs_by_run = _group_by_run(jobs, settings)
     rows = []
     for folder in list_result_folders(root):
         records = (inventory.read_cached(folder / name, _read_run_record) for name in RUN_RECORDS)
         if record := next(filter(None, records), None):
-            reports = sorted(folder.glob("[!.]*.html"))
-            if folder.parent != root:  # `vsodpipe run` writes one report for all its networks
-                reports += sorted(folder.parent.glob("[!.]*.html"))
-            row = {
-                "checkpoints": sorted(p.stem for p in folders.list_entries(folder / "checkpoints")),
-                "weights": [
-                    build_url("runs", file.relative_to(root).as_posix())
-                    for run in (folder, *sorted(folder.glob(FINAL_STEPS)))
-                    for file in sorted(folders.list_entries(run / "checkpoints"))
-                ],
-                "bytes": sum(
-                    inventory.read_cached(entry, sum_file_sizes, SIZE_SECONDS) or 0
-                    for entry in folders.list_entries(folder)
-                ),
-                "maps": sorted(path.name for path in folders.list_entries(folder / "maps")),
-                "scores": [
-                    row
-                    for run in (folder, *sorted(folder.glob(FINAL_STEPS)))
-                    for row in _check_scores(inventory, run / record_files.SCORES)
-                ],
-                "reports": [
-                    build_url("runs", file.relative_to(root).as_posix()) for file in reports
-                ],
+            own_jobs = jobs_by_run.pop(folder, [])
+            rows.append(_describe_run(inventory, root, folder, record, own_jobs))
+
+    trainings = (job for job in reversed(jobs) if job["kind"] == "train")
+    latest_on_manifest = {Path(job["arguments"]["manifest"]).name: job for job in trainings}
+    for folder, (job, *_) in jobs_by_run.items():
+        is_stopped = job in latest_on_manifest.values() and job["state"] != "done"
+        if job["kind"] == "train" and (job["ended"] is None or is_stopped):
+            record = {
+                "model": job["arguments"]["model"],
+                "stages": [],
+                "manifest": Path(job["arguments"]["manifest"]).name,
+                "started": job["created"],
+                "is_validated": None,
             }
-            rows.append({"name": folder.relative_to(root).as_posix(), **record, **row})
+            rows.append(_describe_run(inventory, root, folder, record, [job]))
     return sorted(rows, key=lambda row: -row["started"])
+
+
+def _group_by_run(jobs: Iterable[JobRecord], settings: Settings) -> dict[Path, list[JobRecord]]:
+    """Return the latest job of each kind for each run, without those that a later step outdates."""
+    jobs_by_run: dict[Path, list[JobRecord]] = defaultdict(list)
+    for job in jobs:
+        if folder := _locate_run(job, settings):
+            later = jobs_by_run[folder]
+            if not later or JOB_KINDS.index(job["kind"]) < JOB_KINDS.index(later[0]["kind"]):
+                later.insert(0, job)
+    return jobs_by_run
+
+
+def _locate_run(job: JobRecord, settings: Settings) -> Path | None:
+    """Return the folder that a job works on, if that is a single one among the runs."""
+    arguments = job["arguments"]
+    options = ("resume", "run", "checkpoint", "folders", "places")
+    named = next((arguments[option] for option in options if option in arguments), None)
+    if named is None:
+        return get_default_folder(job, settings) if job["kind"] == "train" else None
+    first, *others = [named] if isinstance(named, str) else named
+    with suppress(VsodpipeError):
+        folder = Path(confine_value(first, Rule.RUN, settings))
+        return None if others else folder.parent if folder.name == "maps" else folder
+    return None
+
+
+def _describe_run(
+    inventory: Inventory, root: Path, folder: Path, record: dict[str, Any], jobs: list[JobRecord]
+) -> dict[str, Any]:
+    name = folder.relative_to(root).as_posix()
+    training = next((job for job in jobs if job["kind"] == "train"), None)
+    state = "finished" if _is_finished(folder, record["stages"]) else "unfinished"
+    if training and training["ended"] is None:
+        state = "training"
+    parts = (folder, *sorted(folder.glob(FINAL_STEPS)))
+    scores = [row for part in parts for row in _check_scores(inventory, part, state)]
+    reports = sorted(folder.glob("[!.]*.html"))
+    if folder.parent != root:  # `vsodpipe run` writes one report for all its networks
+        reports += sorted(folder.parent.glob("[!.]*.html"))
+    is_pending = any(job["kind"] == "report" and job["state"] != "done" for job in jobs)
+    return {
+        "name": name,
+        **record,
+        "state": state,
+        "jobs": [job | {"summary": None} for job in jobs],
+        "continue_arguments": (
+            _propose_continuing(folder, name, record, training) if state == "unfinished" else None
+        ),
+        "checkpoints": sorted(path.stem for path in folders.list_entries(folder / "checkpoints")),
+        "weights": [
+            build_url("runs", file.relative_to(root).as_posix())
+            for part in parts
+            for file in sorted(folders.list_entries(part / "checkpoints"))
+        ],
+        "bytes": sum(
+            inventory.read_cached(entry, sum_file_sizes, SIZE_SECONDS) or 0
+            for entry in folders.list_entries(folder)
+        ),
+        "maps": sorted(path.name for path in folders.list_entries(folder / "maps")),
+        "scores": scores,
+        "reports": [build_url("runs", file.relative_to(root).as_posix()) for file in reports],
+        "is_report_outdated": is_pending or any(row["is_outdated"] for row in scores),
+    }
+
+
+def _is_finished(run: Path, stages: Sequence[str]) -> bool:
+    """Return whether a run has the file that its training writes last."""
+    if (run / record_files.A2S_CHAIN).is_file():
+        return (run / record_files.SCORES).is_file()
+    return bool(stages) and (run / "checkpoints" / f"{stages[-1]}.pt").is_file()
+
+
+def _propose_continuing(
+    run: Path, name: str, record: dict[str, Any], training: JobRecord | None
+) -> dict[str, Any] | None:
+    """Return the arguments of a `train` job that continues a run; None if they are unknown."""
+    arguments = training["arguments"] if training else record
+    if not any((run / file).is_file() for file in RUN_RECORDS):  # so it starts anew
+        return arguments if "resume" in arguments else arguments | {"run": f"runs/{name}"}
+    kept = {key: arguments[key] for key in _CONTINUED_OPTIONS if key in arguments}
+    return kept | {"resume": f"runs/{name}"} if kept["manifest"] else None
 
 
 def list_result_folders(root: Path) -> list[Path]:
@@ -104,16 +195,44 @@ def _read_run_record(file: Path) -> dict[str, Any]:
         "stages": stages,
         "manifest": Path(str(note["manifest"])).name if note.get("manifest") else None,
         "started": file.stat().st_mtime,
+        "is_validated": any(dict(note.get("validated_on") or {}).values()),
     }
 
 
-def _check_scores(inventory: Inventory, file: Path) -> list[dict[str, Any]]:
-    """Return the headline scores of a run, with a `fault` for those that are out of date."""
-    rows = inventory.read_cached(file, _read_headline_scores) or []
-    faults = inventory.read_cached(file, saved.find_outdated, SCORE_CHECK_SECONDS) if rows else {}
-    if faults is None:
-        return [{**row, "fault": "cannot be checked: maps or manifest are gone"} for row in rows]
-    return [{**row, "fault": faults.get((row["method"], row["dataset"]))} for row in rows]
+def _check_scores(inventory: Inventory, run: Path, state: str) -> list[dict[str, Any]]:
+    """Return the headline scores of a run. Outdated rows have a `fault` in place of scores."""
+    file = run / record_files.SCORES
+    rows = inventory.read_cached(file, _read_headline_scores)
+    if not rows:
+        return []
+    if state == "training":
+        return [_withhold_scores(row, "The training goes on.") for row in rows]
+    try:
+        files = (file, *folders.list_entries(run / "checkpoints"))
+        times = tuple(path.stat().st_mtime_ns for path in files)
+        faults = _find_outdated(file, times, time.monotonic() // SCORE_CHECK_SECONDS)
+    except (OSError, ValueError, KeyError, TypeError, AttributeError, VsodpipeError):
+        fault = "cannot be checked: maps or manifest are gone"
+        return [{**row, "fault": fault, "is_outdated": False} for row in rows]
+    checked = []
+    for row in rows:
+        if fault := faults.get((row["method"], row["dataset"]), ""):
+            cause = fault.partition(": ")[0].capitalize()
+            checked.append(_withhold_scores(row, f"{cause}. Evaluate the run again."))
+        else:
+            checked.append({**row, "fault": None, "is_outdated": False})
+    return checked
+
+
+@lru_cache(maxsize=1024)
+def _find_outdated(
+    file: Path, _times: tuple[int, ...], _moment: float
+) -> dict[tuple[str, str], str]:
+    return saved.find_outdated(file)
+
+
+def _withhold_scores(row: dict[str, Any], reason: str) -> dict[str, Any]:
+    return {**row, "scores": {}, "notes": [], "fault": reason, "is_outdated": True}
 
 
 def _read_headline_scores(file: Path) -> list[dict[str, Any]]:

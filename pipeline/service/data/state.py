@@ -1,4 +1,4 @@
-"""HTTP routes that list datasets, videos, frames, runs, and what this machine can train."""
+"""HTTP routes that list datasets, videos, frames, and what this machine can train."""
 
 from collections.abc import Sequence
 from contextlib import suppress
@@ -11,16 +11,15 @@ from fastapi import APIRouter, Query
 from starlette.exceptions import HTTPException
 from starlette.responses import Response
 
-from vsodpipe import flows, models, record_files
+from vsodpipe import flows, models
 from vsodpipe.datasets import catalogue, scanning, video_layouts
 from vsodpipe.datasets.hints import flow_hints
 from vsodpipe.errors import DataError
 from vsodpipe.io.text import read_toml
 from vsodpipe.provenance import changes
-from vsodpipe.report.runs import read_curves
 from vsodpipe.resolve import names
 from vsodpipe.runtime.hints import has_gpu
-from vsodpipe.service.data import selection, stores
+from vsodpipe.service.data import run_routes, selection, stores
 from vsodpipe.service.data.inventory import (
     Inventory,
     build_url,
@@ -28,7 +27,8 @@ from vsodpipe.service.data.inventory import (
     list_video_folders,
 )
 from vsodpipe.service.data.manifests import describe_manifests
-from vsodpipe.service.data.runs import describe_runs, find_maps, list_result_folders
+from vsodpipe.service.data.runs import find_maps
+from vsodpipe.service.page_wording import reword_message
 from vsodpipe.service.server import schemas
 from vsodpipe.service.server.settings import Settings
 from vsodpipe.store.reader import Store
@@ -66,7 +66,8 @@ def create_router(settings: Settings) -> APIRouter:
         arguments = flow_hints.propose_arguments(dataset, settings.data)
         answer = {"name": dataset, "videos": videos, "flow_arguments": arguments}
         if wants_changes:
-            answer["outdated"] = list(map(settings.hide_paths, _list_changes(opened)))
+            reasons = map(settings.hide_paths, _list_changes(opened))
+            answer["outdated"] = list(map(reword_message, reasons))
         return answer
 
     @router.get(
@@ -110,20 +111,6 @@ def create_router(settings: Settings) -> APIRouter:
         """List the manifests of a dataset, newest first: videos and expressions by split."""
         return {"manifests": describe_manifests(inventory, settings.manifests, dataset)}
 
-    @router.get("/api/runs", response_model=schemas.RunList)
-    def list_runs() -> dict[str, Any]:
-        """List runs: model, stages, checkpoints, scores and URLs of reports."""
-        return {"runs": describe_runs(inventory, settings.runs)}
-
-    @router.get("/api/curves/{run:path}", response_model=schemas.Curves)
-    def get_curves(run: str) -> dict[str, Any]:
-        """Return the loss and the validation metrics of each stage of a run, so far."""
-        folder = settings.runs / run
-        if folder not in list_result_folders(settings.runs):
-            return {"stages": []}  # its job may not have started yet
-        stages = inventory.read_cached(folder / record_files.EVENTS, read_curves)
-        return {"stages": stages or []}
-
     @router.get("/api/machine", response_model=schemas.Machine)
     def describe_machine() -> dict[str, Any]:
         """List networks and flow engines, and the engine and size that suit this machine."""
@@ -134,6 +121,7 @@ def create_router(settings: Settings) -> APIRouter:
         return {"has_gpu": has_gpu(), **defaults, "networks": networks, "engines": engines}
 
     router.include_router(selection.create_router(settings, inventory))
+    router.include_router(run_routes.create_router(settings, inventory))
     return router
 
 

@@ -33,7 +33,7 @@ async def stream_all_jobs(runner: Runner) -> AsyncIterator[bytes]:
                 continue
             for what, job in sorted(news):
                 if what == "job":
-                    state = _find_job(runner, job)
+                    state = find_job(runner, job)
                     yield (
                         format_event("job", state)
                         if state
@@ -51,7 +51,7 @@ async def stream_job(runner: Runner, job: int, offset: int) -> AsyncIterator[byt
             if not news:
                 yield _KEEPALIVE
             # before reading the log, so that no line comes after the end
-            state = _find_job(runner, job)
+            state = find_job(runner, job)
             if state is None:
                 yield format_event("deleted", {"id": job})
                 return
@@ -71,7 +71,7 @@ async def stream_job(runner: Runner, job: int, offset: int) -> AsyncIterator[byt
                 return
 
 
-def _find_job(runner: Runner, job: int) -> JobRecord | None:
+def find_job(runner: Runner, job: int) -> JobRecord | None:
     """Return a job, None if it was deleted."""
     try:
         return runner.get(job)

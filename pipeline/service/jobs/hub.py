@@ -1,6 +1,8 @@
-"""Notifying event streams of changes, without queues that could grow."""
+"""Telling event streams and pages of changes, without queues that could grow."""
 
 import asyncio
+import re
+import secrets
 from collections.abc import AsyncGenerator, Collection
 from contextlib import suppress
 
@@ -8,6 +10,10 @@ ALIVE_SECONDS = 15.0
 """Time after which a stream is told that there is nothing new."""
 _BATCH_SECONDS = 0.1
 """Seconds for which changes are collected."""
+KEPT_CHANGES = 500
+"""The jobs whose latest change is remembered; a page that has missed more loads everything."""
+UPLOADS = 0
+"""Stands for the uploaded files among the numbers of changed jobs."""
 
 Change = tuple[str, int]
 """What has changed, and its job: `job` for its state, `progress` also for its output."""
@@ -28,6 +34,32 @@ class Hub:
     def __init__(self) -> None:
         self._followers: set[_Follower] = set()
         self.closing = asyncio.Event()
+        self._start = secrets.token_hex(4)
+        """Tells the cursors of this server from those of an earlier one."""
+        self._version = 0
+        self._forgotten_version = 0
+        self._versions: dict[int, int] = {}
+        """Job -> the version of its latest change, the oldest first."""
+
+    @property
+    def cursor(self) -> str:
+        """Stands for all changes so far."""
+        return f"{self._start}-{self._version}"
+
+    def list_changes(self, cursor: str) -> list[int] | None:
+        """Return the jobs that have changed since `cursor`; None if that is no longer known."""
+        known = re.fullmatch(rf"{self._start}-([0-9]{{1,18}})", cursor)
+        if known is None or int(known[1]) < self._forgotten_version:
+            return None
+        return [job for job, version in self._versions.items() if version > int(known[1])]
+
+    def note_change(self, job: int) -> None:
+        """Remember for `list_changes` that a job has changed, or the `UPLOADS`."""
+        self._version += 1
+        self._versions.pop(job, None)
+        self._versions[job] = self._version
+        if len(self._versions) > KEPT_CHANGES:
+            self._forgotten_version = self._versions.pop(next(iter(self._versions)))
 
     async def subscribe(
         self, job: int | None, first: Collection[Change]
@@ -48,6 +80,7 @@ class Hub:
 
     def publish(self, what: str, job: int) -> None:
         """Report a change."""
+        self.note_change(job)
         for follower in self._followers:
             if follower.job in (None, job):
                 follower.news.add((what, job))

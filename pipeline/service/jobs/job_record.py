@@ -1,7 +1,10 @@
 """The type of a job as the queue returns it, and as the API sends it."""
 
-from pathlib import PurePath
+import time
+from pathlib import Path, PurePath
 from typing import Any, TypedDict
+
+from vsodpipe.service.server.settings import Settings
 
 _SUBJECTS = ("name", "names", "model", "folders", "places")
 """The arguments that say what a job is about."""
@@ -57,3 +60,9 @@ def format_title(kind: str, arguments: dict[str, Any]) -> str:
     subject = next((shorten(arguments[key]) for key in keys if key in arguments), "of all datasets")
     data = f" on {shorten(arguments['manifest'])}" if "manifest" in arguments else ""
     return f"{kind} {subject}{data}{' (estimate)' if arguments.get('dry_run') else ''}"
+
+
+def get_default_folder(job: JobRecord, settings: Settings) -> Path:
+    """Return the folder for the results of a job that names none; the same at every start."""
+    when = time.strftime("%Y%m%d-%H%M%S", time.localtime(job["created"]))
+    return settings.runs / f"{job['arguments'].get('model', job['kind'])}-{when}-{job['id']}"

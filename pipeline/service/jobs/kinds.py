@@ -61,6 +61,8 @@ class JobKind:
     """The options with the datasets that it writes to."""
     reads: Sequence[str] = ()
     """The options with the datasets that it reads."""
+    overwrites: Sequence[str] = ()
+    """The options with files that it would overwrite without asking."""
     prints: bool = False
     """Whether it prints readable results without --json; other commands always run with --json."""
 

@@ -134,14 +134,29 @@ class Queue:
         return self._decode_job(row)
 
     def list_jobs(
-        self, state: str | None, limit: int, before: int | None, naming: str = ""
+        self,
+        state: str | None,
+        limit: int,
+        before: int | None,
+        naming: str = "",
+        kind: str | None = None,
     ) -> list[JobRecord]:
         """Return up to `limit` jobs older than job `before` with `naming` in their arguments."""
-        where = "id < ? AND INSTR(arguments, ?)" + ("" if state is None else " AND state = ?")
-        values = [before or 2**62, naming, *([] if state is None else [state]), limit]
+        filters = {key: value for key, value in (("state", state), ("kind", kind)) if value}
+        where = "id < ? AND INSTR(arguments, ?)" + "".join(f" AND {key} = ?" for key in filters)
+        values = [before or 2**62, naming, *filters.values(), limit]
         call = f"SELECT {_PUBLIC_COLUMNS} FROM {_PUBLIC_TABLES} WHERE {where}"
         rows = self._db.execute(f"{call} ORDER BY id DESC LIMIT ?", values)
         return [self._decode_job(row) for row in rows]
+
+    def list_latest(self, kinds: Sequence[str]) -> list[JobRecord]:
+        """Return the jobs of these `kinds`, newest first; of equal requests only the latest."""
+        marks = ", ".join("?" * len(kinds))
+        latest = f"SELECT MAX(id) FROM jobs WHERE kind IN ({marks}) GROUP BY kind, arguments"
+        call = f"SELECT {_PUBLIC_COLUMNS} FROM {_PUBLIC_TABLES} WHERE id IN ({latest})"
+        return [
+            self._decode_job(row) for row in self._db.execute(f"{call} ORDER BY id DESC", kinds)
+        ]
 
     def list_open_arguments(self) -> list[str]:
         """Return the arguments of each open job, as JSON."""

@@ -5,7 +5,6 @@ A request is translated to a command line, so jobs run the same commands as user
 
 import json
 import re
-import time
 from collections.abc import Sequence
 from dataclasses import dataclass
 from enum import Enum
@@ -25,7 +24,7 @@ from vsodpipe.errors import UsageError, shell, unknown, use_slashes
 from vsodpipe.service.data.removal import UploadRemoval
 from vsodpipe.service.data.runs import RUN_RECORDS
 from vsodpipe.service.jobs.conflicts import Locks, list_locks
-from vsodpipe.service.jobs.job_record import JobRecord
+from vsodpipe.service.jobs.job_record import JobRecord, get_default_folder
 from vsodpipe.service.jobs.kinds import KINDS, Rule, confine_value, list_available_options
 from vsodpipe.service.senders import UNKNOWN, Sender
 from vsodpipe.service.server.settings import Settings
@@ -181,6 +180,11 @@ def build_command_line(job: JobRecord, settings: Settings) -> list[str]:
 
     Raises UsageError if the server no longer allows its arguments.
     """
+    return format_command_line(job["kind"], complete_values(job, settings))
+
+
+def complete_values(job: JobRecord, settings: Settings) -> dict[str, Any]:
+    """Return the values of that command line."""
     kind = job["kind"]
     names = job["arguments"].get("names", [])
     values = validate_request(kind, job["arguments"], settings).values
@@ -205,10 +209,4 @@ def build_command_line(job: JobRecord, settings: Settings) -> list[str]:
         values["out"] = (run if is_one_run else folder) / "report.html"
     if kind == "train" and "resume" not in values:
         values.setdefault("run", folder)  # so that the same command resumes after a restart
-    return format_command_line(kind, values)
-
-
-def get_default_folder(job: JobRecord, settings: Settings) -> Path:
-    """Return the folder for the results of a job that names none; the same at every start."""
-    when = time.strftime("%Y%m%d-%H%M%S", time.localtime(job["created"]))
-    return settings.runs / f"{job['arguments'].get('model', job['kind'])}-{when}-{job['id']}"
+    return values

@@ -1,4 +1,4 @@
-"""The URLs of what jobs have written, and deleting the files of a prediction."""
+"""What jobs have written: its URLs, the paths in a report, and deleting a prediction."""
 
 import os
 import re
@@ -8,10 +8,10 @@ from typing import Any
 
 from vsodpipe import record_files
 from vsodpipe.errors import DataError
-from vsodpipe.io.files import read_json, remove
+from vsodpipe.io.files import read_json, remove, write_bytes
 from vsodpipe.service.data.inventory import build_url
 from vsodpipe.service.jobs import requests
-from vsodpipe.service.jobs.job_record import JobRecord
+from vsodpipe.service.jobs.job_record import JobRecord, get_default_folder
 from vsodpipe.service.server.settings import PREDICTED, Settings
 
 FORMS = {
@@ -25,6 +25,10 @@ FORMS = {
     "maps": (r".*_maps(-.*)?", "Masks (PNG, zip)"),
 }
 """Word of `predict --write` -> pattern of its file name, and its label; the first match counts."""
+_REPORT_TEXTS = re.compile(
+    r'<title>.*?</title>|<script type="application/json" id="data">.*?</script>'
+)
+"""The parts of a report that name files."""
 
 
 def list_videos(job: JobRecord, settings: Settings) -> list[dict[str, Any]]:
@@ -47,6 +51,18 @@ def locate_packed(output: Path, settings: Settings) -> dict[str, str]:
     return urls
 
 
+def hide_report_paths(job: JobRecord, settings: Settings) -> None:
+    """Let the report of a `report` or `run` job name files as requests do, such as `runs/a`."""
+    if job["kind"] not in ("report", "run"):
+        return
+    out = Path(requests.complete_values(job, settings)["out"])
+    report = out / "report.html" if job["kind"] == "run" else out
+    if report.is_file():
+        page = report.read_text(encoding="utf-8")
+        page = _REPORT_TEXTS.sub(lambda text: settings.hide_paths(text[0]), page)
+        write_bytes(report, page.encode())
+
+
 def delete_files(job: JobRecord, settings: Settings, is_repeated: bool) -> None:
     """Delete what a prediction has written below the folder of runs, and its upload.
 
@@ -57,7 +73,7 @@ def delete_files(job: JobRecord, settings: Settings, is_repeated: bool) -> None:
         for path in _find_files(row, settings.runs):
             if Path(os.path.realpath(path.parent)).is_relative_to(os.path.realpath(settings.runs)):
                 remove(path)
-    remove(requests.get_default_folder(job, settings))
+    remove(get_default_folder(job, settings))
     if upload_id := find_upload(job):
         if _read_upload_job(settings.state / "uploads" / upload_id) == job["id"]:
             remove(settings.state / "uploads" / upload_id)

@@ -5,7 +5,6 @@ import re
 from dataclasses import replace
 from functools import reduce
 from operator import or_
-from pathlib import Path
 from typing import Annotated, Any, Literal
 
 from fastapi import APIRouter, Body, Depends, Header, Query
@@ -17,11 +16,14 @@ from starlette.responses import FileResponse, Response, StreamingResponse
 from vsodpipe.errors import UsageError
 from vsodpipe.service.data import copy_access
 from vsodpipe.service.data.job_inputs import describe_inputs
+from vsodpipe.service.data.manifest_names import check_manifest_names
 from vsodpipe.service.input_files import ClientFiles, JobInputs
 from vsodpipe.service.jobs import events, ownership, requests
 from vsodpipe.service.jobs import results as job_results
+from vsodpipe.service.jobs.hub import UPLOADS
 from vsodpipe.service.jobs.job_record import JobRecord
 from vsodpipe.service.jobs.kinds import KINDS
+from vsodpipe.service.jobs.output_names import check_output_names
 from vsodpipe.service.jobs.queue import OPEN
 from vsodpipe.service.jobs.runner import Runner
 from vsodpipe.service.senders import Sender
@@ -42,6 +44,8 @@ class Submission(BaseModel):
     """The job that has to be done first; if that fails, this one is cancelled."""
     is_new: bool = False
     """Refuse the job if, at its start, another sender has a dataset of the name that it writes."""
+    replace: bool = False
+    """Replace what has been saved under the same name, instead of refusing the job (412)."""
 
 
 def _build_submission_model(kind: str) -> type[BaseModel]:
@@ -52,6 +56,7 @@ def _build_submission_model(kind: str) -> type[BaseModel]:
         "arguments": (arguments, None),
         "after": (int | None, Submission.model_fields["after"]),
         "is_new": (bool, Submission.model_fields["is_new"]),
+        "replace": (bool, Submission.model_fields["replace"]),
     }
     return create_model(f"{arguments.__name__}Job", **fields)
 
@@ -91,7 +96,12 @@ async def submit_job(
 ) -> JobRecord:
     """Submit a job (201); a request that equals an open job returns that job (200)."""
     sender = Sender.read_headers(request.headers)
-    job, is_new = _get_runner(request).submit_or_reuse(
+    runner = _get_runner(request)
+    if not asked.replace:
+        checked = requests.validate_request(asked.kind, asked.arguments, runner.settings)
+        check_manifest_names(replace(checked, sender=sender), runner.queue, runner.settings)
+        check_output_names(checked, runner.queue, runner.settings)
+    job, is_new = runner.submit_or_reuse(
         asked.kind, asked.arguments, asked.after, sender=sender, is_new=asked.is_new
     )
     response.status_code = 201 if is_new else 200
@@ -129,10 +139,11 @@ async def list_jobs(
     limit: Annotated[int, Query(ge=1, le=_MAX_PAGE_SIZE)] = 100,
     before: JobNumber = None,
     naming: Annotated[str, Query(description="Only jobs with this text in their arguments.")] = "",
+    kind: str | None = None,
 ) -> dict[str, Any]:
     """List jobs, newest first; `next` is the value of `before` for the next page."""
     runner = _get_runner(request)
-    jobs = runner.queue.list_jobs(state, limit, before, naming)
+    jobs = runner.queue.list_jobs(state, limit, before, naming, kind)
     following = jobs[-1]["id"] if len(jobs) == limit else None
     return {"jobs": [runner.attach_progress(row) for row in jobs], "next": following}
 
@@ -155,16 +166,16 @@ async def cancel_job(request: Request, record: RequestedJob) -> JobRecord:
 @router.get("/api/jobs/{job}/log", **schemas.declare_content("text/plain"))
 async def get_job_log(request: Request, record: RequestedJob) -> Response:
     """Return the log of a job as text."""
-    return _send_text_file(_get_runner(request).get_log_file(record["id"]))
+    file = _get_runner(request).get_log_file(record["id"])
+    # It is read at once, since it grows while it is sent.
+    log = await asyncio.to_thread(file.read_bytes) if file.is_file() else b""
+    return Response(log, media_type="text/plain")
 
 
 @router.get("/api/jobs/{job}/output", **schemas.declare_content("text/plain"))
 async def get_job_output(request: Request, record: RequestedJob) -> Response:
     """Return the output of a job: its result with --json, or a table."""
-    return _send_text_file(_get_runner(request).get_output_file(record["id"]))
-
-
-def _send_text_file(file: Path) -> Response:
+    file = _get_runner(request).get_output_file(record["id"])
     return (
         FileResponse(file, media_type="text/plain")
         if file.is_file()
@@ -222,6 +233,25 @@ async def stream_events(
         stream = events.stream_job(runner, job, offset)
     headers = {"cache-control": "no-store", "x-accel-buffering": "no"}
     return StreamingResponse(stream, media_type="text/event-stream", headers=headers)
+
+
+@router.get("/api/changes", response_model=schemas.Changes)
+async def list_changes(request: Request, after: str = "") -> dict[str, Any]:
+    """Return what has changed since the response whose `cursor` is `after`.
+
+    The page asks this every second. With event streams, six tabs would take all connections that a
+    browser opens to one server.
+    """
+    runner = _get_runner(request)
+    changed = runner.hub.list_changes(after)
+    jobs = {job: events.find_job(runner, job) for job in changed or () if job != UPLOADS}
+    return {
+        "cursor": runner.hub.cursor,
+        "is_complete": changed is not None,
+        "jobs": list(filter(None, jobs.values())),
+        "deleted": [job for job, record in jobs.items() if record is None],
+        "has_uploads": UPLOADS in (changed or ()),
+    }
 
 
 @router.get("/api/kinds")

@@ -14,7 +14,7 @@ from vsodpipe import record_files
 from vsodpipe.errors import UsageError, VsodpipeError
 from vsodpipe.service.data import copy_access
 from vsodpipe.service.data.removal import UploadRemoval, finish_removal
-from vsodpipe.service.jobs import ownership, processes, requests
+from vsodpipe.service.jobs import ownership, processes, requests, results
 from vsodpipe.service.jobs.hub import Hub
 from vsodpipe.service.jobs.job_record import JobRecord
 from vsodpipe.service.jobs.queue import OPEN, Queue
@@ -69,7 +69,7 @@ class Runner:
 
     def submit_removal(self, removal: UploadRemoval, sender: Sender = UNKNOWN) -> JobRecord:
         """Return a job that takes a video out of its store, and then finishes the `removal`."""
-        arguments = {"name": f"./{removal.store_name}", "remove": [removal.video]}
+        arguments = {"name": f"./{removal.store_name}", "remove": removal.stored_videos}
         return self.submit_or_reuse("pack", arguments, removal=removal, sender=sender)[0]
 
     def submit_or_reuse(
@@ -221,15 +221,17 @@ class Runner:
             async for line in self._read_stderr(job, process):
                 last_line = line
             exit_code = await process.wait()
+            if exit_code == 0:
+                await asyncio.to_thread(
+                    results.hide_report_paths, self.queue.get(job), self.settings
+                )
             # the store decides, as a job may be cancelled too late, or repeated after a crash
             removal = self.queue.get_removal(job)
             if removal is not None and await asyncio.to_thread(
                 finish_removal, removal, self.settings
             ):
                 exit_code = 0
-                last_line = (
-                    f"removed {removal.upload} from the store, its manifests and the uploads"
-                )
+                last_line = removal.outcome
             code = exit_code
         except (VsodpipeError, OSError) as error:
             code = error.exit_code if isinstance(error, ownership.TakenError) else None

@@ -1,13 +1,14 @@
 // Jobs: their cards with progress and errors, the view of all jobs, and logs.
 import { openCommandForm } from "./command_form.js";
 import { startCopies } from "./copies.js";
-import { ask, at, attempt, count, createButton, createFault, duration, h, locate, name, redraw, table, when } from "./dom.js";
-import { cancelJob, complain, isOpen, listJobs, loadJobs, noteJob, on, state } from "./state.js";
+import { ask, at, count, createButton, createFault, duration, h, name, redraw, table, when } from "./dom.js";
+import { cancelJob, complain, isOpen, listJobs, loadJobs, on, state } from "./state.js";
 
 const MAX_CARDS = 8; // further open jobs are folded away
 const MAX_LOG_LINES = 5000;
 const shownCommands = new Set(); // the numbers of the jobs whose command is unfolded
 let isUnfolded = false;
+let loggedJob = null;
 
 const createBadge = (job) => h("span", { class: `tag ${job.state}` }, job.state);
 const createCommand = (job) => h("code", { class: "command" }, job.command.split(" ").map((word, i) => [i > 0 && " ", h("span", {}, word)]));
@@ -17,6 +18,11 @@ const createTitle = (job, title = job.title) => {
     h("summary", { title: "Show the command", "data-key": `title-${job.id}` }, h("span", { class: "soft" }, `#${job.id} `), h("b", {}, title)), createCommand(job));
 };
 const createLogButton = (job) => createButton("Log", `log-${job.id}`, () => showLog(job), { "aria-label": `log of job ${job.id}` });
+
+export const createCancelButton = (job) => {
+  const onCancel = () => confirm(`Cancel job ${job.id} (${job.title})? It may be someone else's.`) && cancelJob(job).catch(complain);
+  return createButton("Cancel", `cancel-${job.id}`, onCancel, { "aria-label": `cancel job ${job.id}` });
+};
 
 export const describeProgress = (job) => {
   const now = job.progress;
@@ -30,17 +36,15 @@ export const describeProgress = (job) => {
   return [`${now.label}: ${count(now.done)} of ${count(now.total)} ${now.unit}s`, rate, left, now.note].filter(Boolean).join(", ");
 };
 
-const createWarnings = (job) => job.page_warnings.map((warning) => h("p", { class: "warning words" }, `warning: ${warning}`));
+export const createWarnings = (job) => job.page_warnings.map((warning) => h("p", { class: "warning words" }, `warning: ${warning}`));
 
 // A job with its command, and its progress or last words. `title` says what it is for.
 export const createJobCard = (job, title = job.title) => {
   const now = job.progress;
-  const onCancel = () => confirm(`Cancel job ${job.id} (${job.title})? It may be someone else's.`) && cancelJob(job).catch(complain);
   return h("article", { class: "card job", "data-job": job.id },
     h("div", { class: "line" },
       h("div", { class: "what" }, createTitle(job, title), createBadge(job), job.sender && h("span", { class: "soft" }, "from ", name(job.sender))),
-      h("span", { class: "buttons" }, createLogButton(job),
-        isOpen(job) && createButton("Cancel", `cancel-${job.id}`, onCancel, { "aria-label": `cancel job ${job.id}` }))),
+      h("span", { class: "buttons" }, createLogButton(job), isOpen(job) && createCancelButton(job))),
     // a bar without a value is animated: the job runs but has not reported progress yet
     job.state === "running" && h("progress", { max: now?.total || 1, value: now?.total ? now.done : null, "aria-label": `progress of job ${job.id}` }),
     job.state === "failed" ? createFault(job.page_message) : h("p", { class: "note status" }, isOpen(job) ? describeProgress(job) : job.page_message),
@@ -79,7 +83,7 @@ export const drawJobs = () => {
     ["ended", (job) => when(job.ended)],
     ["took", (job) => (job.started ? duration(job.ended - job.started) : "-")],
     ["message", (job) => [h("span", { class: job.state === "failed" ? "words fault" : "words" }, job.page_message ?? "-"), ...createWarnings(job)]],
-    ["", (job) => [createLogButton(job),
+    ["", (job) => [job.kind === "predict" && job.state === "done" && h("a", { class: "button", href: `#job-${job.id}` }, "Result"), createLogButton(job),
       createButton("Again", `again-${job.id}`, () => openCommandForm(job.kind, job.arguments), { "aria-label": `fill in the form like job ${job.id}` })]],
   ];
   const ended = jobs.filter((job) => !isOpen(job));
@@ -87,33 +91,26 @@ export const drawJobs = () => {
     state.olderJobs && h("div", { class: "tools" }, createButton("Older jobs", "older", () => loadJobs(state.olderJobs).catch(complain))));
 };
 
-const showLog = (job) => {
+const loadLog = async ({ id }) => {
+  if (id !== loggedJob || !at("log").open) return;
+  const lines = (await ask(`/api/jobs/${id}/log`)).split("\n").slice(-MAX_LOG_LINES);
+  if (id !== loggedJob) return;
   const text = at("log-text");
-  const lines = [];
-  let frame = 0;
-  const paint = () => {
-    frame = 0;
-    const isAtEnd = text.scrollTop + text.clientHeight >= text.scrollHeight - 20;
-    text.textContent = lines.join("\n") || "No output yet.";
-    if (isAtEnd) text.scrollTop = text.scrollHeight;
-  };
-  const source = new EventSource(locate(`/api/events?job=${job.id}`));
-  source.addEventListener("line", (event) => {
-    lines.push(JSON.parse(event.data).text);
-    if (lines.length > MAX_LOG_LINES) lines.shift();
-    frame ||= requestAnimationFrame(paint);
-  });
-  source.addEventListener("job", (event) => {
-    if (!isOpen(JSON.parse(event.data))) source.close(); // or the browser would reconnect forever
-    paint();
-  });
-  text.textContent = "";
+  const isAtEnd = text.scrollTop + text.clientHeight >= text.scrollHeight - 20;
+  text.textContent = lines.join("\n") || "No output yet.";
+  if (isAtEnd) text.scrollTop = text.scrollHeight;
+};
+
+const showLog = (job) => {
+  loggedJob = job.id;
+  at("log-text").textContent = "";
   at("log-title").textContent = job.command;
-  at("log").addEventListener("close", () => source.close(), { once: true });
   at("log").showModal();
+  loadLog(job).catch(complain);
 };
 
 export const startJobs = () => {
   on("progress", showProgress);
+  on("job", (job) => loadLog(job).catch(complain));
   startCopies();
 };

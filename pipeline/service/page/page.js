@@ -6,7 +6,7 @@ import { drawJobs, startJobs } from "./jobs.js";
 import { drawPipeline, startPipeline } from "./pipeline.js";
 import { predictVideos, startPredictions } from "./predict.js";
 import { openSession } from "./session.js";
-import { complain, followJobs, isOpen, listJobs, loadJobs, on, readAddress, refresh, state } from "./state.js";
+import { complain, followChanges, isOpen, listJobs, loadChanges, on, readAddress, state } from "./state.js";
 import { addSources } from "./step_videos.js";
 import { readDroppedFiles } from "./upload.js";
 
@@ -70,13 +70,13 @@ const start = async () => {
   startImport();
   startPipeline();
   startPredictions();
-  await Promise.all([loadJobs(), refresh()]);
+  await loadChanges();
   on("change", drawPage);
   addEventListener("hashchange", drawPage);
   at("views").hidden = false;
   drawPage();
   acceptDrops();
-  followJobs();
+  followChanges();
 };
 
 at("skip").addEventListener("click", () => at("main").focus());

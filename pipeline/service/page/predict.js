@@ -1,23 +1,35 @@
 // Drop a video, watch its job, play the result, share its link, download or delete it.
 // The address #job-N shows the result of that job and nothing else.
-import { ask, at, attempt, createCopyButton, h, locate, SERVER, setChoices } from "./dom.js";
-import { describeProgress } from "./jobs.js";
-import { noteJob, on, readAddress, state } from "./state.js";
+import { ask, at, attempt, createCopyButton, h, locate, SERVER, setChoices, when } from "./dom.js";
+import { createCancelButton, createWarnings, describeProgress } from "./jobs.js";
+import { complain, noteJob, on, readAddress, state, submitJobs } from "./state.js";
 import { sendFile } from "./upload.js";
 
-const MOST = 6; // latest results on the page
+const PAGE_SIZE = 6; // results that are loaded at once
+const WEIGHTS_KEY = "vsodpipe-weights";
 const WRITE = "overlay,tint,cutout,webm";
 // What a browser can play; the tinted video first, as it has the full size, also on a phone.
 const PLAYED = { tint: "Tinted", webm: "Cut-out", overlay: "Side by side", matte: "Mask" };
 const DOWNLOADS = ["tint", "webm", "prores", "overlay", "matte", "maps", "cutout", "boxes"];
 const cards = new Map(); // number of a job -> its card in the list
+let olderResults = null; // where the next page of results starts
 let linkedCard = null; // the card of the job in the address, with its number as `id`
 
 const linkedId = () => readAddress().job;
 const titleOf = (job) => job.arguments.names.map((name) => name.split(/[/\\]/).pop()).join(", ");
 
+const chooseWeights = () => (at("predict-run").value ? [`runs/${at("predict-run").value}`] : undefined);
+
+// The default is the best network that the server can load, and its result says which that was.
+const describeWeights = (job) => {
+  const [used] = Object.keys(job.summary?.videos?.[0]?.maps ?? {});
+  return job.arguments.checkpoint?.map((path) => path.replace(/^runs\//, "")).join(", ") ?? `the default network${used ? `, ${used}` : ""}`;
+};
+
 const createCard = (title) => {
   const parts = {
+    origin: h("p", { class: "note origin" }),
+    warnings: h("div", {}),
     words: h("span", { class: "soft status", role: "status" }),
     bar: h("progress", { max: 1, value: 0, "aria-label": `progress of ${title}` }),
     fault: h("p", { class: "fault", role: "alert" }),
@@ -25,11 +37,19 @@ const createCard = (title) => {
     actions: h("span", { class: "buttons" }),
   };
   const head = h("div", { class: "line" }, h("h3", {}, h("bdi", {}, title)), parts.actions);
-  const whole = h("article", { class: "card result" }, head, parts.bar, parts.words, parts.fault, parts.videos);
+  const whole = h("article", { class: "card result" }, head, parts.origin, parts.bar, parts.words, parts.fault, parts.warnings, parts.videos);
   return { ...parts, whole, state: null };
 };
 
 const createShareButton = (job) => createCopyButton("Copy link", `${SERVER}/#job-${job.id}`);
+
+const createRepeatButton = (job, card) => {
+  const onclick = () => attempt(card.fault, async () => {
+    const { id } = await submitJobs(["predict", { ...job.arguments, checkpoint: chooseWeights(), out: undefined }]);
+    cards.get(id)?.whole.scrollIntoView({ block: "nearest" });
+  });
+  return h("button", { type: "button", title: "Predict this video again, with the weights that are chosen above", onclick }, "Repeat");
+};
 
 const createDeleteButton = (job, card) => {
   const onclick = async () => {
@@ -48,8 +68,8 @@ const pickFiles = (files, forms, labelOf) => forms.flatMap((form) => {
   return same.map((file) => ({ ...file, label: same.length > 1 ? `${labelOf(file)}: ${file.name}` : labelOf(file) }));
 });
 
-const createPlayer = (video, sources) => {
-  const player = h("video", { controls: true, loop: true, autoplay: true, playsinline: true, preload: "metadata", "aria-label": `result of ${video}` });
+const createPlayer = (video, sources, autoplay) => {
+  const player = h("video", { controls: true, loop: true, autoplay, playsinline: true, preload: "metadata", "aria-label": `result of ${video}` });
   player.muted = true; // the attribute is not enough for autoplay
   const buttons = sources.map((source) => h("button", { type: "button", onclick: () => select(source) }, source.label));
   const select = (chosen) => {
@@ -65,13 +85,14 @@ const createPlayer = (video, sources) => {
 
 const showFiles = async (job, card) => {
   const videos = (await ask(`/api/jobs/${job.id}/results`)).videos.filter(({ files }) => files.length);
+  const isLatest = card === linkedCard || job.id === Math.max(...cards.keys()); // each playing video holds a connection
   card.videos.replaceChildren(...videos.map(({ video, files }) => {
     const sources = pickFiles(files, Object.keys(PLAYED), (file) => PLAYED[file.form]);
     const links = pickFiles(files, [...DOWNLOADS, ""], (file) => file.label).map(({ name, url, label }) =>
       h("a", { class: "take", href: url, download: name, "aria-label": label.includes(name) ? label : `${label}: ${name}` }, label));
     return h("div", {},
       videos.length > 1 && h("h4", {}, h("bdi", {}, video)),
-      sources.length > 0 && createPlayer(video, sources),
+      sources.length > 0 && createPlayer(video, sources, isLatest),
       h("div", { class: "downloads" }, links));
   }));
   if (!videos.length) card.words.textContent = "Its files are gone.";
@@ -88,26 +109,42 @@ const updateCard = (job, card) => {
   if (job.state === card.state) return;
   card.state = job.state;
   if (!isOpen) card.words.textContent = job.state === "cancelled" ? "Cancelled." : "";
-  card.fault.textContent = job.state === "failed" ? job.message : "";
-  card.actions.replaceChildren(...[(isOpen || job.state === "done") && createShareButton(job), !isOpen && createDeleteButton(job, card)].filter(Boolean));
+  card.fault.textContent = job.state === "failed" ? job.page_message : "";
+  card.origin.textContent = `Job ${job.id}, ${when(job.created)}. Weights: ${describeWeights(job)}.`;
+  card.warnings.replaceChildren(...createWarnings(job));
+  card.actions.replaceChildren(...[
+    (isOpen || job.state === "done") && createShareButton(job),
+    !isOpen && card !== linkedCard && createRepeatButton(job, card),
+    isOpen ? createCancelButton(job) : createDeleteButton(job, card),
+  ].filter(Boolean));
   if (job.state === "done") showFiles(job, card).catch((fault) => (card.fault.textContent = fault.message));
 };
 
 // Show a prediction, or its progress.
 const showPrediction = (job) => {
   if (job.kind !== "predict") return;
-  if (linkedCard?.id === job.id) updateCard(job, linkedCard);
   if (!cards.has(job.id)) {
-    if (job.state === "cancelled") return;
-    const oldest = Math.min(...cards.keys());
-    if (cards.size >= MOST && job.id < oldest) return;
-    if (cards.size >= MOST) removeCard(oldest);
+    const newer = cards.get(Math.min(...[...cards.keys()].filter((id) => id > job.id)));
     cards.set(job.id, createCard(titleOf(job)));
-    at("results").prepend(cards.get(job.id).whole);
+    if (newer) newer.whole.after(cards.get(job.id).whole);
+    else at("results").prepend(cards.get(job.id).whole);
   }
   const card = cards.get(job.id);
   if (!card.job?.ended) card.job = job;
   if (readAddress().view === "predict") updateCard(card.job, card); // else the list is hidden, and loads nothing
+};
+
+const loadResults = async (before = null) => {
+  const page = await ask(`/api/jobs?kind=predict&limit=${PAGE_SIZE}${before ? `&before=${before}` : ""}`);
+  if (before || olderResults === null) olderResults = page.next ?? 0;
+  at("older-results").hidden = !olderResults;
+  page.jobs.forEach(showPrediction);
+};
+
+// Results before the loaded ones wait for the button.
+const followJob = (job) => {
+  if (job.id === linkedCard?.id) updateCard(job, linkedCard);
+  if (olderResults !== null && job.id >= olderResults) showPrediction(job);
 };
 
 const removeCard = (id) => {
@@ -129,8 +166,7 @@ const predict = async (file) => {
   const card = createCard(file.name);
   at("results").prepend(card.whole);
   try {
-    const run = at("predict-run").value;
-    const { job: id } = await sendFile(file, { predict: { write: WRITE, ...(run && { checkpoint: [`runs/${run}`] }) } }, card.bar, card.words);
+    const { job: id } = await sendFile(file, { predict: { write: WRITE, checkpoint: chooseWeights() } }, card.bar, card.words);
     removeCard(id); // if its first event was faster
     cards.set(id, card);
     noteJob(await ask(`/api/jobs/${id}`));
@@ -155,7 +191,7 @@ const showLinked = async (id) => {
   if (job.kind !== "predict") return showNotice("No such result", `Job ${job.id} is not a prediction: ${job.command}`);
   linkedCard = { ...createCard(titleOf(job)), id: job.id };
   at("shared").replaceChildren(linkedCard.whole);
-  const latest = cards.get(job.id)?.job; // an event may have overtaken the answer
+  const latest = state.jobs.get(job.id); // an event may have overtaken the answer
   updateCard(latest?.ended ? latest : job, linkedCard);
 };
 
@@ -173,15 +209,21 @@ const followAddress = () => {
 };
 
 const offerRuns = () => {
-  const runs = state.runs.filter((run) => run.checkpoints.length).map((run) => [run.name, `${run.name} (${run.model})`]);
-  setChoices(at("predict-run"), [["", "The default network"], ...runs]);
+  const runs = state.runs.filter((run) => run.checkpoints.length).map((run) => [run.name, `${run.name} (${run.model}${run.state === "finished" ? "" : `, ${run.state}`})`]);
+  setChoices(at("predict-run"), [["", "The default network"], ...runs], localStorage.getItem(WEIGHTS_KEY) ?? "");
+  at("predict-weights").textContent = at("predict-run").value || "the default network";
 };
 
 export const startPredictions = () => {
   offerRuns();
   on("change", offerRuns);
-  on("job", showPrediction);
-  on("progress", showPrediction);
+  on("job", followJob);
+  on("reload", () => loadResults().catch(complain));
+  at("older-results").addEventListener("click", () => loadResults(olderResults).catch(complain));
+  at("predict-run").addEventListener("change", ({ target }) => {
+    localStorage.setItem(WEIGHTS_KEY, target.value);
+    offerRuns();
+  });
   on("deleted", removePrediction);
   at("predict-files").addEventListener("change", (event) => {
     predictVideos([...event.target.files]);

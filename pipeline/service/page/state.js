@@ -1,9 +1,10 @@
 // What the page knows of the server and of the address. Views draw from it whenever it changes.
-import { ask, at, locate } from "./dom.js";
+import { ask, at } from "./dom.js";
 
 const OPEN = ["queued", "waiting", "running"];
 export const STEPS = ["videos", "prepare", "dataset", "train"];
-const RESCAN_MS = 2100; // the server reuses its list of datasets for two seconds
+const POLL_MS = 1000;
+const REFRESH_DELAY_MS = 300;
 
 export const state = {
   jobs: new Map(),
@@ -17,6 +18,7 @@ export const state = {
 };
 
 // "change": draw again; "job" and "progress": of the job in `detail`; "deleted": its number;
+// "reload": changes may have been missed;
 // "video": the name of the one in the viewer.
 const bus = new EventTarget();
 export const on = (kind, listener) => bus.addEventListener(kind, (event) => listener(event.detail));
@@ -62,7 +64,7 @@ export const refresh = async () => {
 let refreshTimer = 0;
 export const refreshSoon = () => {
   clearTimeout(refreshTimer);
-  refreshTimer = setTimeout(() => refresh().catch(complain), RESCAN_MS);
+  refreshTimer = setTimeout(() => refresh().catch(complain), REFRESH_DELAY_MS);
 };
 
 // ---- jobs ----
@@ -76,15 +78,21 @@ export const noteJob = (job) => {
   state.jobs.set(job.id, latest);
   emit("job", latest);
   if (before?.state === job.state && String(before.waits_for) === String(job.waits_for)) return emit("progress", latest);
-  if (!isOpen(job) && !job.arguments.dry_run) refreshSoon();
+  if (!job.arguments.dry_run) refreshSoon();
   emit("change");
 };
+
+// The server answers 412 if the job would overwrite something, until the user has agreed.
+const submitJob = (json) => ask("/api/jobs", { method: "POST", json }).catch((fault) => {
+  if (fault.status !== 412 || !confirm(`${fault.message}\n\nReplace it?`)) throw fault;
+  return ask("/api/jobs", { method: "POST", json: { ...json, replace: true } });
+});
 
 // Submit jobs, [kind, arguments] each, that run one after the other, also when the page is closed.
 export const submitJobs = async (...requests) => {
   let job;
   for (const [kind, values] of requests) {
-    job = await ask("/api/jobs", { method: "POST", json: { kind, arguments: values, after: job?.id } });
+    job = await submitJob({ kind, arguments: values, after: job?.id });
     if (!state.jobs.has(job.id)) noteJob(job);
   }
   return job;
@@ -108,28 +116,36 @@ export const loadJobs = async (before = null) => {
   emit("change");
 };
 
-export const followJobs = () => {
-  const source = new EventSource(locate("/api/events"));
-  const listen = (kind, listener) => source.addEventListener(kind, (event) => listener(JSON.parse(event.data)));
-  const catchUp = () => {
-    at("state").textContent = "";
-    loadJobs().catch(complain);
-  };
-  source.onopen = catchUp;
-  source.onerror = () => {
-    complain(new Error("connection lost, reconnecting"));
-    if (source.readyState === EventSource.CLOSED) setTimeout(followJobs, 3000); // else the browser does it
-  };
-  listen("reload", catchUp);
-  listen("job", noteJob);
-  listen("progress", (progress) => {
-    const job = state.jobs.get(progress.job);
-    if (job) emit("progress", Object.assign(job, { progress }));
-  });
-  listen("deleted", ({ id }) => {
+// ---- changes ----
+
+let cursor = "";
+export const loadChanges = async () => {
+  const changes = await ask(`/api/changes?after=${cursor}`);
+  if (!changes.is_complete) {
+    await Promise.all([loadJobs(), refresh()]);
+    emit("reload");
+  }
+  changes.jobs.forEach(noteJob);
+  for (const id of changes.deleted) {
     state.jobs.delete(id);
     emit("deleted", id);
-    emit("change");
-    refreshSoon();
-  });
+  }
+  if (changes.has_uploads || changes.deleted.length) await refresh();
+  ({ cursor } = changes);
+};
+
+// Short requests, as a stream in each of six tabs would take all connections that a browser opens.
+export const followChanges = async () => {
+  for (let isLost = false; ;) {
+    await new Promise((resolve) => setTimeout(resolve, POLL_MS));
+    if (document.hidden) continue;
+    try {
+      await loadChanges();
+      if (isLost) at("state").textContent = "";
+      isLost = false;
+    } catch (fault) {
+      complain([0, 502].includes(fault.status) ? new Error("connection lost, reconnecting") : fault);
+      isLost = true;
+    }
+  }
 };

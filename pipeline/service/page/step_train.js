@@ -4,11 +4,11 @@ import { ask, at, attempt, bytes, createButton, createFault, getFileName, h, nam
 import { findUnsavedExpression } from "./filter.js";
 import { createJobCard } from "./jobs.js";
 import { chooseManifest, describeManifest, findExpression, findManifests } from "./manifests.js";
-import { complain, emit, isOpen, listJobs, on, readAddress, refresh, state, submitJobs } from "./state.js";
+import { complain, emit, isOpen, on, readAddress, refresh, state, submitJobs } from "./state.js";
 
 const CURVES_MS = 1500; // between two updates of the curves of a running training
 const TITLES = { train: "Train", test: "Predict saliency maps", eval: "Compute the metrics", report: "Write the report" };
-const STAGES = { cpu: "cpu: minutes on a CPU", debug: "debug: a trial" };
+const STAGES = { "": "default for this machine", cpu: "cpu: minutes on a CPU", debug: "debug: a trial" };
 const NETWORKS = { // in the order of the list
   dbsnet: "clips with flow; a good start",
   ianet: "one frame with flow",
@@ -27,29 +27,26 @@ let shownDataset = null;
 let chosenRun = null; // the name of the run that the user picked or started
 let curves = { run: null, version: null, stages: [] };
 let curvesTimer = 0;
+let obstacles = { manifest: null, datasets: null, byNetwork: {} }; // why recipes cannot train on the chosen manifest
 let isSubmitting = false;
 
 export const listOwnRuns = ({ dataset }) => state.runs.filter((run) => dataset?.manifests.map(getFileName).includes(run.manifest));
 
-// The name of the run that a job works on, if it is one of the jobs in TITLES.
-const getRunName = ({ kind, arguments: values }) => {
-  const path = kind in TITLES && (values.run ?? values.resume ?? values.checkpoint ?? values.folders?.[0] ?? values.places?.[0]);
-  return path ? path.replace(/^runs\/|\/maps$/g, "") : null;
-};
-
-// The latest job of each kind for a run, without those from before its latest training.
-const findRunJobs = (run) => {
-  const jobs = listJobs().filter((job) => getRunName(job) === run);
-  const latest = Object.keys(TITLES).map((kind) => jobs.find((job) => job.kind === kind));
-  return latest.filter((job) => job && job.id >= (latest[0]?.id ?? 0));
-};
+const findRun = (runName) => state.runs.find((run) => run.name === runName);
+const listRunJobs = (run) => run?.jobs.map((job) => state.jobs.get(job.id) ?? job) ?? []; // with their latest progress
+const createStateTag = (run) => run.state !== "finished" && h("span", { class: `tag ${run.state}` }, run.state);
 
 const loadCurves = async (run) => {
   const stages = await ask(`/api/curves/${run.split("/").map(encodeURIComponent).join("/")}`).then((answer) => answer.stages, () => []);
   if (run !== curves.run) return;
   curves.stages = stages;
-  if (stages.length && !state.runs.some((each) => each.name === run)) await refresh().catch(complain);
+  if (stages.length && !findRun(run)?.checkpoints.length) await refresh().catch(complain);
   if (at("curves")) redraw(at("curves"), ...createCharts());
+};
+
+const describeValidation = (run) => {
+  if (run?.is_validated == null) return "";
+  return !run.is_validated ? "this run has no validation" : run.state === "training" ? "after the first epoch" : "not validated yet";
 };
 
 const createCharts = () => {
@@ -61,12 +58,14 @@ const createCharts = () => {
     validation.push(...(stage.proxies?.j_mean ?? []).map((value, i) => [steps + stage.proxies.step[i], value]));
     steps += stage.steps;
   }
-  const training = findRunJobs(curves.run).find((job) => job.kind === "train" && isOpen(job));
-  const progress = training?.progress?.unit === "step" ? training.progress : { total: 0, done: 0 };
+  const run = findRun(curves.run);
+  const isTraining = run?.state === "training";
+  const latest = run?.state !== "finished" && listRunJobs(run).find((job) => job.kind === "train")?.progress;
+  const progress = latest?.unit === "step" ? latest : { total: 0, done: 0 };
   const total = Math.max(1, steps + progress.total - progress.done);
   return [
-    createChart("Training loss", loss, total, "m0", training ? "after the first step" : "no steps"),
-    createChart("Validation J", validation, total, "m2", training ? "after each epoch" : "not validated"),
+    createChart("Training loss", loss, total, "m0", isTraining ? "after the first step" : "no steps"),
+    createChart("Validation J", validation, total, "m2", describeValidation(run)),
   ];
 };
 
@@ -84,28 +83,29 @@ const evaluateRun = (run) => {
     ["report", { places: [path] }]);
 };
 
-const drawRun = (runName) => {
-  const run = state.runs.find((each) => each.name === runName);
-  const jobs = findRunJobs(runName);
-  const version = jobs.map((job) => job.state).join();
-  if (runName !== curves.run) curves = { run: runName, stages: [] };
-  if (version !== curves.version) loadCurves(runName);
+const drawRun = (run) => {
+  const jobs = listRunJobs(run);
+  const version = [run.state, ...jobs.map((job) => job.state)].join();
+  if (run.name !== curves.run) curves = { run: run.name, stages: [] };
+  if (version !== curves.version) loadCurves(run.name);
   curves.version = version;
-  const isBusy = jobs.some(isOpen);
-  const isStopped = jobs[0]?.kind === "train" && !isBusy && jobs[0].state !== "done";
+  const isBusy = run.jobs.some(isOpen);
   const fault = createFault();
-  const [report] = run?.reports ?? [];
-  const createAction = (label, task, isMain) => createButton(label, `${label}-${runName}`, () => attempt(fault, task), { class: isMain && "main" });
+  const report = !run.is_report_outdated && run.reports[0];
+  const createAction = (label, task, isMain) =>
+    createButton(label, `${label}-${run.name}`, () => attempt(fault, () => task().then(refresh)), { class: isMain && "main" });
+  // Jobs that wait behind another one of the run, or were cancelled with it, add nothing.
+  const isShown = (job, i) => (job.state === "done" ? job.warnings.length > 0 : job.started || i === 0 || jobs[i - 1].state === "done" || jobs[i - 1].kind === "train");
   redraw(at("run"),
-    h("div", { class: "line run-head" }, h("h2", {}, name(runName)),
-      h("span", { class: "buttons" },
-        run && isStopped && createAction("Continue training", () => submitJobs(["train", jobs[0].arguments]), true),
-        run?.checkpoints.length > 0 && run.manifest && !isBusy && createAction("Evaluate", () => evaluateRun(run), !report && !isStopped),
-        report && !isBusy && h("a", { class: "button main", href: report, target: "_blank" }, "Open the report"))),
-    run?.weights.length > 0 && !isBusy && h("p", { class: "note weights" }, `${bytes(run.bytes)} on the server. Weights:`,
+    h("div", { class: "line run-head" }, h("h2", {}, name(run.name), " ", createStateTag(run)),
+      !isBusy && h("span", { class: "buttons" },
+        run.continue_arguments && createAction("Continue training", () => submitJobs(["train", run.continue_arguments]), true),
+        run.checkpoints.length > 0 && run.manifest && createAction("Evaluate", () => evaluateRun(run), !report && run.state === "finished"),
+        report && h("a", { class: run.state === "finished" ? "button main" : "button", href: report, target: "_blank" }, "Open the report"))),
+    run.weights.length > 0 && !isBusy && h("p", { class: "note weights" }, `${bytes(run.bytes)} on the server. Weights:`,
       run.weights.map((url) => [" ", h("a", { href: url, download: true }, getFileName(url))])),
-    fault, ...(run ? formatScores(run) : []),
-    ...jobs.filter((job) => job.state !== "done").slice(0, 1).map((job) => createJobCard(job, TITLES[job.kind])),
+    fault, ...formatScores(run),
+    ...jobs.filter(isShown).map((job) => createJobCard(job.state === "done" ? { ...job, page_message: null } : job, TITLES[job.kind])),
     h("div", { class: "charts", id: "curves" }, createCharts()));
 };
 
@@ -115,15 +115,42 @@ const drawRuns = () => {
     emit("change");
   };
   const columns = [
-    ["run", (run) => createButton(name(run.name), `run-${run.name}`, () => choose(run), { class: "link" })],
+    ["run", (run) => [createButton(name(run.name), `run-${run.name}`, () => choose(run), { class: "link" }), " ", createStateTag(run)]],
     ["network", (run) => run.model],
     ["stages", (run) => run.stages.join(", ") || "-"],
     ["started", (run) => when(run.started)],
     ["size", (run) => bytes(run.bytes)],
     ["metrics", (run) => (run.scores.length ? formatScores(run) : "-")],
-    ["report", (run) => run.reports.map((url) => h("div", {}, h("a", { href: url, target: "_blank" }, getFileName(url))))],
+    ["report", (run) => run.reports.map((url) => h("div", {}, h("a", { href: url, target: "_blank" }, getFileName(url)), run.is_report_outdated && " (outdated)"))],
   ];
   redraw(at("runs"), ...(state.runs.length ? [h("h2", {}, "All runs"), table("Runs", columns, state.runs)] : []));
+};
+
+// Return network -> stage -> why it cannot train on the chosen manifest. It is asked for after each refresh.
+const findObstacles = () => {
+  const manifest = at("manifest").value;
+  if (obstacles.manifest === manifest && obstacles.datasets === state.datasets) return obstacles;
+  const asked = { ...(obstacles.manifest === manifest ? obstacles : { byNetwork: {} }), manifest, datasets: state.datasets };
+  obstacles = asked;
+  if (manifest) {
+    ask(`/api/obstacles/${encodeURIComponent(manifest)}`)
+      .then((answer) => Object.assign(asked, { byNetwork: answer.obstacles, fault: null }), (fault) => (asked.fault = fault.message))
+      .then(() => emit("change"));
+  }
+  return obstacles;
+};
+
+// Offer networks and recipes; return why the chosen one cannot train, if so.
+const offerRecipes = (byNetwork) => {
+  const { networks } = state.machine;
+  const mark = (text, isHindered) => (isHindered ? `${text} (not on this data)` : text);
+  const names = new Set([...Object.keys(NETWORKS).filter((network) => network in networks), ...Object.keys(networks)]);
+  const describeNetwork = (network) => mark(network in NETWORKS ? `${network}: ${NETWORKS[network]}` : network,
+    ["", ...networks[network]].every((stage) => byNetwork[network]?.[stage]));
+  setChoices(at("network"), [...names].map((network) => [network, describeNetwork(network)]), at("network").value || state.machine.network);
+  const byStage = byNetwork[at("network").value] ?? {};
+  setChoices(at("stage"), ["", ...networks[at("network").value]].map((stage) => [stage, mark(STAGES[stage] ?? stage, byStage[stage])]));
+  return byStage[at("stage").value];
 };
 
 const drawForm = ({ dataset }) => {
@@ -134,18 +161,20 @@ const drawForm = ({ dataset }) => {
   const where = dataset && findExpression(manifest, dataset.name);
   at("train-data").textContent = isPending ? "Waiting for the manifest…" : manifest ? `${describeManifest(manifest)}.${where ? ` Selected by: ${where}` : ""}` : "";
   const unsaved = dataset && !isPending && findUnsavedExpression(dataset.name, manifest);
+  const { byNetwork, fault } = findObstacles();
+  const obstacle = offerRecipes(byNetwork);
   const stages = networks[at("network").value];
-  setChoices(at("stage"), [["", "default for this machine"], ...stages.map((stage) => [stage, STAGES[stage] ?? stage])]);
   at("epochs").disabled = !at("stage").value; // of which stage would they be?
   at("epochs").placeholder = at("epochs").disabled ? "choose a recipe first" : "as in the recipe";
   at("epochs").title = at("epochs").disabled ? "The default may have several stages. Choose one as the recipe to set its epochs." : "";
-  at("train").querySelector("button").disabled = !manifests.length || isPending;
+  at("train").querySelector("button").disabled = !manifests.length || isPending || Boolean(obstacle);
   const isSlow = !hasGpu && !(at("stage").value ? /^(cpu|debug)/.test(at("stage").value) : stages.includes("cpu"));
   at("train-note").textContent = [
     !manifests.length && !isPending && "There is no manifest yet. Prepare a dataset first.",
     unsaved && `The selection ${unsaved} is not in this manifest. Save it in the step Dataset.`,
-    dataset && !dataset.masks && "This dataset has no masks, which most networks need.",
-    isSlow && "This server has no GPU, so this recipe may take days.",
+    fault,
+    obstacle && `This recipe of ${at("network").value} cannot train on this data. ${obstacle}`,
+    isSlow && !obstacle && "This server has no GPU, so this recipe may take days.",
   ].filter(Boolean).join(" ");
 };
 
@@ -153,36 +182,27 @@ export const drawTrain = (project) => {
   if (project.name !== shownDataset) chosenRun = null;
   drawForm(project);
   shownDataset = project.name;
-  const manifests = project.dataset?.manifests.map(getFileName) ?? [];
-  const training = listJobs().find((job) => job.kind === "train" && isOpen(job) && manifests.includes(String(job.arguments.manifest)));
-  chosenRun ??= (training && getRunName(training)) ?? listOwnRuns(project)[0]?.name;
-  if (chosenRun) drawRun(chosenRun);
+  const runs = project.name ? listOwnRuns(project) : state.runs;
+  chosenRun ??= (runs.find((run) => run.state === "training") ?? runs[0])?.name;
+  if (findRun(chosenRun)) drawRun(findRun(chosenRun));
   else redraw(at("run"));
   drawRuns();
 };
 
 const startTraining = async () => {
   const [model, manifest, stage] = ["network", "manifest", "stage"].map((id) => at(id).value);
-  const taken = new Set([...state.runs.map((run) => run.name), ...listJobs().map(getRunName)]);
+  const taken = new Set(state.runs.map((run) => run.name));
   const stem = `${model}-${manifest.replace(/\.json$/, "")}`;
   let run = stem;
   for (let number = 2; taken.has(run); number++) run = `${stem}-${number}`;
-  // Recipes name public datasets. Only the stage for a CPU takes any, and a setting would replace it.
-  const isListed = (dataset) => dataset.name === shownDataset || dataset.manifests.map(getFileName).includes(manifest);
-  const isOwnData = state.datasets.some((dataset) => !dataset.is_official && isListed(dataset));
-  const isCpuDefault = !stage && !state.machine.has_gpu && state.machine.networks[model].includes("cpu");
-  const set = [isOwnData && !isCpuDefault && "data.datasets=[]", stage && at("epochs").value && `epochs=${at("epochs").value}`].filter(Boolean);
-  await submitJobs(["train", { model, manifest, run: `runs/${run}`, ...(stage && { stage: [stage] }), ...(set.length && { set }) }]);
+  const set = stage && at("epochs").value && [`epochs=${at("epochs").value}`];
+  await submitJobs(["train", { model, manifest, run: `runs/${run}`, ...(stage && { stage: [stage] }), ...(set && { set }) }]);
   chosenRun = run;
-  emit("change");
+  await refresh();
 };
 
 export const startTrain = () => {
   const form = at("train");
-  const { networks } = state.machine;
-  const names = new Set([...Object.keys(NETWORKS).filter((network) => network in networks), ...Object.keys(networks)]);
-  const describeNetwork = (network) => (network in NETWORKS ? `${network}: ${NETWORKS[network]}` : network);
-  setChoices(at("network"), [...names].map((network) => [network, describeNetwork(network)]), state.machine.network);
   at("manifest").addEventListener("change", ({ target }) => readAddress().name && chooseManifest(target.value));
   form.addEventListener("change", () => emit("change"));
   form.addEventListener("submit", (event) => {
@@ -192,7 +212,7 @@ export const startTrain = () => {
     attempt(form.querySelector(".fault"), startTraining).then(() => (isSubmitting = false));
   });
   on("progress", (job) => {
-    if (job.kind !== "train" || getRunName(job) !== curves.run || readAddress().step !== "train") return;
+    if (job.kind !== "train" || findRun(curves.run)?.jobs[0]?.id !== job.id || readAddress().step !== "train") return;
     curvesTimer ||= setTimeout(() => loadCurves(curves.run).finally(() => (curvesTimer = 0)), CURVES_MS);
   });
 };

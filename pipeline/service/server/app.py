@@ -22,7 +22,7 @@ from vsodpipe.errors import VsodpipeError
 from vsodpipe.service.data import copies, copy_access, files, inputs, sources, state, upload
 from vsodpipe.service.data.watch import watch_folder
 from vsodpipe.service.jobs import routes as jobs_routes
-from vsodpipe.service.jobs.hub import Hub
+from vsodpipe.service.jobs.hub import UPLOADS, Hub
 from vsodpipe.service.jobs.requests import describe_validation_error
 from vsodpipe.service.jobs.runner import Runner
 from vsodpipe.service.page_wording import reword_message
@@ -77,6 +77,7 @@ def create_app(settings: Settings, hub: Hub) -> guard.Guard:
         inputs.create_router(settings),
         router,
     )
+    app.add_middleware(_announce_uploads, hub)
     app.router.lifespan_context = _run_background_tasks
     app.state.jobs = Runner(settings, hub)
     return guard.Guard(app, settings, meters)
@@ -117,6 +118,18 @@ def _accept_plain_requests(app: ASGIApp) -> ASGIApp:
         await app(scope, receive, send)
 
     return adapt_request
+
+
+def _announce_uploads(app: ASGIApp, hub: Hub) -> ASGIApp:
+    """Let all pages know of each request that may have changed the uploaded files."""
+
+    async def watch_request(scope: Scope, receive: Receive, send: Send) -> None:
+        await app(scope, receive, send)
+        is_change = scope.get("method") in ("POST", "PUT", "PATCH", "DELETE")
+        if is_change and scope["path"].startswith(("/api/sources", "/api/uploads")):
+            hub.note_change(UPLOADS)
+
+    return watch_request
 
 
 def _name_operation(route: APIRoute) -> str:

@@ -178,7 +178,8 @@ class _Exchange:
         await self._send(message)
 
     def log(self) -> None:
-        if self.status == 206:  # a training asks for thousands of ranges; /metrics counts them
+        # A training asks for thousands of ranges, and each page for changes; /metrics counts them.
+        if self.status == 206 or (self.status, self._scope["path"]) == (200, "/api/changes"):
             return
         client = self._scope.get("client")
         facts = {

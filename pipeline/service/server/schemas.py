@@ -36,7 +36,7 @@ class Health(_Body):
 
 
 class AuthStatus(_Body):
-    """Whether a token is required, and whether the request has it."""
+    """Whether the request has the token (`ok`). A token is always required."""
 
     token: bool
     ok: bool
@@ -76,6 +76,18 @@ class JobPage(_Body):
 
     jobs: list[Job]
     next: int | None
+
+
+class Changes(_Body):
+    """What has changed since an earlier response."""
+
+    cursor: str
+    is_complete: bool
+    """False if more may have changed, as after a restart of the server."""
+    jobs: list[Job]
+    deleted: list[int]
+    has_uploads: bool
+    """Whether files were uploaded or removed."""
 
 
 class ResultFile(_Body):
@@ -184,6 +196,8 @@ class RemovalPlan(_Body):
     """What would go with an uploaded video."""
 
     masks: int
+    others: list[str]
+    """With `only_masks`: further videos that lose their masks, as these are in the same export."""
     is_stored: bool
     is_last: bool
     manifests: list[ManifestLoss]
@@ -301,6 +315,7 @@ class ManifestSummary(_Body):
     name: str
     modified: float
     is_outdated: bool
+    hold_out: float | str | None
     splits: list[SplitSummary]
 
 
@@ -346,6 +361,8 @@ class RunScores(_Body):
     scores: dict[str, float]
     notes: list[str]
     fault: str | None
+    is_outdated: bool
+    """Whether weights, maps or data have changed since. Then `scores` is empty."""
 
 
 class RunSummary(_Body):
@@ -362,12 +379,26 @@ class RunSummary(_Body):
     maps: list[str]
     scores: list[RunScores]
     reports: list[str]
+    is_report_outdated: bool
+    state: Literal["training", "unfinished", "finished"]
+    is_validated: bool | None
+    """Whether the training has validation videos; null before its first step."""
+    jobs: list[Job]
+    """Its latest training, and the latest evaluation after that, without their summaries."""
+    continue_arguments: dict[str, Any] | None
+    """For an unfinished run, the arguments of a `train` job that continues it."""
 
 
 class RunList(_Body):
     """All runs."""
 
     runs: list[RunSummary]
+
+
+class Obstacles(_Body):
+    """Network -> stage -> why it cannot train. The default recipe is the stage ""."""
+
+    obstacles: dict[str, dict[str, str]]
 
 
 class StageCurves(_Body):

@@ -1,0 +1,55 @@
+"""What a page learns of changes, and which jobs would overwrite a file."""
+
+import pytest
+
+import vsodpipe.cli.main  # noqa: F401  (the commands that requests are made from)
+from helpers.routed import connect, settings_of
+from vsodpipe.io.files import write_bytes
+from vsodpipe.service.jobs import hub
+
+
+def test_a_page_gets_each_change_once_or_is_told_to_reload(tmp_path, monkeypatch):
+    monkeypatch.setattr(hub, "KEPT_CHANGES", 2)
+    api = connect(settings_of(tmp_path))
+
+    def submit(name):
+        return api.post("/api/jobs", json={"kind": "stats", "arguments": {"names": [name]}}).json()
+
+    def ask(earlier):
+        return api.get("/api/changes", params={"after": earlier["cursor"]}).json()
+
+    first = ask({"cursor": "of-another-server"})
+    job = submit("a")
+    second = ask(first)
+    assert not first["is_complete"] and second["is_complete"]
+    assert (second["jobs"], second["has_uploads"], ask(second)["jobs"]) == ([job], False, [])
+    api.post("/api/uploads", json={"name": "a.mp4", "bytes": 1, "sources": "clips"})
+    assert ask(second)["has_uploads"]
+    submit("b")
+    assert not ask(first)["is_complete"] and ask(second)["is_complete"]
+
+
+@pytest.mark.parametrize(
+    ("kind", "subject", "option", "name"),
+    [
+        ("report", "places", "out", "a.html"),
+        ("stats", "names", "csv", "a.csv"),
+        ("stats", "names", "preview", "a.jpg"),
+        ("eval", "folders", "curves", "a.png"),
+    ],
+)
+def test_a_job_overwrites_only_its_own_file_unasked(tmp_path, kind, subject, option, name):
+    settings = settings_of(tmp_path)
+    api = connect(settings)
+
+    def submit(what, file, **more):
+        arguments = {subject: [what], option: file}
+        return api.post("/api/jobs", json={"kind": kind, "arguments": arguments, **more})
+
+    assert submit("mine", name).status_code == 201
+    assert "job 1 is going to write" in submit("theirs", f"runs/{name}").json()["error"]
+    write_bytes(settings.runs / name, b"x")
+    assert submit("mine", name).status_code == 200
+    api.post("/api/jobs/1/cancel")
+    assert submit("theirs", name).status_code == 412
+    assert submit("theirs", name, replace=True).status_code == 201
