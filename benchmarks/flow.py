@@ -8,15 +8,18 @@ order. Ratios are per flow field, relative to `plain`; above 1 is faster. A clip
 N - 1 flow fields per direction. One thread is measured by its CPU time; several by the clock, which
 needs a quiet machine.
 
---openvino adds torchvision's network in OpenVINO, which chooses its precision: bf16 on a CPU with
-instructions for it. It needs `pip install onnx openvino`. On such a CPU, the engine also runs in
-bf16. Flow in less than float32 has to be within 5 % of the mean motion.
+--openvino adds torchvision's network in OpenVINO, in float32 and as it comes, which is bf16 on a
+CPU with instructions for it. It needs `pip install onnx openvino`. On such a CPU, the engine also
+runs in bf16. Flow in less than float32 has to be within 5 % of the mean motion.
+
+--baseline PYTHON adds the engine of the vsodpipe that this interpreter has, such as a release.
 """
 
 import argparse
 import os
 import platform
 import shlex
+import subprocess
 import sys
 import tempfile
 import time
@@ -30,7 +33,7 @@ import torchvision
 from torchvision.models import optical_flow
 
 from timing import measure_variants
-from vsodpipe import flows
+from vsodpipe import __version__, flows
 from vsodpipe.runtime.torch_precision import has_cpu_bf16
 
 Flows = np.ndarray
@@ -49,6 +52,8 @@ def parse_arguments() -> argparse.Namespace:
     parser.add_argument("--threads", type=int, default=len(os.sched_getaffinity(0)))
     parser.add_argument("--batch", type=int, help="pairs per batch (default: chosen by the engine)")
     parser.add_argument("--openvino", action="store_true", help="also compare with OpenVINO")
+    parser.add_argument("--baseline", metavar="PYTHON", help="also compare with its vsodpipe")
+    parser.add_argument("--as-baseline", action="store_true", help=argparse.SUPPRESS)
     return parser.parse_args()
 
 
@@ -99,7 +104,9 @@ class LastFlow(torch.nn.Module):
         return self.network(source, target, num_flow_updates=self.updates)[-1]
 
 
-def compile_openvino(network: LastFlow, clip: list[np.ndarray]) -> tuple[str, Callable[[], Flows]]:
+def compile_openvino(
+    network: LastFlow, clip: list[np.ndarray], precision: str | None
+) -> tuple[str, Callable[[], Flows]]:
     """Return OpenVINO's precision, and a function that computes the forward flow of `clip`."""
     sys.modules["openvino_telemetry"] = None  # type: ignore[assignment]  # sends no usage data
     import openvino
@@ -109,6 +116,8 @@ def compile_openvino(network: LastFlow, clip: list[np.ndarray]) -> tuple[str, Ca
         "INFERENCE_NUM_THREADS": torch.get_num_threads(),
         "ENABLE_CPU_PINNING": False,  # a pinned thread cannot leave a core that others use
     }
+    if precision:
+        settings["INFERENCE_PRECISION_HINT"] = precision
     with tempfile.TemporaryDirectory() as folder, torch.no_grad():
         file = f"{folder}/raft.onnx"
         torch.onnx.export(network.eval(), tuple(images[:2]), file, opset_version=17, dynamo=False)
@@ -116,6 +125,31 @@ def compile_openvino(network: LastFlow, clip: list[np.ndarray]) -> tuple[str, Ca
     pairs = list(pairwise(image.numpy() for image in images))
     precision = model.get_property("INFERENCE_PRECISION_HINT").get_type_name()
     return precision, lambda: np.stack([model(pair)[0][0].transpose(1, 2, 0) for pair in pairs])
+
+
+class Baseline:
+    """This script in another interpreter, which runs its engine whenever it is asked to."""
+
+    def __init__(self, python: str) -> None:
+        command = [python, *sys.argv, "--as-baseline"]
+        self._process = subprocess.Popen(
+            command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True
+        )
+        self.name = f"vsodpipe {self._process.stdout.readline().strip()}"
+        self.cpu_seconds = 0.0
+
+    def run(self) -> None:
+        print(file=self._process.stdin, flush=True)
+        self.cpu_seconds += float(self._process.stdout.readline())
+
+
+def serve_as_baseline(compute: Callable[[], Any]) -> None:
+    """Print the version, and then the CPU seconds of `compute` for each line of the input."""
+    print(__version__, flush=True)
+    for _ in sys.stdin:
+        began = time.process_time()
+        compute()
+        print(time.process_time() - began, flush=True)
 
 
 def is_same_flow(found: Flows, expected: Flows, out: TextIO = sys.stdout) -> bool:
@@ -140,16 +174,18 @@ def main() -> None:
     height, width = (int(side) for side in chosen.size.split("x"))
     if height % 8 or width % 8 or min(height, width) < 128 or chosen.frames < 2:
         sys.exit("expected two or more frames, with sides of at least 128 px in multiples of 8")
+    network = build_untrained_raft(chosen.engine)
+    clip = make_frames(chosen.frames, height, width)
+    options = {"weights": network.state_dict(), "updates": chosen.updates, "batch": chosen.batch}
+    engine = flows.create(chosen.engine, **options)
+    if chosen.as_baseline:
+        return serve_as_baseline(lambda: list(engine.clip(clip)))
     print(f"$ {shlex.join(sys.argv)}")
     print(
         f"{platform.processor() or platform.machine()}, {chosen.threads} threads, "
         f"load {os.getloadavg()[0]:.1f}, python {platform.python_version()}, "
         f"torch {torch.__version__}, torchvision {torchvision.__version__}"
     )
-    network = build_untrained_raft(chosen.engine)
-    clip = make_frames(chosen.frames, height, width)
-    options = {"weights": network.state_dict(), "updates": chosen.updates, "batch": chosen.batch}
-    engine = flows.create(chosen.engine, **options)
     comparisons: dict[str, Callable[[Flows, Flows], bool]] = {"engine": is_same_flow}
 
     def check(results: dict[str, Any]) -> None:
@@ -166,19 +202,28 @@ def main() -> None:
         bf16_engine = flows.create(chosen.engine, **options, precision="bf16")
         variants["engine, bf16"] = lambda: list(bf16_engine.clip(clip))
         comparisons["engine, bf16"] = is_close_flow
-    if chosen.openvino:
-        precision, run_openvino = compile_openvino(LastFlow(network, chosen.updates), clip)
-        peer = f"OpenVINO, {precision}"
-        variants[peer] = run_openvino
-        comparisons[peer] = is_same_flow if precision == "f32" else is_close_flow
-    clock = time.process_time if chosen.threads == 1 else time.perf_counter
+    peers = []
+    for hint in ("f32", None) if chosen.openvino else ():
+        precision, run_openvino = compile_openvino(LastFlow(network, chosen.updates), clip, hint)
+        peers.append(f"OpenVINO, {precision}")
+        variants[peers[-1]] = run_openvino
+        comparisons[peers[-1]] = is_same_flow if precision == "f32" else is_close_flow
+    baseline = Baseline(chosen.baseline) if chosen.baseline else None
+    if baseline:
+        peers.append(baseline.name)
+        variants[baseline.name] = baseline.run
+
+    def read_cpu_clock() -> float:
+        return time.process_time() + (baseline.cpu_seconds if baseline else 0)
+
+    clock = read_cpu_clock if chosen.threads == 1 else time.perf_counter
     medians = measure_variants(variants, chosen.rounds, check, clock)
     for name, seconds in medians.items():
-        count = (chosen.frames - 1) * (2 if name.endswith("backward") else 1)
-        ratio = medians["plain"] / (chosen.frames - 1) / (seconds / count)
-        line = f"{name:30}{seconds / count:8.3f} s per flow   x {ratio:.2f}"
-        if chosen.openvino:
-            line += f"   x {ratio * medians[peer] / medians['plain']:.2f} of OpenVINO"
+        seconds /= 2 if name.endswith("backward") else 1
+        line = f"{name:30}{seconds / (chosen.frames - 1):8.3f} s per flow"
+        line += f"   x {medians['plain'] / seconds:.2f}"
+        for peer in dict.fromkeys(peers):
+            line += f"   x {medians[peer] / seconds:.2f} of {peer}"
         print(line)
 
 

@@ -135,7 +135,10 @@ def count_flops(network: nn.Module, inputs: Sequence[Tensor]) -> FlopCount:
     """Return the FLOPs of `network(*inputs)`. The network is left frozen, and in eval mode."""
     from torch.utils.flop_counter import FlopCounterMode  # slow to import
 
-    formulas = {torch.ops.aten._scaled_dot_product_flash_attention_for_cpu: _count_attention}
+    formulas = {
+        torch.ops.aten._scaled_dot_product_flash_attention_for_cpu: _count_attention,
+        torch.ops.aten.mkldnn_convolution: _count_convolution,
+    }
     counter = FlopCounterMode(display=False, custom_mapping=formulas)
     network.eval().requires_grad_(False)
     watch = _UncountedFunctions(counter.get_total_flops)
@@ -149,6 +152,13 @@ def _count_attention(
 ) -> int:
     """Return the FLOPs of attention on a CPU, which `FlopCounterMode` would count as 0."""
     return 2 * math.prod(query[:-1]) * key[-2] * (query[-1] + value[-1])
+
+
+def _count_convolution(
+    _image: torch.Size, weight: torch.Size, *_: Any, out_shape: torch.Size, **__: Any
+) -> int:
+    """Return the FLOPs of a direct call of oneDNN, as `runtime.products` makes it."""
+    return 2 * math.prod(out_shape) * math.prod(weight[1:])
 
 
 class _UncountedFunctions(TorchFunctionMode):

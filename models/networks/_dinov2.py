@@ -17,6 +17,7 @@ from torch import Tensor, nn
 from vsodpipe.models.networks import _downloads, _hub
 from vsodpipe.models.networks._layers import attention, gelu_
 from vsodpipe.models.networks._precision import set_autocast
+from vsodpipe.runtime.products import apply_linear
 
 PATCH = 14
 """Pixels along a token."""
@@ -32,6 +33,13 @@ MEAN = (0.485, 0.456, 0.406)
 STD = (0.229, 0.224, 0.225)
 
 
+class Linear(nn.Linear):
+    """A linear layer that is faster for inference on a CPU."""
+
+    def forward(self, input: Tensor) -> Tensor:
+        return apply_linear(input, self.weight, self.bias)
+
+
 class Layer(nn.Module):
     """A transformer block: self-attention and an MLP, each with layer scale and a shortcut."""
 
@@ -39,12 +47,12 @@ class Layer(nn.Module):
         super().__init__()
         self.norm1 = _layer_norm()
         self.norm2 = _layer_norm()
-        self.query = nn.Linear(WIDTH, WIDTH)
-        self.key = nn.Linear(WIDTH, WIDTH)
-        self.value = nn.Linear(WIDTH, WIDTH)
-        self.dense = nn.Linear(WIDTH, WIDTH)
-        self.fc1 = nn.Linear(WIDTH, 4 * WIDTH)
-        self.fc2 = nn.Linear(4 * WIDTH, WIDTH)
+        self.query = Linear(WIDTH, WIDTH)
+        self.key = Linear(WIDTH, WIDTH)
+        self.value = Linear(WIDTH, WIDTH)
+        self.dense = Linear(WIDTH, WIDTH)
+        self.fc1 = Linear(WIDTH, 4 * WIDTH)
+        self.fc2 = Linear(4 * WIDTH, WIDTH)
         self.scale1 = nn.Parameter(torch.ones(WIDTH))
         self.scale2 = nn.Parameter(torch.ones(WIDTH))
 

@@ -5,12 +5,20 @@ Legend: N images, L tokens, r c their rows and columns, C channels, which always
 
 from __future__ import annotations
 
+import math
 from collections.abc import Callable, Iterator, Mapping
 from typing import Any
 
 import torch
 import torch.nn.functional as F
 from torch import Tensor, nn
+
+from vsodpipe.runtime.products import apply_linear, suits_onednn
+
+MIN_PRODUCT_TOKENS = 192
+"""Tokens from which attention is faster as two products of oneDNN than in torch's fused kernel."""
+QUERY_BLOCK = 1024
+"""Queries whose attention weights exist at once."""
 
 
 class Layers(nn.Module):
@@ -39,7 +47,7 @@ class Layers(nn.Module):
         if weight.ndim == 1:
             return F.layer_norm(x, weight.shape, weight, bias, eps)
         if weight.ndim == 2 or weight.shape[-1] == 1:
-            return F.linear(x, weight.flatten(1), bias)
+            return apply_linear(x, weight.flatten(1), bias)
         padding = (weight.shape[-1] - 1) // 2
         groups = x.shape[-1] // weight.shape[1]
         return F.conv2d(x.movedim(3, 1), weight, bias, stride, padding, 1, groups).movedim(1, 3)
@@ -47,8 +55,23 @@ class Layers(nn.Module):
 
 def attention(query: Tensor, key: Tensor, value: Tensor, heads: int) -> Tensor:
     """Apply multi-head attention to tensors (N, L, C); the result has the shape of `query`."""
+    if min(query.shape[1], key.shape[1]) >= MIN_PRODUCT_TOKENS and suits_onednn(query[0], key[0]):
+        images = zip(query, key, value, strict=True)
+        return torch.stack([_attend_with_products(*image, heads) for image in images])
     parts = (x.unflatten(2, (heads, -1)).transpose(1, 2) for x in (query, key, value))
     return F.scaled_dot_product_attention(*parts).transpose(1, 2).flatten(2)
+
+
+def _attend_with_products(query: Tensor, key: Tensor, value: Tensor, heads: int) -> Tensor:
+    """Apply attention to the tokens (L, C) of one image; each head is a group of the products."""
+    keys = key.unflatten(1, (heads, -1)).transpose(0, 1).flatten(0, 1)
+    keys = keys * keys.shape[1] ** -0.5
+    values = value.T.contiguous()
+    blocks = []
+    for queries in query.tensor_split(math.ceil(len(query) / QUERY_BLOCK)):
+        weights = apply_linear(queries, keys, groups=heads).unflatten(1, (heads, -1)).softmax(2)
+        blocks.append(apply_linear(weights.flatten(1), values, groups=heads))
+    return torch.cat(blocks)
 
 
 def gelu_(x: Tensor) -> Tensor:
@@ -60,7 +83,7 @@ def gelu_(x: Tensor) -> Tensor:
 def apply_fused(first: Layers, second: Layers, x: Tensor) -> Tensor:
     """Apply two linear layers as one, which skips the wide result between them."""
     weight = second.weight.flatten(1) @ first.weight.flatten(1)
-    return F.linear(x, weight, second(first.bias))
+    return apply_linear(x, weight, second(first.bias))
 
 
 def apply_mlp(mlp: Layers, x: Tensor, activation: Callable[[Tensor], Tensor] = F.relu) -> Tensor:

@@ -47,12 +47,18 @@ def has_cpu_bf16() -> bool:
 def rounds_cpu_products() -> bool:
     """Return whether torch's settings let this CPU round the factors of float32 matrix products.
 
-    `torch.set_float32_matmul_precision` does that, but leaves convolutions exact.
+    `torch.set_float32_matmul_precision` does that, but leaves convolutions exact. The setting of
+    convolutions counts too, since `runtime.products` multiplies with them.
     """
     matmul = getattr(torch.backends.mkldnn, "matmul", None)
     if matmul is None:  # before torch 2.9
         return torch.get_float32_matmul_precision() == "medium" and has_cpu_bf16()
-    precision = matmul.fp32_precision
+    settings = (matmul, getattr(torch.backends.mkldnn, "conv", matmul))
+    return any(_has_cpu_precision(setting.fp32_precision) for setting in settings)
+
+
+def _has_cpu_precision(precision: str) -> bool:
+    """Return whether `precision` is a reduced one for which this CPU has instructions."""
     if precision != "tf32":
         return precision == "bf16" and has_cpu_bf16()
     if hasattr(torch.cpu, "get_capabilities"):

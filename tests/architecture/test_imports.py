@@ -40,6 +40,7 @@ SHARED = (
     "vsodpipe.runtime.cores",
     "vsodpipe.runtime.devices",
     "vsodpipe.runtime.downloads",
+    "vsodpipe.runtime.products",
     "vsodpipe.runtime.python_call",
     "vsodpipe.runtime.torch_precision",
     "vsodpipe.runtime.torch_threads",

@@ -205,7 +205,7 @@ def test_convolutions_are_no_matrix_products_while_a_cpu_rounds_these(model, mon
     expected = infer(model)
     capabilities = {"amx_bf16": True, "amx_fp16": True}
     monkeypatch.setattr(torch.cpu, "get_capabilities", lambda: capabilities, raising=False)
-    monkeypatch.setattr(winograd, "_ColumnConvolution", None)  # the network is not built again
+    monkeypatch.setattr(winograd, "Convolution", None)  # the network is not built again
     products = mock.Mock(wraps=torch.bmm)
     monkeypatch.setattr(torch, "bmm", products)
     matmul = getattr(torch.backends.mkldnn, "matmul", None)

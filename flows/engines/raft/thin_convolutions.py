@@ -5,16 +5,14 @@ import torch.nn.functional as F
 from torch import Tensor, nn
 from torchvision.models.optical_flow import RAFT
 
+from vsodpipe.runtime.products import apply_linear
 from vsodpipe.runtime.torch_precision import rounds_cpu_products
 
 
 def replace_thin_convolutions(network: RAFT) -> None:
-    """Replace the last convolution of the flow head, and on x86 those with a 1x1 kernel."""
+    """Replace the last convolution of the flow head, and those with a 1x1 kernel."""
     head = network.update_block.flow_head
     head.conv2 = _FoldedConvolution(head.conv2.weight, head.conv2.bias)
-    is_x86 = torch.backends.cpu.get_cpu_capability().startswith("AVX")
-    if not (is_x86 and torch.backends.mkldnn.is_available()):
-        return
     for parent in list(network.modules()):
         for name, child in parent.named_children():
             if isinstance(child, nn.Conv2d) and child.kernel_size == child.stride == (1, 1):
@@ -42,7 +40,7 @@ class _FoldedConvolution(nn.Module):
 
 
 class _PointwiseConvolution(nn.Module):
-    """A 1x1 convolution by oneDNN, which torch would not use with a single thread."""
+    """A 1x1 convolution as a product, since torch would not use oneDNN with a single thread."""
 
     def __init__(self, weight: Tensor, bias: Tensor | None) -> None:
         super().__init__()
@@ -50,6 +48,6 @@ class _PointwiseConvolution(nn.Module):
         self._bias = bias
 
     def forward(self, x: Tensor) -> Tensor:
-        # Dilation does not change a 1x1 kernel, but it changes torch's choice.
-        dilation = 2 if torch.get_num_threads() == 1 else 1
-        return F.conv2d(x, self._weight, self._bias, dilation=dilation)
+        if rounds_cpu_products():
+            return F.conv2d(x, self._weight, self._bias)
+        return apply_linear(x.movedim(1, 3), self._weight.flatten(1), self._bias).movedim(3, 1)

@@ -23,6 +23,7 @@ from torch import Tensor
 
 from vsodpipe.flows.engines.raft.cells import CellGrid, multiply_into
 from vsodpipe.runtime.devices import copy_to_device
+from vsodpipe.runtime.products import apply_linear
 
 KINDS = ("full", "on demand")
 
@@ -31,6 +32,8 @@ _MAX_GRID_SAMPLE_BATCH = 2**16 - 1
 
 _CPU_BLOCK_WINDOWS = 4096
 """Windows that a CPU reads or interpolates at once, so that they stay in its cache."""
+_CPU_BLOCK_PIXELS = 512
+"""Source pixels that a CPU correlates at once, before it copies the result into the volume."""
 
 
 class Features(Protocol):
@@ -150,7 +153,7 @@ class CachedVolume(_StoredVolume):
         """See `CorrelationVolume`."""
         for number, (source, target) in enumerate(pairs):
             for level, features in zip(self._levels, target.levels, strict=True):
-                multiply_into(level[number], source.levels[0], features.t())
+                _correlate_into(level[number], source.levels[0], features)
         self._cache.clear()
 
     def reverse(self, pairs: Sequence[tuple[Features, Features]]) -> None:
@@ -158,7 +161,7 @@ class CachedVolume(_StoredVolume):
         for number, (source, target) in enumerate(pairs):
             _transpose_in_place(self._levels[0][number])
             for level, features in zip(self._levels[1:], source.levels[1:], strict=True):
-                multiply_into(level[number], target.levels[0], features.t())
+                _correlate_into(level[number], target.levels[0], features)
         self._cache.clear()
 
     def lookup(self, centres: Tensor, first_pair: int = 0) -> Tensor:
@@ -179,6 +182,14 @@ class CachedVolume(_StoredVolume):
         index = x.clamp_(0, w - 1)[:, :, None] + line_starts[:, None]
         values = self._levels[level].view(-1).index_select(0, index.view(-1))
         return torch.where(is_inside, values.view_as(is_inside), 0)
+
+
+def _correlate_into(out: Tensor, source: Tensor, target: Tensor) -> None:
+    """Write the products of all features, (n, C) and (m, C), into `out`, (n, m)."""
+    for rows, features in zip(
+        out.split(_CPU_BLOCK_PIXELS), source.split(_CPU_BLOCK_PIXELS), strict=True
+    ):
+        rows.copy_(apply_linear(features, target))
 
 
 class OnDemandVolume:

@@ -2,16 +2,27 @@
 
 Winograd's minimal filtering (Lavin & Gray, "Fast algorithms for convolutional neural networks",
 CVPR 2016): a 3x3 kernel needs 64 products for 36 outputs instead of 324, a 1x5 or 5x1 kernel 8 for
-4 instead of 20. All steps are matrix products. Equal to the direct convolution up to rounding:
-about 6e-5 (3x3) and 1e-5 (1x5) for outputs near 1. Tensors are (B, C, H, W) in channels_last.
+4 instead of 20. Equal to the direct convolution up to rounding: about 6e-5 (3x3) and 1e-5 (1x5) for
+outputs near 1. Tensors are (B, C, H, W) in channels_last.
+
+The image is divided into *tiles*. The input transform turns the pixels of a tile into values at 8
+*points* for each axis of the kernel. Each point has its own matrix of weights, and the output
+transform turns the products into pixels again. Both transforms are weighted sums of a few pixels,
+which `embedding_bag` computes three times as fast as a matrix product, without any padded copy.
 
 While torch is set to round matrix products, the direct convolution is used, which stays exact.
 """
+
+import math
+from collections.abc import Sequence
+from functools import cache, lru_cache
+from typing import NamedTuple
 
 import torch
 import torch.nn.functional as F
 from torch import Tensor, nn
 
+from vsodpipe.runtime.products import apply_linear
 from vsodpipe.runtime.torch_precision import rounds_cpu_products
 
 _POINTS = (0.0, 1.0, -1.0, 2.0, -2.0, 0.5, -0.5)
@@ -21,10 +32,8 @@ _WINDOW = len(_POINTS) + 1
 """Inputs that are transformed together."""
 
 _BLOCK_VALUES = 2**21
-"""Input values per block, so that a block stays in the cache."""
-
-_BAND_VALUES = 2**22
-"""Input values that are padded at once. A padded copy of a whole 4K frame would take 0.5 GB."""
+"""Input values per block. Larger blocks leave the cache, and smaller ones read the weights more
+often."""
 
 _MIN_CHANNELS = 64
 """Convolutions with fewer output channels gain nothing."""
@@ -46,141 +55,154 @@ class Convolution(nn.Module):
     def __init__(self, weight: Tensor, bias: Tensor | None) -> None:
         super().__init__()
         self._weight = weight
-        self._bias = weight.new_zeros(len(weight)) if bias is None else bias
-        self._out_channels = len(weight)
-        self._is_square = weight.shape[2] == weight.shape[3]
-        self._is_horizontal = weight.shape[2] == 1
-        self._border = max(weight.shape[2:]) // 2
-        self._columns = _ColumnConvolution(weight if self._is_square else weight.flatten(2))
+        self._bias = bias
+        self._kernel_size = (weight.shape[2], weight.shape[3])
+        vertical, horizontal = (_make_transforms(taps).kernel for taps in self._kernel_size)
+        weights = torch.einsum("py,qx,ocyx->pqoc", vertical, horizontal, weight.double())
+        self._points = len(vertical) * len(horizontal)
+        self._point_weights = weights.float().flatten(0, 2).contiguous()
+        self._point_biases = None
+        if bias is not None:
+            # The product at the point 1 enters every output with the factor 1.
+            biases = bias.new_zeros(weights.shape[:3])
+            row, column = (_POINTS.index(1) if taps > 1 else 0 for taps in self._kernel_size)
+            biases[row, column] = bias
+            self._point_biases = biases.flatten()
 
     def forward(self, *parts: Tensor) -> Tensor:
         """Return the convolution of `parts`, concatenated along their channels."""
         if rounds_cpu_products():
             return F.conv2d(torch.cat(parts, 1), self._weight, self._bias, padding="same")
-        batch, _, height, width = parts[0].shape
-        out = parts[0].new_empty(batch, height, width, self._out_channels).permute(0, 3, 1, 2)
-        # rows first, unless the kernel is horizontal
-        order = (3, 0, 2, 1) if self._is_horizontal else (2, 0, 3, 1)
-        # Small images are laid side by side, since each step has a fixed cost.
-        count = max(1, _BLOCK_VALUES // sum(part[0].numel() for part in parts))
-        for start in range(0, batch, count):
-            result, *images = (part[start : start + count].permute(order) for part in (out, *parts))
-            self._convolve_images(images, result)
-        return out
+        images = [part.permute(0, 2, 3, 1) for part in parts]
+        batch, height, width, _ = images[0].shape
+        # A block is a band of whole tiles in a large image, or else several images.
+        block_rows = _BLOCK_VALUES // (width * self._weight.shape[1])
+        count = max(1, block_rows // height)
+        tile_height = _make_transforms(self._kernel_size[0]).step
+        tile_rows = math.ceil(height / tile_height)
+        band_count = math.ceil(height / max(1, block_rows))
+        band_height = tile_height * math.ceil(tile_rows / band_count)
+        if count >= batch and band_count == 1:
+            return self._convolve_band(images, 0, height).permute(0, 3, 1, 2)
+        out = images[0].new_empty(batch, height, width, len(self._weight))
+        for first in range(0, batch, count):
+            group = [image[first : first + count] for image in images]
+            for top in range(0, height, band_height):
+                band = out[first : first + count, top : top + band_height]
+                band.copy_(self._convolve_band(group, top, band.shape[1]))
+        return out.permute(0, 3, 1, 2)
 
-    def _convolve_images(self, parts: list[Tensor], out: Tensor) -> None:
-        """Write the convolution of `parts`, (H, B, W, C), into `out`, in bands of rows."""
-        height, count, width, _ = out.shape
-        step = self._columns.outputs
-        row_values = sum(part[0].numel() for part in parts)
-        band_height = step * max(1, _BAND_VALUES // (step * row_values))
-        # With one more column of zeros, no window spans two images, so a NaN stays in its own.
-        gutter = int(self._is_square and count > 1)
-        for start in range(0, height, band_height):
-            band = out[start : start + band_height]
-            values = self._columns(self._pad_band(parts, start, len(band), gutter).flatten(1, 2))
-            values = values.unflatten(1, (count, -1))
-            torch.add(values[: len(band), :, gutter : gutter + width], self._bias, out=band)
-
-    def _pad_band(self, parts: list[Tensor], start: int, height: int, gutter: int) -> Tensor:
-        """Return some rows of the concatenated `parts` and their neighbours, as whole windows."""
-        border = self._border
-        step = self._columns.outputs
-        _, count, width, _ = parts[0].shape
-        # the left border of a row is also the right border of the row before it in memory
-        left = border + gutter if self._is_square else 0
-        right = -(left + width) % step if self._is_square else 0
-        padded = parts[0].new_empty(
-            height + -height % step + 2 * border,
-            count,
-            left + width + right,
-            sum(part.shape[3] for part in parts),
+    def _convolve_band(self, images: list[Tensor], top: int, height: int) -> Tensor:
+        """Return some rows of the convolution of `images`, all as (B, H, W, C)."""
+        border = self._kernel_size[0] // 2
+        above = min(top, border)
+        bands = [image[:, top - above : top + height + border] for image in images]
+        x = bands[0] if len(bands) == 1 else torch.cat(bands, 3)
+        count, input_height, width, channels = x.shape
+        input_sums, output_sums = _plan_band(
+            self._kernel_size, (count, input_height, width), above, height
         )
-        parts = [part[max(0, start - border) : start + height + border] for part in parts]
-        top = max(0, border - start)
-        above, rows, below = padded.tensor_split((top, top + len(parts[0])))
-        before, image, after = rows.tensor_split((left, left + width), 2)
-        for outside in (above, below, before, after):
-            outside.zero_()
-        torch.cat(parts, 3, out=image)
-        return padded
+        x = x.contiguous().view(-1, channels)
+        for sums in input_sums:
+            x = sums.compute(x)
+        x = x.view(-1, self._points * channels)
+        x = apply_linear(x, self._point_weights, self._point_biases, self._points)
+        x = x.view(-1, len(self._weight))
+        for sums in output_sums:
+            x = sums.compute(x)
+        return x.view(count, height, width, -1)
 
 
-class _ColumnConvolution:
-    """Convolution of the columns of an image, (H, W, C), with a kernel (O, C, k).
+class _Transforms(NamedTuple):
+    """The matrices of one axis, in float64."""
 
-    With a kernel (O, C, k, k), the rows are convolved as well. Laid end to end, they are one long
-    column, so nothing is transposed.
+    input: Tensor
+    """(points, inputs of a tile)."""
+    kernel: Tensor
+    """(points, taps)."""
+    output: Tensor
+    """(outputs of a tile, points)."""
+
+    @property
+    def step(self) -> int:
+        """Pixels from one tile to the next."""
+        return len(self.output)
+
+
+@cache
+def _make_transforms(taps: int) -> _Transforms:
+    if taps == 1:
+        identity = torch.ones(1, 1, dtype=torch.float64, device="cpu")
+        return _Transforms(identity, identity, identity)
+    input_transform = _make_vandermonde(_WINDOW).inverse().T
+    input_transform[input_transform.abs() < 1e-9] = 0  # so that the sums can skip these inputs
+    # balances the two factors of each point, for better rounding
+    scale = input_transform.abs().sum(1, keepdim=True)
+    output_transform = _make_vandermonde(_WINDOW + 1 - taps).T
+    return _Transforms(input_transform / scale, _make_vandermonde(taps) * scale, output_transform)
+
+
+class _WeightedSums:
+    """Sums of the `rows` of a table with `factors`, both (..., terms). A row of -1 is zero."""
+
+    def __init__(self, rows: Tensor, factors: Tensor) -> None:
+        rows, factors = torch.broadcast_tensors(rows, factors.float())
+        is_term = (rows >= 0) & (factors != 0)
+        self._rows = rows[is_term]
+        self._factors = factors[is_term]
+        self._offsets = F.pad(is_term.sum(-1).flatten().cumsum(0), (1, 0)).to(rows.dtype)
+        self.shape = rows.shape[:-1]
+
+    def compute(self, table: Tensor) -> Tensor:
+        """Return a row for each sum."""
+        return F.embedding_bag(
+            self._rows,
+            table,
+            self._offsets,
+            mode="sum",
+            per_sample_weights=self._factors,
+            include_last_offset=True,
+        )
+
+
+@lru_cache(maxsize=32)  # the plans of RAFT-large for about two sizes of frames
+def _plan_band(
+    kernel_size: tuple[int, int], input_shape: tuple[int, int, int], above: int, height: int
+) -> tuple[list[_WeightedSums], list[_WeightedSums]]:
+    """Return the steps of the input transform and of the output transform, one for each axis.
+
+    The input (B, H, W) has `above` rows before the `height` rows of the output. Between the steps,
+    `rows` has the row in the table of each value, as (B, y, x, points).
     """
+    axes = [axis for axis in (1, 2) if kernel_size[axis - 1] > 1]
+    lengths = {1: height, 2: input_shape[2]}
+    rows = _number_rows((*input_shape, 1))
+    input_sums = []
+    for axis in axes:
+        taps = kernel_size[axis - 1]
+        transforms = _make_transforms(taps)
+        before = taps // 2 - (above if axis == 1 else 0)
+        padded_length = lengths[axis] + -lengths[axis] % transforms.step + taps - 1
+        padding = (before, padded_length - before - rows.shape[axis])
+        padded = F.pad(rows.movedim(axis, -1), padding, value=-1).movedim(-1, axis)
+        tiles = padded.unfold(axis, _WINDOW, transforms.step)
+        input_sums.append(_WeightedSums(tiles[..., None, :], transforms.input))
+        rows = _number_rows(input_sums[-1].shape).flatten(3)
+    output_sums = []
+    for axis in reversed(axes):
+        transforms = _make_transforms(kernel_size[axis - 1])
+        pixels = torch.arange(lengths[axis], device="cpu")
+        tiles = rows.unflatten(3, (-1, _WINDOW)).index_select(axis, pixels // transforms.step)
+        factors = transforms.output[pixels % transforms.step].reshape(
+            -1, *[1] * (3 - axis), _WINDOW
+        )
+        output_sums.append(_WeightedSums(tiles, factors))
+        rows = _number_rows(output_sums[-1].shape)
+    return input_sums, output_sums
 
-    def __init__(self, weight: Tensor) -> None:
-        taps = weight.shape[2]
-        self.outputs = _WINDOW + 1 - taps
-        """Outputs of a window."""
-        input_transform = _make_vandermonde(_WINDOW).inverse().T
-        # balances the two factors of each point, for better rounding
-        scale = input_transform.abs().sum(1, keepdim=True)
-        self._input_transform = (input_transform / scale).float()
-        self._output_transform = _make_vandermonde(self.outputs).T.float().contiguous()
-        factors = _make_vandermonde(taps) * scale
-        weights = torch.einsum("pk,ock...->pco...", factors, weight.double())
-        self._is_square = weight.dim() == 4
-        if self._is_square:
-            weights = torch.einsum("qk,pcok->pqco", factors, weights)
-        self._weights = weights.float().contiguous()
-        self._out_channels = len(weight)
 
-    def __call__(self, x: Tensor) -> Tensor:
-        """Return the convolution of `x`, which has whole windows."""
-        height, width, channels = x.shape
-        step = self.outputs
-        row = width * channels
-        count = (height - _WINDOW) // step + 1
-        windows = x.as_strided((count, _WINDOW, row), (step * row, row, 1))
-        out = x.new_empty(count * step, width, self._out_channels)
-        blocks = min(count, 1 + x.numel() // _BLOCK_VALUES)
-        targets = out.view(count, step, -1).tensor_split(blocks)
-        for block, target in zip(windows.tensor_split(blocks), targets, strict=True):
-            number = len(block)
-            if self._is_square:
-                products = self._convolve_rows(block, width)
-            else:
-                products = torch.bmm(self._transform_windows(block, channels), self._weights)
-            products = products.view(_WINDOW, number, -1).transpose(0, 1)
-            torch.bmm(self._output_transform.expand(number, -1, -1), products, out=target)
-        return out
-
-    def _convolve_rows(self, windows: Tensor, width: int) -> Tensor:
-        """Return the products of `windows` of whole rows, (points, pixels, O)."""
-        number, _, row = windows.shape
-        step = self.outputs
-        channels = row // width
-        count = number * width // step
-        # the last window of the last row ends in zeros
-        values = self._transform_windows(windows, channels, zeros=_WINDOW - step)
-        row_windows = values.unfold(1, _WINDOW, step).mT
-        out = windows.new_empty(_WINDOW, count, step, self._out_channels)
-        # All points share these views and buffers, which cost much of the time for small images.
-        input_transform = self._input_transform.expand(count, -1, -1)
-        output_transform = self._output_transform.expand(count, -1, -1)
-        factors = windows.new_empty(count, _WINDOW, channels)
-        products = windows.new_empty(_WINDOW, count, self._out_channels)
-        factors_by_point, products_by_window = factors.transpose(0, 1), products.transpose(0, 1)
-        for source, weights, target in zip(row_windows, self._weights, out, strict=True):
-            torch.bmm(input_transform, source, out=factors)
-            torch.bmm(factors_by_point, weights, out=products)
-            torch.bmm(output_transform, products_by_window, out=target)
-        return out.flatten(1, 2)
-
-    def _transform_windows(self, windows: Tensor, channels: int, zeros: int = 0) -> Tensor:
-        """Return the values of `windows` by point, as the weights: (points, pixels + zeros, C)."""
-        number, _, row = windows.shape
-        transform = self._input_transform.expand(number, -1, -1)
-        values = windows.new_empty(_WINDOW, number * row + zeros * channels)
-        pixels, rest = values.tensor_split([number * row], 1)
-        torch.bmm(transform, windows, out=pixels.view(_WINDOW, number, row).transpose(0, 1))
-        rest.zero_()
-        return values.view(_WINDOW, -1, channels)
+def _number_rows(shape: Sequence[int]) -> Tensor:
+    return torch.arange(math.prod(shape), dtype=torch.int32, device="cpu").view(*shape)
 
 
 def _make_vandermonde(count: int) -> Tensor:

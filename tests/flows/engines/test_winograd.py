@@ -17,7 +17,6 @@ def test_equal_to_the_direct_convolution(
     kernel: tuple[int, int], size: tuple[int, int], block: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(winograd, "_BLOCK_VALUES", block)
-    monkeypatch.setattr(winograd, "_BAND_VALUES", 3 * block)
     torch.manual_seed(0)
     weight = torch.randn(20, 8, *kernel) / (8 * kernel[0] * kernel[1]) ** 0.5
     bias, x = torch.randn(20), torch.randn(3, 8, *size)
