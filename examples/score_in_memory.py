@@ -1,10 +1,10 @@
-"""Your own predictions, in memory, evaluated by the DAVIS-2016 protocol."""
+"""Your own predictions, in memory, evaluated on all masks."""
 
 from torch.utils.data import DataLoader
 
 import vsodpipe as vp
 
-scores = vp.Scores("davis16")
+scores = vp.Scores()
 for batch in DataLoader(vp.VideoDataset("demo/manifests/demo.json", "test"), batch_size=8):
     saliency = batch["img"].mean(dim=1)  # put your network here
     scores.update(saliency, batch["gt"], video=batch["video"])

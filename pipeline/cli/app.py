@@ -226,7 +226,7 @@ ResizeOption = Annotated[
     bool, Option("--resize", help="Resize saliency maps to the size of the ground truth.")
 ]
 SkipVoidOption = Annotated[
-    bool, Option("--skip-void", help="Leave void pixels out; by default, they are background.")
+    bool, Option("--skip-void", help="Leave void pixels out, even if the protocol counts them.")
 ]
 PartialOption = Annotated[
     bool, Option("--partial", help="Evaluate even if some saliency maps are missing.")

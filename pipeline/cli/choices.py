@@ -21,7 +21,7 @@ Crf = Literal["dss", "a2s"]
 Protocol = Literal[
     "davis16", "davsod", "pysod", "a2s", "fbms", "ytobj", "tmo", "davis17", "davis17-unsupervised"
 ]
-Frames = Literal["trim", "all", "non-empty"]
+Frames = Literal["trim", "inner", "all", "non-empty"]
 MasksAs = Literal["white", "black", "objects", "alpha"]
 Table = Literal["table", "json", "csv", "markdown", "latex"]
 

@@ -158,8 +158,7 @@ def test(options: TestOptions, reporter: Reporter) -> Outcome:
         raise UsageError("--checkpoint is a file: name a folder for the maps with --out.")
     datasets = manifest_maps.choose_datasets(source, list(options.dataset))
     reporter.say(f"weights: {saved.file}")
-    if warning := trained.describe_edited_recipe(saved):
-        reporter.warn(warning)
+    trained.check_inference_recipe(saved)
     folders = manifest_maps.predict(
         saved,
         source,

@@ -53,6 +53,7 @@ from vsodpipe.runtime.cores import THREAD_BYTES_PER_PIXEL, choose_threads, use_c
 from vsodpipe.runtime.progress import Counter, Reporter
 from vsodpipe.runtime.python_call import spell_options
 from vsodpipe.score.map_records import VECTOR_INPUT, MapDetails, get_details
+from vsodpipe.score.training_videos import refuse_training_videos
 from vsodpipe.stream import loader
 from vsodpipe.stream.reading.readers import FileReader, find_sparse_maps, is_zero_flow
 
@@ -95,17 +96,17 @@ def predict(
     `vsodpipe.predict.crf`. Existing maps are kept if frames, flow and code are unchanged, unless
     `anew`.
 
-    Raises DataError if the manifest is outdated, if the network would misread its flow, if a folder
-    has other files or, unless `force`, maps of other weights, and for frames that cannot be
-    decoded.
+    Raises DataError if the manifest is outdated, if the network would misread its flow or was
+    trained on a test video, if a folder has other files or, unless `force`, maps of other weights,
+    and for frames that cannot be decoded.
     """
     changes.warn_of_changes(source, datasets, reporter.warn)
     _check_manifest(saved, list_datasets(source, datasets))
-    changed_code = models.describe_code_change(saved.model, saved.provenance.get("network"))
-    if changed_code and not saved.trained_as:
+    seen = {d.name: _find_seen_videos(saved, d, reporter) for d in list_datasets(source, datasets)}
+    if changed_code := _describe_code_change(saved):
         reporter.warn(
-            f"{changed_code} has changed since the training, so its weights run through other "
-            "code. Restore that code, or train again."
+            f"{changed_code} has changed since the training. If it now computes something else, "
+            "restore that code, or train again."
         )
     names = device.split(",")
     if sum(not devices.is_thread_safe(name) for name in names) > 1:
@@ -125,7 +126,7 @@ def predict(
     with locks.hold_lock(out, reporter.say):
         todo = {}
         for name, files in readers.items():
-            records = _make_records(predictors[0], files, out / name, reporter)
+            records = _make_records(predictors[0], files, seen[name], out / name, reporter)
             if pretrained:
                 for record in records.values():
                     get_details(record)["pretrained_weights"] = pretrained
@@ -151,6 +152,13 @@ def predict(
             if saved.stage.data.takes_flow and not (_computes_flow(saved, files) or split.is_still):
                 _warn_of_misleading_flow(files, missing, predictors[0].keeps_bars, reporter)
     return [out / name for name in datasets]
+
+
+def _describe_code_change(saved: checkpoint.Checkpoint) -> str | None:
+    """Return which code of the user's network has changed since the training, if any."""
+    if saved.trained_as:
+        return None
+    return models.describe_code_change(saved.model, saved.provenance.get("network"))
 
 
 def _record_flops(
@@ -256,11 +264,15 @@ def _describe_flow_changes(
 
 
 def _make_records(
-    predictor: Predictor, files: FileReader, folder: Path, reporter: Reporter
+    predictor: Predictor,
+    files: FileReader,
+    seen: seen_videos.SeenVideos,
+    folder: Path,
+    reporter: Reporter,
 ) -> dict[str, Record]:
     """Return the record for the maps of each video: weights, settings and source files.
 
-    Warns if training is unfinished, or used these videos, which is also recorded.
+    Warns if training is unfinished, or had other flow, which is also recorded.
     """
     saved = predictor.saved
     dataset = files.origin
@@ -294,7 +306,9 @@ def _make_records(
     if unfinished:
         provenance["unfinished"] = unfinished
         reporter.warn(f"{saved.file}: unfinished training: {unfinished}.")
-    seen, selecting = _find_leaked_videos(saved, dataset, reporter)
+    if _describe_code_change(saved):
+        provenance["changed_code"] = True
+    selecting = seen_videos.find_selection_videos(saved, dataset)
     own_vectors = dataset.fingerprint_vectors() if vectors else {}
     records = {}
     for video in split.videos:
@@ -330,38 +344,24 @@ def _make_records(
     return records
 
 
-def _find_leaked_videos(
+def _find_seen_videos(
     saved: checkpoint.Checkpoint, dataset: Dataset, reporter: Reporter
-) -> tuple[seen_videos.SeenVideos, list[str]]:
-    """Return the videos that a checkpoint was trained on, and those that selected it; and warn."""
-    split = dataset.split
+) -> seen_videos.SeenVideos:
+    """Return the videos that a checkpoint was trained on. Raises DataError unless that is allowed."""
     seen = seen_videos.find_seen_videos(saved, dataset)
-    if seen.trained:
-        share = format_share(len(seen.trained), len(split.videos), "video")
-        reporter.warn(
-            f"{split.dataset}: the network was trained on {share} ({few(seen.trained)}), so those "
-            "scores mean little."
-        )
-    if seen.related:
-        share = format_share(len(seen.related), len(split.videos), "video")
-        reporter.warn(
-            f"{split.dataset}: the network was trained on other parts of the recordings of {share} "
-            f"({few(seen.related)}), so those scores are optimistic."
+    refuse_training_videos(dataset, {*seen.trained, *seen.related})
+    if overlapping := [*seen.trained, *seen.related]:
+        share = format_share(len(overlapping), len(dataset.videos), "video")
+        reporter.say(
+            f"note: {dataset.name}: the network was trained on the frames, recording or subject of "
+            f"{share} ({few(overlapping)})."
         )
     if seen.doubtful:
         reporter.warn(
-            f"{split.dataset}: the recordings of {few(seen.doubtful)} have the name or the "
-            "checksum of a training recording, but not both. If they are renamed or converted "
-            "copies, those scores are optimistic."
+            f"{dataset.name}: the recordings of {few(seen.doubtful)} resemble training recordings "
+            "in name or checksum. If they are copies or parts of these, the scores are optimistic."
         )
-    selecting = seen_videos.find_selection_videos(saved, dataset)
-    if selecting:
-        share = format_share(len(selecting), len(split.videos), "video")
-        reporter.warn(
-            f"{split.dataset}: this checkpoint was chosen on {share}, so those scores are "
-            "optimistic."
-        )
-    return seen, selecting
+    return seen
 
 
 def _find_missing(

@@ -26,8 +26,9 @@ def load_predictors(
     checkpoints = _read_checkpoints(names, own_file.register_files(options.network))
     for saved in checkpoints.values():
         check_inputs(saved)
-        if warning := trained.describe_edited_recipe(saved):
-            reporter.warn(warning)
+        if unfinished := trained.describe_unfinished(saved):
+            reporter.warn(f"{saved.file}: unfinished training: {unfinished}.")
+        trained.check_inference_recipe(saved)
     with_flow = sum(saved.stage.data.takes_flow for saved in checkpoints.values())
     if not with_flow and options.engine_arguments:
         raise UsageError("none of these networks uses flow. Remove the flow options.")

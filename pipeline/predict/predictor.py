@@ -307,8 +307,7 @@ def _load_model(model: Any, network: Any) -> tuple[checkpoint.Checkpoint, nn.Mod
         check_path("network", network, "a file, such as 'my_network.py', or a class")
         names = own_file.register_networks(os.fspath(network))
     saved = checkpoint.read(Path(model), names[0] if names else None, names[1:])
-    if warning := trained.describe_edited_recipe(saved):
-        Reporter().warn(warning)
+    trained.check_inference_recipe(saved)
     return saved, checkpoint.build(saved)
 
 

@@ -16,6 +16,7 @@ from vsodpipe.models import checkpoint
 from vsodpipe.models.provenance import VideoHashes
 from vsodpipe.resolve import names
 from vsodpipe.resolve.dataset import Dataset, list_datasets
+from vsodpipe.stats.leaks import find_common_subjects
 from vsodpipe.stats.recordings import RecordingIndex, Relation, place_video
 
 MAX_SHARED_FRACTION = 0.1
@@ -32,15 +33,15 @@ class SeenVideos(NamedTuple):
     trained: list[str]
     """Those with training frames, including copies."""
     related: list[str]
-    """Further ones, whose recordings have other parts among the training videos."""
+    """Further ones, whose recording or subject has other videos in the training data."""
     doubtful: list[str]
-    """Further segments, whose recording has either the name or the checksum of a training one."""
+    """Further ones, whose recording has only the name or the checksum of a training one."""
 
 
 def find_seen_videos(saved: checkpoint.Checkpoint, dataset: Dataset) -> SeenVideos:
     """Return the videos of a dataset that `saved` was trained on.
 
-    Copies of parts are found if the training videos are in the manifest, too.
+    Copies of parts, and common subjects, are found if the training videos are in the manifest, too.
     For published weights, the datasets of their recipe count. Raises WeightsError for bad records.
     """
     recorded = saved.provenance.get("trained_on")
@@ -58,16 +59,23 @@ def find_seen_videos(saved: checkpoint.Checkpoint, dataset: Dataset) -> SeenVide
                 break
         extents = list(_list_known_extents(saved, by_stage, dataset))
         relations = _relate_to_known(by_stage, extents, dataset)
-        shared = count_shared_frames(_find_unchanged(by_dataset, dataset.source), dataset)
+        training = _find_unchanged(by_dataset, dataset.source)
+        shared = count_shared_frames(training, dataset)
     except (AttributeError, TypeError, ValueError) as error:
         raise WeightsError(f"{saved.file}: corrupt record of its training data.") from error
     for video in dataset.videos:
         if shared[video.name] > MAX_SHARED_FRACTION * len(video.frames):
             relations[video.name] = Relation.FRAMES
+    trained = [video for video in dataset.videos if relations[video.name] is Relation.FRAMES]
+    parts = [part for part in (*training, dataset.select_videos(trained)) if part.videos]
+    for leak in find_common_subjects(parts, [dataset]):
+        relations[leak.evaluated.video] = max(relations[leak.evaluated.video], Relation.RECORDING)
+    for name in _find_similar_segments(extents, dataset):
+        relations[name] = max(relations[name], Relation.NAME)
     return SeenVideos(
-        trained=[name for name, relation in relations.items() if relation is Relation.FRAMES],
-        related=[name for name, r in relations.items() if Relation.NONE < r < Relation.FRAMES],
-        doubtful=[name for name in _find_similar_segments(extents, dataset) if not relations[name]],
+        trained=[video.name for video in trained],
+        related=[name for name, relation in relations.items() if relation is Relation.RECORDING],
+        doubtful=[name for name, relation in relations.items() if relation is Relation.NAME],
     )
 
 
@@ -119,7 +127,7 @@ def _relate_to_known(
     if dataset.split.origin:  # it may be one side of `--hold-out`
         own_names.append(f"{origin}_train")
     index = RecordingIndex(
-        (name, place_video(origin if name in own_names else name, extent))
+        ((name, extent.checksum), place_video(origin if name in own_names else name, extent))
         for name, extent in extents
     )
     digests = {
@@ -132,16 +140,17 @@ def _relate_to_known(
     family = origin.rpartition("_")[0] or origin
     relations = {}
     for video in dataset.videos:
-        relatives = index.find_relatives(place_video(origin, video.extent))
-        # Names are evidence only within the splits of one dataset, and if not all share them.
-        evidence = (
-            relation
-            for name, relation in relatives
-            if relation > Relation.NAME
-            or (index.stem_count > 1 and (name in own_names or name == f"{family}_train"))
-        )
+        evidence = [Relation.NONE]
+        for (name, checksum), relation in index.find_relatives(place_video(origin, video.extent)):
+            if relation > Relation.NAME:
+                # Cameras repeat their file names, so those of two datasets prove nothing.
+                is_proven = name in own_names or (checksum and checksum == video.extent.checksum)
+                evidence.append(relation if is_proven else Relation.NAME)
+            # Names are evidence only within the splits of one dataset, and if not all share them.
+            elif index.stem_count > 1 and (name in own_names or name == f"{family}_train"):
+                evidence.append(relation)
         is_copy = own_digests[video.name] is not None and own_digests[video.name] in digests
-        relations[video.name] = Relation.FRAMES if is_copy else next(evidence, Relation.NONE)
+        relations[video.name] = Relation.FRAMES if is_copy else max(evidence)
     return relations
 
 

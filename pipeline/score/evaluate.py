@@ -50,7 +50,7 @@ class EvalOptions:
     """Options of an evaluation. None means the default of the dataset's protocol."""
 
     protocol: Protocol | str | None = None
-    """A protocol or its name; by default, that on the dataset's card."""
+    """A protocol or its name; by default, that of `protocols.choose_protocol`."""
     frames: Frames | None = None
     """Which frames count; see `Protocol.frames`."""
     resize: bool = False
@@ -76,8 +76,8 @@ class EvalOptions:
 
     def of(self, folder: Folder) -> Protocol:
         """Return the protocol for a `folder` of maps. Raises UsageError for an unknown one."""
-        protocol = self.protocol or protocols.of(folder.dataset.split.original_name, folder.cards)
-        protocol = protocols.get(protocol) if isinstance(protocol, str) else protocol
+        named = protocols.get(self.protocol) if isinstance(self.protocol, str) else self.protocol
+        protocol = protocols.choose_protocol(folder.dataset, named)
         sizes = "bilinear" if self.resize else protocol.sizes
         return replace(
             protocol,
@@ -141,7 +141,7 @@ def by_folder(
     results = {}
     for folder in folders:
         parts = totals[folder.path]
-        _warn_of_maps(folder, parts, reporter)
+        _check_maps(folder, parts, reporter)
         results[folder.path] = _summarise_folder(
             parts, options.of(folder), folder, details[folder.path], reporter
         )
@@ -154,15 +154,13 @@ def _report_void(
     options: EvalOptions,
     reporter: Reporter,
 ) -> None:
-    """Say once that void pixels count as background, or that `--skip-void` has found none."""
-    with_void = [f for f in folders if any(part.with_void for part in totals[f.path].values())]
-    counted = {f.dataset.name for f in with_void if not options.of(f).is_by_object}
-    if options.skip_void and not with_void:
-        reporter.warn("--skip-void: no evaluated mask has void pixels. Name them with --void.")
-    elif counted and not options.skip_void:
+    """Say once that void pixels count as background."""
+    with_void = (f for f in folders if any(part.with_void for part in totals[f.path].values()))
+    used = {folder.dataset.name: options.of(folder) for folder in with_void}
+    if names := [name for name, rule in used.items() if not (rule.is_by_object or rule.skips_void)]:
         reporter.say(
-            f"note: the void pixels of {few(sorted(counted))} count as background. To leave them "
-            "out, add --skip-void."
+            f"note: the void pixels of {few(sorted(names))} count as background, as the protocol "
+            "has it. To leave them out, add --skip-void."
         )
 
 
@@ -200,6 +198,8 @@ def _list_frames(
     split = folder.dataset.split
     source = folder.dataset.source
     protocol = options.of(folder)
+    if protocol.frames in ("trim", "inner"):
+        _require_known_ends(folder)
     masks = {
         title: frame
         for video in split.videos
@@ -214,8 +214,6 @@ def _list_frames(
         raise DataError(
             f"{split.dataset}: no frame of {source.file} has a mask. Evaluation needs ground truth."
         )
-    if protocol.frames == "trim" and split.is_filtered:
-        _warn_of_unknown_ends(folder, reporter)
     masks = _select_masks_with_maps(folder, masks, options.partial, reporter)
     _report_matching(folder, reporter)
     matched = folder.matched
@@ -249,7 +247,7 @@ def _collect_details(
 ) -> DatasetDetails:
     """Return the remarks on the evaluation of a folder, and the provenance of its metrics."""
     split = folder.dataset.split
-    card_protocol = protocols.of(split.original_name, folder.cards).name
+    card_protocol = protocols.choose_protocol(folder.dataset).name
     remarks: DatasetRemarks = {}
     if coverage := saved.measure_coverage(folder, protocol.frames, scored_frames):
         remarks["coverage"] = coverage
@@ -267,14 +265,15 @@ def _collect_details(
     return {**remarks, "record": saved.build_record(folder)}
 
 
-def _warn_of_unknown_ends(folder: Folder, reporter: Reporter) -> None:
-    """Warn if a selection is of a version that did not record where its videos begin and end."""
-    if all(video.ends is None for video in folder.dataset.videos):
-        file = folder.dataset.source.file
-        command = manifest_commands.format_rewrite(Path(file))
-        reporter.warn(
-            f"{file}: does not say where its videos begin and end, so the first and "
-            f"last selected frames are skipped. {f'Run: {command}' if command else 'Select again.'}"
+def _require_known_ends(folder: Folder) -> None:
+    """Raise DataError for a selection of a release that did not record the ends of its videos."""
+    dataset = folder.dataset
+    if dataset.split.is_filtered and all(video.ends is None for video in dataset.videos):
+        command = manifest_commands.format_rewrite(Path(dataset.source.file))
+        raise DataError(
+            f"{dataset.source.file}: does not say where its videos begin and end, so the protocol "
+            f"would skip other frames. Use --frames all, or select again"
+            + (f": {command}" if command else ".")
         )
 
 
@@ -325,14 +324,15 @@ def _list_counted_masks(
 ) -> Iterator[tuple[Title, Frame]]:
     """Yield name and entry of the annotated frames that the protocol counts."""
     annotated = [((video.name, f.name), f) for f in video.frames if f.gt is not None]
-    ends = video.list_ends() if frames == "trim" else ()
-    counted = [(title, frame) for title, frame in annotated if title[1] not in ends]
-    if annotated and not counted and video.ends is None:
+    ends = protocols.list_skipped_frames(video, frames)
+    kept = [(title, frame) for title, frame in annotated if title[1] not in ends]
+    if annotated and not kept and video.ends is None:
+        counted_frames = counted(len(annotated), "annotated frame")
         raise DataError(
-            f"{folder.dataset.name}/{video.name}: has only {len(annotated)} annotated frames, and "
+            f"{folder.dataset.name}/{video.name}: has only {counted_frames}, and "
             "the protocol skips the first and the last. Use --frames all."
         )
-    yield from counted
+    yield from kept
 
 
 def _refuse_ground_truth(folder: Folder, frames: Sequence[FrameToScore]) -> None:
@@ -345,19 +345,19 @@ def _refuse_ground_truth(folder: Folder, frames: Sequence[FrameToScore]) -> None
         )
 
 
-def _warn_of_maps(folder: Folder, parts: Mapping[str, FrameTotals], reporter: Reporter) -> None:
-    """Warn about maps that are probably wrong: copies of masks, or with levels 0 and 1 only."""
+def _check_maps(folder: Folder, parts: Mapping[str, FrameTotals], reporter: Reporter) -> None:
+    """Raise DataError for maps of 0 and 1 among others, and warn about copies of masks."""
+    dark = score_frames.find_dark_videos(parts)
+    if dark and not saved.read_records(folder):
+        raise DataError(
+            f"{folder.path}: maps of {few(dark)} have only the levels 0 and 1, but others have "
+            "up to 255. Write foreground as 255 in all of them, and background as 0."
+        )
     perfect = [video for video, part in parts.items() if 0 < part.full == part.perfect]
     if perfect:
         reporter.warn(
             f"{folder.path}: all maps of {counted(len(perfect), 'video')} equal their masks "
             f"({few(perfect)}). Are they copies of the ground truth?"
-        )
-    ones = [video for video, part in parts.items() if 0 < part.scored == part.ones]
-    if ones and not saved.read_records(folder):
-        reporter.warn(
-            f"{folder.path}: the maps of {counted(len(ones), 'video')} only have the levels 0 and "
-            f"1 ({few(ones)}), which count as black in J and F. Write foreground as 255."
         )
 
 

@@ -4,7 +4,7 @@ One frame per process is in memory at a time. Results come in the order of the f
 do not depend on the number of workers.
 """
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from concurrent.futures import ProcessPoolExecutor
 from concurrent.futures.process import BrokenProcessPool
 from dataclasses import dataclass, field, replace
@@ -35,6 +35,8 @@ from vsodpipe.score.protocols import Protocol
 
 CURVES = ("f_curve", "e_curve", "precision", "recall")
 """Curves over the thresholds; A2S-v2 only has precision and recall."""
+_COUNTS = ("scored", "empty", "full", "perfect", "resized", "ones", "blank", "soft", "with_void")
+"""The fields of `FrameTotals` that count frames."""
 FRAMES_PER_TASK = 8
 """Frames that a process takes at once."""
 MIN_PARALLEL_FRAMES = 128
@@ -102,6 +104,10 @@ class FrameTotals:
     """Frames whose map was resized to its mask."""
     ones: int = 0
     """Frames whose map has only the levels 0 and 1."""
+    blank: int = 0
+    """Frames whose map has only the level 0."""
+    soft: int = 0
+    """Frames whose map has levels between 1 and 255."""
     with_void: int = 0
     """Frames with void pixels."""
     objects: list[ObjectScores] = field(default_factory=list)
@@ -123,8 +129,18 @@ class FrameTotals:
         self.objects += other.objects
         for name, total in other.curves.items():
             self.curves[name] = self.curves.get(name, 0.0) + total
-        for name in ("scored", "empty", "full", "perfect", "resized", "ones", "with_void"):
+        for name in _COUNTS:
             setattr(self, name, getattr(self, name) + getattr(other, name))
+
+
+def find_dark_videos(videos: Mapping[str, FrameTotals]) -> list[str]:
+    """Return the videos with maps of the levels 0 and 1, of which 1 may mean foreground.
+
+    Among soft maps, such a map is just faint, unless a video has several and no brighter one.
+    """
+    if not any(video.soft for video in videos.values()):
+        return [name for name, video in videos.items() if video.ones]
+    return [name for name, v in videos.items() if v.ones > 1 and v.ones + v.blank == v.scored]
 
 
 def run(frames: Sequence[FrameToScore], workers: int) -> Iterator[FrameTotals]:
@@ -196,6 +212,8 @@ def evaluate_map(
     empty = not gt.any()
     if empty and rules.skip_empty:
         return FrameTotals(empty=1)
+    peak = int(prediction.max())
+    is_soft = bool(((prediction > 1) & (prediction < 255)).any())
     resized = prediction.shape != gt.shape
     prediction = resize_map(prediction, gt.shape)
     if skipped is not None:
@@ -211,7 +229,9 @@ def evaluate_map(
         full=int(not empty),
         perfect=int(not empty and (scores.mae == 0 or scores.j == 1)),
         resized=int(resized),
-        ones=int(prediction.max() == 1),
+        ones=int(peak == 1),
+        blank=int(peak == 0),
+        soft=int(is_soft),
         with_void=int(void is not None),
     )
 

@@ -92,12 +92,14 @@ class MapDetails(InferenceCost, total=False):
     """The result of `Dataset.fingerprint_vectors`, if the network has read vectors."""
     unfinished: str
     """How far an unfinished training had got, such as `epoch 2 of 400`."""
+    changed_code: bool
+    """Present if the code of the user's network has changed since the training."""
     trained_on: bool
     """Present if the network was trained on this video."""
     trained_on_recording: bool
-    """Present if it was trained only on other parts of this video's recording."""
+    """Present if it was trained only on other videos of the same recording or subject."""
     maybe_trained_on_recording: bool
-    """Present if that recording has either the name or the checksum of a training recording."""
+    """Present if that recording only resembles a training recording in name or checksum."""
     chosen_on: bool
     """Present if this video was among the validation data that selected the checkpoint."""
     variant: str

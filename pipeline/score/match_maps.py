@@ -159,11 +159,7 @@ def _choose_dataset(path: Path, datasets: Sequence[Dataset]) -> Folder:
     if not fitting:
         raise pattern.make_no_video_error([video.name for d in datasets for video in d.videos])
     if len(fitting) > 1:
-        names = [dataset.name for dataset in fitting]
-        raise DataError(
-            f"{pattern}: has maps of {few(names)}. Evaluate one at a time, as with "
-            f"{shell('--manifest', names[-1])}."
-        )
+        raise _make_ambiguity_error(pattern, fitting)
     return Folder("", Path(pattern.text), path, fitting[0])
 
 
@@ -357,13 +353,25 @@ def _find_map_folders(
         folder for below in _list_subfolders(path) for folder in find_dataset_folders(below)
     ]:
         yield from hits
-    else:  # a folder with the videos of a dataset
+    else:  # a folder with the videos of a dataset, or with its still images
         inside = {normalise_name(below.name) for below in _list_subfolders(path)}
         fits = [
             hit for hit in datasets if any(normalise_name(v.name) in inside for v in hit.videos)
         ]
-        if len(fits) == 1:
-            yield Folder("", path.absolute(), path, fits[0])
+        if not fits and folders.list_images(path):
+            stills = (hit for hit in datasets if all(len(v.frames) == 1 for v in hit.videos))
+            fits = [hit for hit in stills if match_frames(path, hit.split).files]
+        if len(fits) > 1:
+            raise _make_ambiguity_error(path, fits)
+        yield from (Folder("", path.absolute(), path, hit) for hit in fits)
+
+
+def _make_ambiguity_error(maps: object, datasets: Sequence[Dataset]) -> DataError:
+    names = [dataset.name for dataset in datasets]
+    return DataError(
+        f"{maps}: has maps of {few(names)}. Evaluate one at a time, as with "
+        f"{shell('--manifest', names[-1])}."
+    )
 
 
 def _list_subfolders(folder: Path) -> list[Path]:

@@ -15,33 +15,59 @@ from vsodpipe.io.images import check_size
 from vsodpipe.runtime.opencv import use_one_thread
 from vsodpipe.score import objects, protocols
 from vsodpipe.score.averages import average_videos
-from vsodpipe.score.frames import FrameTotals, Rules, evaluate_map, evaluate_objects
+from vsodpipe.score.frames import (
+    FrameTotals,
+    Rules,
+    evaluate_map,
+    evaluate_objects,
+    find_dark_videos,
+)
 from vsodpipe.score.results import DatasetMetrics
 
 DAVIS_VOID = 255
 """The void label in the masks of DAVIS."""
 
 
-class Scores:
-    """Evaluates saliency maps under a named protocol, with the same results as `vsodpipe eval`.
+class _VideoTotals:
+    """Adds up the frames of each video; with `trims`, all but its first and last."""
 
-    Add the frames of a video in order: some protocols skip the first and last annotated frame, and
-    decay compares the beginning with the end. The first and last frame that you add are taken for
-    those of the video. So evaluate a selection of frames with `vsodpipe eval`, which knows the
-    ends of its videos, or with a protocol that skips none, such as pysod.
+    def __init__(self, trims: bool) -> None:
+        self.videos: dict[str, FrameTotals] = {}
+        self._trims = trims
+        self._last: dict[str, FrameTotals] = {}
+
+    def add_frame(self, video: str, frame: FrameTotals) -> None:
+        total = self.videos.setdefault(video, FrameTotals())
+        if not self._trims:
+            total.add(frame)
+        elif video not in self._last:  # skip the first frame
+            self._last[video] = FrameTotals()
+        else:  # and the last one: each frame waits for the next
+            total.add(self._last[video])
+            self._last[video] = frame
+
+
+class Scores:
+    """Evaluates saliency maps in memory, with the metrics of `vsodpipe eval`.
+
+    By default, every mask that you add counts, and the metrics are averaged by video. A named
+    protocol gives the same results as `vsodpipe eval --protocol`. Add the frames of a video in
+    order: decay compares the beginning with the end, and davis16, davsod and davis17 skip the
+    first and last mask that you add.
 
     Args:
         protocol: davis16, davsod, pysod, a2s, fbms, ytobj or tmo; by object, davis17 or
             davis17-unsupervised. See docs/metrics.md.
         resize: Resize maps to their masks; by default, different sizes are an error.
-        skip_void: Leave out the pixels that `update` gets as `ignore`, as `--skip-void` does.
+        skip_void: Leave out the pixels that `update` gets as `ignore`, and require these. Without a
+            `protocol`, they are always left out.
 
     Raises:
         UsageError: If the protocol is unknown.
 
     Examples:
         >>> import vsodpipe as vp
-        >>> scores = vp.Scores("davis16")
+        >>> scores = vp.Scores()
         >>> for sample in vp.VideoDataset("DEMO_test"):
         ...     saliency = sample["gt"]  # your prediction, in 0..1
         ...     scores.update(saliency, sample["gt"], video=sample["video"])
@@ -50,15 +76,18 @@ class Scores:
     """
 
     def __init__(
-        self, protocol: str = "davis16", *, resize: bool = False, skip_void: bool = False
+        self, protocol: str | None = None, *, resize: bool = False, skip_void: bool = False
     ) -> None:
-        self.protocol = replace(protocols.get(protocol), skips_void=skip_void)
+        # The frames of a video that lie before and after those of `update` are not known here.
+        default = replace(protocols.FOR_VIDEOS, frames="all")
+        chosen = default if protocol is None else protocols.get(protocol)
+        self.protocol = replace(chosen, skips_void=skip_void)
         self.resize = resize
-        self._rules = Rules.from_protocol(self.protocol)
+        self._rules = Rules.from_protocol(replace(chosen, skips_void=skip_void or protocol is None))
         self.reset()
 
     def __repr__(self) -> str:
-        return f"<Scores {self.protocol.name}: {counted(len(self._videos), 'video')}>"
+        return f"<Scores {self.protocol.name}: {counted(len(self._totals.videos), 'video')}>"
 
     def reset(self) -> None:
         """Remove all frames.
@@ -68,8 +97,11 @@ class Scores:
             >>> scores = vp.Scores("davis16")
             >>> scores.reset()  # before the validation of each epoch
         """
-        self._videos: dict[str, FrameTotals] = {}
-        self._last: dict[str, FrameTotals] = {}
+        trims = self.protocol.frames == "trim"
+        self._totals = _VideoTotals(trims)
+        self._binary_totals = None if self.protocol.is_by_object else _VideoTotals(trims)
+        """The totals with the level 1 as foreground, as long as all maps are uint8 of 0 and 1."""
+        self._has_uint8_maps = False
         self._first_objects: dict[str, frozenset[int]] = {}
 
     def update(
@@ -78,13 +110,14 @@ class Scores:
         """Add frames: arrays or tensors (H, W), (N, H, W) or (N, 1, H, W).
 
         Args:
-            preds: Saliency as floats in 0..1 (not logits) or uint8 levels. By object: IDs, as
-                whole numbers with 0 for the background.
+            preds: Saliency as floats in 0..1 (not logits) or uint8 levels. If no level of any
+                map exceeds 1, then 1 is foreground. By object: IDs, as whole numbers with 0 for the
+                background.
             target: Ground-truth masks: bool, 0 and 1, or 0 and 255. By object: IDs.
             video: Name of the video, or one name per frame. It matters if there are several videos,
                 as most protocols average over videos.
-            ignore: Masks of the void pixels, as the key `ignore` of a sample has them. Binary
-                scores take them only with `skip_void`.
+            ignore: Masks of the void pixels, as the key `ignore` of a sample has them. A named
+                binary protocol takes them only with `skip_void`.
 
         Raises:
             DataError: If values, shapes or names are invalid.
@@ -97,11 +130,12 @@ class Scores:
             >>> scores.update(masks, masks, video="bear")
         """
         maps, masks = _to_stack("preds", preds), _to_stack("target", target)
+        is_uint8 = maps.dtype == np.uint8
         if self.protocol.skips_void and ignore is None:
             raise UsageError("skip_void: pass the void pixels, as in ignore=sample['ignore'].")
         if self.protocol.is_by_object:
             maps, masks = _check_ids("preds", maps), _check_ids("target", masks)
-        elif ignore is not None and not self.protocol.skips_void:
+        elif ignore is not None and not self._rules.skips_void:
             raise UsageError(
                 f"ignore: the protocol {self.protocol.name} has no void. Remove it, or use "
                 "Scores(..., skip_void=True)."
@@ -122,26 +156,31 @@ class Scores:
         if not self.resize:
             remedy = "Resize the maps, or use Scores(..., resize=True)."
             check_size("preds", maps.shape[1:], masks.shape[1:], "like target", remedy)
+        self._has_uint8_maps |= is_uint8
+        if not is_uint8 or maps.max() > 1:
+            self._binary_totals = None
         with use_one_thread():
             for place, (prediction, gt, name) in enumerate(zip(maps, masks, names, strict=True)):
                 if not self.protocol.is_by_object:
                     skipped = None if ignore is None else void[place].view(np.bool_)
-                    self._add_frame(name, evaluate_map(prediction, gt, self._rules, skipped))
+                    self._add_map(name, prediction, gt, skipped)
                     continue
                 truth = Objects(gt * (void[place] == 0), void[place])
                 if name not in self._first_objects:
                     self._first_objects[name] = objects.list_ids(truth.object_ids)
-                self._add_frame(name, evaluate_objects(prediction, truth, self._rules))
+                self._totals.add_frame(name, evaluate_objects(prediction, truth, self._rules))
 
-    def _add_frame(self, video: str, frame: FrameTotals) -> None:
-        total = self._videos.setdefault(video, FrameTotals())
-        if self.protocol.frames != "trim":
-            total.add(frame)
-        elif video not in self._last:  # skip the first frame
-            self._last[video] = FrameTotals()
-        else:  # and the last one: each frame waits for the next
-            total.add(self._last[video])
-            self._last[video] = frame
+    def _add_map(
+        self,
+        video: str,
+        prediction: NDArray[np.uint8],
+        gt: NDArray[np.bool_],
+        void: NDArray[np.bool_] | None,
+    ) -> None:
+        self._totals.add_frame(video, evaluate_map(prediction, gt, self._rules, void))
+        if self._binary_totals is not None:
+            binary = prediction * np.uint8(255)
+            self._binary_totals.add_frame(video, evaluate_map(binary, gt, self._rules, void))
 
     def compute(self) -> dict[str, Any]:
         """Return the total: `videos`, `frames`, and all metrics of the protocol.
@@ -151,7 +190,8 @@ class Scores:
             evaluate each object, such as `davis17`, have no metrics of saliency maps.
 
         Raises:
-            DataError: If no frame was added, or if no frame of a video counts.
+            DataError: If no frame was added, if no frame of a video counts, or if uint8 maps of 0
+                and 1 are mixed with others.
 
         Examples:
             >>> import numpy as np
@@ -209,16 +249,17 @@ class Scores:
         return dict(self._compute_averages()["objects"])
 
     def _compute_averages(self) -> DatasetMetrics:
-        if not self._videos:
+        totals = (self._binary_totals or self._totals).videos
+        if not totals:
             raise DataError("scores: no frames yet. Call update(preds, target) first.")
-        short = [video for video, part in self._videos.items() if not part.scored + part.empty]
-        if short:
+        short = [video for video, part in totals.items() if not part.scored + part.empty]
+        if short and self.protocol.frames == "trim":
             raise DataError(
                 f"scores: {few(short)}: no frame is left, as protocol {self.protocol.name} skips "
                 "the first and last frame of a video. Add all its frames under one name, or use "
                 "another protocol, such as pysod."
             )
-        scored = {video: part for video, part in self._videos.items() if part.scored}
+        scored = {video: part for video, part in totals.items() if part.scored}
         if not scored:
             raise DataError("target: every mask is empty. Use a protocol that counts these frames.")
         if self.protocol.is_by_object:
@@ -228,12 +269,10 @@ class Scores:
             for remark in objects.list_remarks(videos, self.protocol):
                 warnings.warn(remark, stacklevel=3)
             return averages
-        dark = [video for video, part in scored.items() if part.scored == part.ones]
-        if dark:
-            warnings.warn(
-                f"preds of {few(dark)} only have the levels 0 and 1, which count as black in J "
-                "and F. Multiply uint8 masks by 255.",
-                stacklevel=3,
+        if self._has_uint8_maps and (dark := find_dark_videos(scored)):
+            raise DataError(
+                f"preds: maps of {few(dark)} have only the levels 0 and 1, but others have more. "
+                "Multiply uint8 masks by 255, or pass all maps as floats in 0..1."
             )
         return average_videos(scored, self.protocol)
 

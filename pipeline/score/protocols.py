@@ -1,23 +1,27 @@
 """Evaluation protocols: which frames count, how metrics are averaged, and which are shown.
 
-    protocol = protocols.get("davsod")            # or protocols.of("DAVSOD_easy35"), from its card
+    protocol = protocols.get("davsod")            # or protocols.choose_protocol(dataset)
 
 They are described in docs/metrics.md.
 """
 
 from collections.abc import Mapping
-from dataclasses import asdict, dataclass
+from dataclasses import asdict, dataclass, replace
 from pathlib import Path
 from typing import Literal, cast, get_args
 
-from vsodpipe.datasets import card
+from vsodpipe.datasets import card, catalogue
+from vsodpipe.datasets.importing.import_record import read_applied_reading
 from vsodpipe.errors import UsageError, unknown
 from vsodpipe.io.text import read_toml
+from vsodpipe.manifest.schema import Video
+from vsodpipe.resolve.dataset import Dataset
+from vsodpipe.resolve.store_inputs import read_mask_reading
 from vsodpipe.score.metrics.table import METRICS as METRICS
 from vsodpipe.score.metrics.table import Metric, get_metric
 from vsodpipe.score.results import ProtocolFacts
 
-Frames = Literal["trim", "all", "non-empty"]
+Frames = Literal["trim", "inner", "all", "non-empty"]
 Average = Literal["frame", "video", "class", "object"]
 
 OBJECT_METRICS = ("jf", "j_mean", "j_recall", "j_decay", "f_mean", "f_recall", "f_decay")
@@ -34,8 +38,9 @@ class Protocol:
     headline: tuple[str, ...]
     """Keys of METRICS shown in tables, in order; results have the others as well."""
     frames: Frames
-    """trim: all annotated frames of a video but the first and last. non-empty: frames with
-    foreground in the mask; videos without any are skipped."""
+    """trim: all annotated frames of a video but the first and last of them. inner: all
+    annotated frames but the first and last frame of the video. non-empty: frames with foreground in
+    the mask; videos without any are skipped."""
     average: Average
     """frame: over all frames of the dataset. video: per video, then over videos. class: per video,
     then over the videos of a class, then over classes. object: per object of a video, then over
@@ -49,7 +54,7 @@ class Protocol:
     """Definitions of S, F, E and MAE: those of PySODMetrics or of the A2S-v2 script. By object:
     whether a prediction has the ID of its object, or is assigned to one."""
     skips_void: bool = False
-    """Whether `--skip-void` leaves void pixels out, which otherwise count as background."""
+    """Whether void pixels are left out, which otherwise count as background."""
 
     @property
     def is_by_object(self) -> bool:
@@ -81,8 +86,10 @@ PROTOCOLS: Mapping[str, Protocol] = {
 }
 """All protocols by name."""
 
-WITHOUT_CARD = "davis16"
-"""Protocol of datasets without a card."""
+FOR_VIDEOS = replace(PROTOCOLS["davis16"], frames="inner")
+"""The default for the user's own videos. It is `davis16` if every frame has a mask."""
+FOR_IMAGES = PROTOCOLS["a2s"]
+"""The default for the user's own still images."""
 
 
 def get(name: str) -> Protocol:
@@ -93,15 +100,58 @@ def get(name: str) -> Protocol:
 
 
 def of(dataset: str, root: Path | None = None) -> Protocol:
-    """Return the protocol on the card of `dataset`, `davis16` if there is no card.
+    """Return the protocol on the card of `dataset`; `FOR_VIDEOS` without one.
 
     `root` is the data root with the user's own cards. Raises UsageError for an unknown protocol.
     """
     on_card = card.find_card(dataset, root)
-    name = on_card[0].protocol or WITHOUT_CARD if on_card else WITHOUT_CARD
-    if on_card and name not in PROTOCOLS:
+    if on_card is None or not (name := on_card[0].protocol):
+        return FOR_VIDEOS
+    if name not in PROTOCOLS:
         raise unknown(f"protocol in {on_card[0].file}:", name, PROTOCOLS)
-    return get(name)
+    return PROTOCOLS[name]
+
+
+def choose_protocol(dataset: Dataset, named: Protocol | None = None) -> Protocol:
+    """Return the protocol for a dataset: the `named` one, that on its card, or the default.
+
+    It leaves out the void pixels of a dataset if the user has named them. The default leaves out
+    detected void too, which published protocols count. Raises UsageError for an invalid card.
+    """
+    protocol = named or of(dataset.split.original_name, catalogue.cards_root(dataset.root))
+    is_default = protocol is FOR_VIDEOS
+    if is_default and _has_only_images(dataset):
+        protocol = FOR_IMAGES
+    skips_void = "ignore" in dataset.maps and (is_default or _has_named_void(dataset))
+    return replace(protocol, skips_void=True) if skips_void else protocol
+
+
+def _has_named_void(dataset: Dataset) -> bool:
+    """Return whether `--void` was given to this command, or to its manifest, store or import."""
+    roots = [Path(dataset.root)]
+    readings = []
+    if dataset.is_stored:
+        roots = [Path(dataset.store.url).parent, catalogue.data_root(None)]
+        readings.append(read_mask_reading(dataset.store.metadata))
+    readings += (read_applied_reading(root / dataset.split.original_name) for root in roots)
+    return bool(dataset.mask_encoding.named_void) or any(r.void_values for r in readings)
+
+
+def _has_only_images(dataset: Dataset) -> bool:
+    """Return whether each video is a still image, and not one frame that was selected of many."""
+    return all(
+        len(video.frames) == 1
+        and (video.frames[0].gt is None or bool(list_skipped_frames(video, "inner")))
+        for video in dataset.videos
+    )
+
+
+def list_skipped_frames(video: Video, rule: str) -> tuple[str, ...]:
+    """Return the names of the annotated frames that a `rule` of `Protocol.frames` leaves out."""
+    if rule == "inner":
+        inner_ends = video.list_inner_ends()
+        return tuple(name for name in video.list_ends() if name not in inner_ends)
+    return video.list_ends() if rule == "trim" else ()
 
 
 def class_of(video: str) -> str:

@@ -23,11 +23,12 @@ from vsodpipe.io.precision import are_equivalent
 from vsodpipe.resolve.names import open_source
 from vsodpipe.runtime.progress import Reporter, escape_unprintable
 from vsodpipe.score import match_maps, tables
-from vsodpipe.score.map_records import VECTOR_INPUT, get_details, get_settings
+from vsodpipe.score.map_records import VECTOR_INPUT, MapDetails, get_details, get_settings
 from vsodpipe.score.match_maps import Folder, Title
 from vsodpipe.score.metrics.table import METRICS
-from vsodpipe.score.protocols import Frames, Protocol
+from vsodpipe.score.protocols import Frames, Protocol, list_skipped_frames
 from vsodpipe.score.results import Coverage, DatasetResult, EvalRecord, EvalResult
+from vsodpipe.score.training_videos import refuse_training_videos
 
 
 def read_result(file: Path) -> EvalResult:
@@ -106,8 +107,12 @@ def find_outdated(file: Path) -> dict[tuple[str, str], str]:
         if changed:
             outdated[key] = f"{' and '.join(changed)} have changed: run vsodpipe eval again"
             continue
+        records = read_records(folder)
+        if records and _find_newer_weights(folder, records):
+            outdated[key] = "the weights have changed since the maps were made: test again"
+            continue
         try:
-            collect_notes(folder, Reporter(quiet=True))
+            _check_records(folder, records)
         except DataError:
             outdated[key] = "frames have changed since the maps were made: test again"
     return outdated
@@ -162,8 +167,10 @@ def measure_coverage(folder: Folder, rule: Frames, scored: Collection[Title]) ->
         masked = sum(frame.gt is not None for frame in video.frames)
         count = masked if sparse else len(video.frames)
         if masked or folder.card is None or not folder.card.masked_only:
-            skipped = 2 if video.ends is None else len(video.ends)
-            sizes.append(max(0, count - skipped) if rule == "trim" else count)
+            skipped = len(list_skipped_frames(video, rule))
+            if video.ends is None and rule in ("trim", "inner"):
+                skipped = 2  # with or without masks
+            sizes.append(max(0, count - skipped))
     counts: Coverage = {
         "videos": len({video for video, _ in scored}),
         "of_videos": len(sizes),
@@ -196,14 +203,10 @@ def read_variant(folder: Folder) -> str | None:
     return "cpu" if first is not None and get_details(first).get("variant") == "cpu" else None
 
 
-def collect_notes(folder: Folder, reporter: Reporter) -> list[str]:
-    """Return remarks on the results, from the records of the maps.
-
-    Raises DataError if the maps come from different weights, or if the frames have changed since.
-    """
-    by_video = read_records(folder)
+def _check_records(folder: Folder, by_video: Mapping[str, Record]) -> None:
+    """Raise DataError if the maps come from different weights, or their frames have changed."""
     if not by_video:
-        return []
+        return
     first = next(iter(by_video.values()))
     again = "Run vsodpipe test again."
     odd = [
@@ -221,48 +224,66 @@ def collect_notes(folder: Folder, reporter: Reporter) -> list[str]:
             f"{folder.path}: the frames of {few(changed)} have changed since these maps were made. "
             f"{again}"
         )
+
+
+def collect_notes(folder: Folder, reporter: Reporter) -> list[str]:
+    """Return remarks on the results, from the records of the maps.
+
+    Raises DataError if the maps come from different weights, if the frames or the weights of their
+    run have changed since, or if a validation or test split has training videos.
+    """
+    by_video = read_records(folder)
+    if not by_video:
+        return []
+    _check_records(folder, by_video)
+    first = next(iter(by_video.values()))
     details = {name: get_details(record) for name, record in by_video.items()}
     unfinished = (entry.get("unfinished") for entry in details.values())
     remarks = [escape_unprintable(str(part)) for part in unfinished if part]
-    seen = [name for name, entry in details.items() if entry.get("trained_on")]
-    if seen:
-        remarks.append(f"trained on {format_share(len(seen), len(folder.dataset.videos), 'video')}")
-        reporter.warn(f"{folder.path}: the network was trained on {few(seen)}.")
-    if related := [name for name, entry in details.items() if entry.get("trained_on_recording")]:
-        count = format_share(len(related), len(folder.dataset.videos), "video")
-        remarks.append(f"trained on the recordings of {count}, so optimistic")
-        reporter.warn(
-            f"{folder.path}: the network was trained on other parts of the recordings of "
-            f"{few(related)}."
-        )
-    if doubtful := [n for n, entry in details.items() if entry.get("maybe_trained_on_recording")]:
-        reporter.warn(
-            f"{folder.path}: the network may have been trained on renamed or converted copies of "
-            f"the recordings of {few(doubtful)}."
-        )
-    if selecting := [name for name, entry in details.items() if entry.get("chosen_on")]:
-        count = format_share(len(selecting), len(folder.dataset.videos), "video")
-        remarks.append(f"checkpoint chosen on {count}, so optimistic")
-        reporter.warn(
-            f"{folder.path}: the checkpoint was chosen on {count}: scores are optimistic."
-        )
+    remarks += _describe_seen_videos(folder, details, reporter)
     if any("other_flow" in entry for entry in details.values()):
         remarks.append("other flow than in training")
+    if any("changed_code" in entry for entry in details.values()):
+        remarks.append("code changed since the training")
     remarks += _describe_resizing(folder)
     flow_record = folder.dataset.find_flow_record(of_vectors=VECTOR_INPUT in first.inputs)
     used_flows = [entry["flow"] for entry in details.values() if "flow" in entry]
     if flow_record and not all(has_fingerprint(flow_record, used) for used in used_flows):
         remarks.append("made with other flow")
-        reporter.warn(
-            f"{folder.path}: made with another flow than that in {folder.dataset.source.file}."
-        )
     if file := _find_newer_weights(folder, by_video):
+        if find_run_folder(folder.root):  # its scores would stand for the run
+            raise DataError(
+                f"{folder.path}: {file} has changed since these maps were made. Run vsodpipe test "
+                "with --force, or rename the folder maps to evaluate the earlier weights."
+            )
         remarks.append("made by earlier weights")
-        reporter.warn(
-            f"{folder.path}: {file} has changed since these maps were made. "
-            "Run vsodpipe test again for maps of the new weights."
-        )
     return list(dict.fromkeys(remarks))
+
+
+def _describe_seen_videos(
+    folder: Folder, details: Mapping[str, MapDetails], reporter: Reporter
+) -> Iterator[str]:
+    """Yield remarks on the videos that the training knew. Raises DataError unless it may."""
+
+    def list_videos(flag: str) -> list[str]:
+        return [name for name, entry in details.items() if entry.get(flag)]
+
+    def count_videos(videos: Collection[str]) -> str:
+        return format_share(len(videos), len(folder.dataset.videos), "video")
+
+    trained, related = list_videos("trained_on"), list_videos("trained_on_recording")
+    refuse_training_videos(folder.dataset, {*trained, *related})
+    if trained:
+        yield f"trained on {count_videos(trained)}"
+    if related:
+        yield f"trained on the recordings or subjects of {count_videos(related)}, so optimistic"
+    if doubtful := list_videos("maybe_trained_on_recording"):
+        reporter.warn(
+            f"{folder.path}: the network may have been trained on copies or parts of the "
+            f"recordings of {few(doubtful)}."
+        )
+    if selecting := list_videos("chosen_on"):
+        yield f"checkpoint chosen on {count_videos(selecting)}, so optimistic"
 
 
 def _describe_resizing(folder: Folder) -> list[str]:
@@ -290,8 +311,8 @@ def _find_newer_weights(folder: Folder, by_video: Mapping[str, Record]) -> Path 
     from vsodpipe.models import checkpoint, trained  # torch takes seconds to import
 
     try:
-        digest = trained.weights_sha256(checkpoint.read(file, None).state_dict)
-    except VsodpipeError:  # no longer a checkpoint, or one of a network in the user's own file
+        digest = trained.weights_sha256(checkpoint.read_without_code(file).state_dict)
+    except VsodpipeError:  # no longer a checkpoint
         return file
     return None if digest == get_settings(first).get("weights_sha256") else file
 

@@ -25,7 +25,8 @@ from vsodpipe.score.protocols import METRICS, Metric
 from vsodpipe.score.results import DatasetResult, EvalResult, ResultsByMethod
 
 FRAME_RULES = {
-    "trim": "without first and last frames",
+    "trim": "without first and last masks",
+    "inner": "without first and last frames",
     "all": "all annotated frames",
     "non-empty": "frames with a non-empty mask",
 }

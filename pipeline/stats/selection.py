@@ -96,7 +96,9 @@ def _select_in_video(
     knows_ends = marks_ends or video.ends is not None
     ends = tuple(name for name in video.list_ends() if name in names) if knows_ends else None
     knows_cuts = is_measured or cuts or video.cuts is not None
-    return part.model_copy(update={"cuts": cuts if knows_cuts else None, "ends": ends})
+    inner_ends = tuple(name for name in video.list_inner_ends() if name in (ends or ()))
+    fields = {"cuts": cuts if knows_cuts else None, "ends": ends, "inner_ends": inner_ends or None}
+    return part.model_copy(update=fields)
 
 
 def _describe_term(term: where.TermResult, table: FrameTable) -> str:

@@ -14,6 +14,7 @@ from sequences.shell import TRAIN, refuse, run_command, succeed
 import vsodpipe as vp
 from helpers.videos import SIZE, render_shot, write_file
 from vsodpipe.datasets.importing import frame_times, source_record
+from vsodpipe.errors import UsageError
 from vsodpipe.io.fingerprints import compute_digests
 from vsodpipe.store.reader import Store
 
@@ -340,17 +341,18 @@ def test_maps_follow_a_renamed_video():
 
 
 @pytest.mark.slow
-def test_inference_says_that_it_ignores_an_edited_recipe(capsys):
+def test_inference_stops_only_if_its_keys_were_edited_in_the_recipe():
     record("a", 0)
     succeed(IMPORT), succeed(FLOW)
     succeed(" ".join([*TRAIN, "--manifest lab_train --run run"]))
     test = f"test {TRAIN[1]} --checkpoint run --manifest lab_train --dataset lab_train"
-    assert "recipe.toml" not in succeed(test).text
     recipe = Path("run/recipe.toml")
+    recipe.write_text(recipe.read_text().replace("epochs = 1", "epochs = 7"))
+    assert "epochs = 7" in recipe.read_text() and "recipe.toml" not in succeed(test).text
     recipe.write_text(recipe.read_text().replace("[32, 32]", "[48, 48]"))
-    assert "recipe.toml was edited, and is ignored" in succeed(test).text
     predict = f"predict clips/a.mp4 --checkpoint run --network {TRAIN[1]} --write maps"
-    assert "recipe.toml was edited" in succeed(predict).text
-    vp.Predictor("run", network=TRAIN[1])
-    assert "recipe.toml was edited" in capsys.readouterr().err
+    for command in (test, predict):
+        assert "recipe.toml: was edited" in refuse(command).text
+    with pytest.raises(UsageError, match=r"size \[32, 32\] instead of \[48, 48\]"):
+        vp.Predictor("run", network=TRAIN[1])
     assert "edited since the training" in str(succeed("trace run").value)

@@ -123,7 +123,7 @@ def test_changed_recipe_keys_need_new_maps(
     assert (maps / "TINY_test/dice" / record["made"]["checkpoint"]).resolve() == weightless.file
 
 
-def test_training_videos_are_reported_and_recorded(
+def test_training_videos_are_refused_in_a_test_split_and_recorded_in_others(
     weightless: Checkpoint, source: Source, tmp_path: Path, quiet: Reporter
 ) -> None:
     """Copies of the training videos are recognised under other names."""
@@ -132,9 +132,12 @@ def test_training_videos_are_reported_and_recorded(
     (known,) = hashing.hash_images_per_video(source, source.split("TINY_test")).values()
     weightless.provenance["trained_on"] = {weightless.stage.name: {"cars": {"copy": known}}}
     weightless.training["progress"] = trained.describe_progress(2, 400, [], ended=False)
+    with pytest.raises(DataError, match="trained on the frames, recording or subject of dice"):
+        manifest_maps.predict(weightless, source, ["TINY_test"], tmp_path / "maps", "cpu", quiet)
+    assert not (tmp_path / "maps").exists()
+    source = replace(source, manifest=source.manifest.updated(lambda _: {"split": "train"}))
     manifest_maps.predict(weightless, source, ["TINY_test"], tmp_path / "maps", "cpu", quiet)
-    assert len(warned) == 2 and "unfinished training: epoch 2 of 400" in warned[0]
-    assert "trained on this video (dice)" in warned[1]
+    assert len(warned) == 1 and "unfinished training: epoch 2 of 400" in warned[0]
     made = read_json(tmp_path / "maps/TINY_test/dice/maps.json")["made"]
     assert made["unfinished"] == "epoch 2 of 400" and made["trained_on"] is True
 

@@ -232,7 +232,7 @@ def test_a_video_with_variable_frame_rate_and_audio(tmp_path: Path, vsodpipe: Ru
 
 @pytest.mark.parametrize(
     ("sound", "name", "words"),
-    [("", "a.mp4", "no audio"), ("pcm_s16le", "a.mkv", "mp4 files cannot hold")],
+    [("", "a.mp4", ""), ("pcm_s16le", "a.mkv", "mp4 files cannot hold")],
 )
 def test_audio_that_cannot_be_copied(
     tmp_path: Path, vsodpipe: Run, sound: str, name: str, words: str

@@ -78,7 +78,7 @@ def test_sparse_masks_are_as_their_card_says(vsodpipe: Run, tmp_path: Path) -> N
     assert code == 0 and "% FBMS_test, 3 of 30 videos, protocol fbms, all annotated frames" in out
     assert "FBMS_test" in err and "has 3 of its 30 videos" in err and "m (" not in out
     other = vsodpipe(*call, "--protocol", "davsod")[1]
-    assert "protocol davsod instead of fbms, without first and last frames" in other
+    assert "protocol davsod instead of fbms, without first and last masks" in other
 
 
 @pytest.mark.slow
@@ -88,14 +88,14 @@ def test_training_videos_are_noted_beside_the_scores(
     record(mine, tmp_path / "run", unfinished="epoch 2 of 400", trained_on=True)
     call = ("eval", "run/maps", "--manifest", mine.file, "-q")
     said = "epoch 2 of 400, trained on 3 of these 3 videos"
-    code, out, err = vsodpipe(*call)
-    assert code == 0 and said in " ".join(out.split()) and "was trained on a, b, c" in err
+    code, out, _ = vsodpipe(*call)
+    assert code == 0 and said in " ".join(out.split())
     assert f"run ({said})" in vsodpipe(*call, "--format", "latex")[1]
     rows = list(csv.DictReader(io.StringIO(vsodpipe(*call, "--format", "csv")[1])))
     assert rows[-1]["notes"] == said.replace(", ", "; ") and rows[0]["notes"] == ""
-    code, _, err = vsodpipe("report", "run", "--manifest", mine.file, "-q")
-    assert code == 0 and "was trained on" in err, "no note beside saved scores"
-    assert "epoch 2 of 400" in (tmp_path / "report.html").read_text()
+    assert vsodpipe("report", "run", "--manifest", mine.file, "-q")[0] == 0
+    page = (tmp_path / "report.html").read_text()
+    assert "epoch 2 of 400" in page and "trained on 3 of these 3 videos" in page
 
 
 @pytest.mark.slow
@@ -123,7 +123,7 @@ def test_maps_of_other_frames_or_of_several_weights_are_not_scored(
 
 
 @pytest.mark.slow
-def test_maps_of_earlier_weights_are_noted(vsodpipe: Run, mine: Source, tmp_path: Path) -> None:
+def test_maps_of_earlier_weights_do_not_stand_for_their_run(vsodpipe, mine, tmp_path):
     network, stage = torch.nn.Linear(2, 2), models.stages("dbsnet")["debug"]
     file = tmp_path / "run/checkpoints/last.pt"
     checkpoint.save(file, "dbsnet", stage, network, {}, {})
@@ -138,7 +138,9 @@ def test_maps_of_earlier_weights_are_noted(vsodpipe: Run, mine: Source, tmp_path
     assert said not in vsodpipe(*call)[1], "a copy of the weights is reported as changed"
     torch.nn.init.ones_(network.weight)
     checkpoint.save(file, "dbsnet", stage, network, {}, {})
-    code, out, err = vsodpipe(*call)
-    assert code == 0 and said in " ".join(out.split()) and "Run vsodpipe test again" in err
-    assert vsodpipe("report", "run", "--manifest", mine.file, "-q")[0] == 0
+    for command in (call, ("report", "run", "--manifest", mine.file, "-q")):
+        code, _, err = vsodpipe(*command)
+        assert code == 2 and "Run vsodpipe test with --force, or rename the folder" in err
+    Path("run/maps").rename("run/early")
+    assert vsodpipe("report", "run/early", "--manifest", mine.file, "-q")[0] == 0
     assert said in (tmp_path / "report.html").read_text()

@@ -197,16 +197,17 @@ def test_a_video_without_any_foreground_is_reported(vsodpipe: Run, tmp_path: Pat
     assert code == 0 and "A_test: every mask of bad is empty." in " ".join(err.split())
 
 
-def test_maps_of_zeros_and_ones_are_reported(vsodpipe: Run, made: Source, tmp_path: Path) -> None:
-    write(tmp_path / "all/bad/DAVIS/camel/00001.png", columns(3, fore=1))
+def test_maps_of_zeros_and_ones_among_others_are_refused(vsodpipe, made, tmp_path):
+    def write_camel(frames, level):
+        for t in frames:
+            write(tmp_path / f"all/bad/DAVIS/camel/{t:05d}.png", columns(3, fore=level))
+
     call = ("eval", "all/bad", "--manifest", made.file, "-q", "--json")
-    assert "the levels 0 and 1" not in vsodpipe(*call)[2], "a nearly black map caused the warning"
-    for t in range(5):
-        write(tmp_path / f"all/bad/DAVIS/camel/{t:05d}.png", columns(3, fore=1))
+    write_camel([1], 1)
     code, out, err = vsodpipe(*call)
-    videos = json.loads(out)["methods"]["bad"]["datasets"]["DAVIS_test"]["videos"]
-    assert code == 0 and videos["camel"]["j_mean"] == 0 < videos["camel"]["s_measure"]
-    assert "the maps of 1 video only have the levels 0 and 1 (camel)" in err
+    assert (code, out) == (2, "") and "maps of camel have only the levels 0 and 1" in err
+    write_camel([2], 200)
+    assert vsodpipe(*call)[0] == 0, "a faint map among soft ones is refused"
 
 
 @pytest.mark.slow

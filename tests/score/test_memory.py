@@ -81,7 +81,7 @@ def test_other_sizes(scored: Any) -> None:
         Scores().update(maps[:, ::2, ::2], masks)
     scores = Scores(resize=True)
     scores.update(maps[:, ::2, ::2], masks)
-    assert scores.compute()["frames"] == 3
+    assert scores.compute()["frames"] == len(masks)
 
 
 @pytest.mark.parametrize(
@@ -119,11 +119,28 @@ def test_too_few_frames() -> None:
         scores.compute()
 
 
-def test_levels_of_0_and_1_are_a_warning() -> None:
+def test_levels_of_0_and_1_are_not_black() -> None:
     scores = Scores("pysod")
     scores.update(np.eye(16, dtype=np.uint8), np.eye(16))
-    with pytest.warns(UserWarning, match="Multiply uint8 masks by 255"):
+    scores.update(np.zeros((16, 16), np.uint8), np.eye(16))
+    assert scores.compute()["j_mean"] == 0.5
+    scores.update(255 * np.eye(16, dtype=np.uint8), np.eye(16), video="other")
+    with pytest.raises(DataError, match="maps of video have only the levels 0 and 1"):
         scores.compute()
+    scores.reset()
+    scores.update(np.eye(16) / 255, np.eye(16))
+    assert scores.compute()["j_mean"] == 0, "a faint probability is taken for foreground"
+
+
+def test_by_default_all_masks_count_without_their_void_pixels() -> None:
+    masks = np.zeros((3, 8, 8), bool)
+    masks[:, :2] = True
+    void = np.roll(masks, 4, axis=1)
+    maps = np.float32(masks | void)
+    maps[[0, 2]] = 0
+    scores = Scores()
+    scores.update(maps, masks, ignore=void)
+    assert scores.compute()["j_mean"] == pytest.approx(1 / 3)
 
 
 @pytest.mark.parametrize(("found", "true", "dice"), [(0, 0, 1), (2, 0, 0), (2, 6, 0.5)])

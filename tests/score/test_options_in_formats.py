@@ -25,7 +25,7 @@ EVAL_CHANGES = {
     "frames": ((), ("--frames", "all")),
     "resize": (("large",), ("--resize",)),
     "partial": (("some",), ("--partial",)),
-    "skip_void": (("--void", "3"), ("--skip-void",)),
+    "skip_void": (("--protocol", "davis17"), ("--skip-void",)),
     "masks_as": ((), ("--masks-as", "black")),
     "class": ((), ("--class", "2")),
     "void": ((), ("--void", "3")),
@@ -73,6 +73,7 @@ def write_video(folder, seed):
         mask[4:12, 4 : 12 + 2 * frame + seed] = 1
         mask[14:22, 20:30] = 2
         mask[26:30, 30:44] = 3
+        mask[22:26, 20:30] = 255  # void
         write_bytes(folder / "RGB" / f"{frame:05d}.png", images.encode_png(image))
         write_bytes(folder / "GT" / f"{frame:05d}.png", images.encode_png(mask))
 
@@ -122,7 +123,7 @@ def assert_changes_output(vsodpipe, words, added, file=None):
     elif added[0] == "--compare" and "csv" in words:
         assert "first vs second, per video: " in err and ", p = " in err
     elif drop_records(output) == drop_records(plain_output):
-        assert "warning: --metric chooses the columns of tables" in err and added[0] == "--metric"
+        assert added[0] == "--metric" and output.startswith("{"), "only JSON has all metrics"
 
 
 def drop_records(output):
@@ -228,11 +229,6 @@ def test_stats_warns_of_options_for_masks_that_it_lacks(project):
         mask.unlink()
     code, _, err = project("stats", "more_test", "--class", "2")
     assert code == 0 and "--class 2: has no effect" in err
-
-
-def test_a_quiet_comparison_in_csv_is_not_lost_in_silence(project):
-    words = ("eval", "first", "second", "--manifest", "lab_test", "--workers", 1, "--compare")
-    assert "--quiet hides the result of --compare" in project(*words, "--format", "csv", "-q")[2]
 
 
 def test_each_method_has_its_own_means_by_attribute(project):

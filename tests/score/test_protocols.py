@@ -159,7 +159,7 @@ def test_every_card_names_an_existing_protocol() -> None:
     assert protocols.of("DAVIS_test").name == "davis16"
     assert protocols.of("DAVSOD_easy35").name == "davsod"
     assert protocols.of("FBMS_test").name == "fbms"
-    assert protocols.of("MINE_test").name == protocols.WITHOUT_CARD
+    assert protocols.of("MINE_test").frames == "inner"
     for protocol in PROTOCOLS.values():
         assert set(protocol.headline) <= METRICS.keys()
 

@@ -120,11 +120,11 @@ class Export:
                 yield stack.enter_context(_open_coco_writer(draft, source, self.signature))
                 release_boxes(self.path, keeper)
             else:
-                yield stack.enter_context(self._open_video_writer(draft, source, audio, reporter))
+                yield stack.enter_context(self._open_video_writer(draft, source, audio))
 
     @contextmanager
     def _open_video_writer(
-        self, draft: Path, source: VideoSource, audio: bool, reporter: Reporter
+        self, draft: Path, source: VideoSource, audio: bool
     ) -> Iterator[WriteFrame]:
         canvas: overlay.Canvas | None = None
         writer: video_writer.VideoWriter | None = None
@@ -163,9 +163,7 @@ class Export:
             sound = None
             if audio and self.form in FORMS_WITH_AUDIO:
                 sound = video_writer.open_audio(source.video.file)
-                if sound is None:
-                    reporter.warn(f"video {source.video.name}: has no audio to copy.")
-                else:
+                if sound is not None:
                     stack.callback(sound.close)
             yield write_frame
             if writer is not None:
