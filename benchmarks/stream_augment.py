@@ -15,6 +15,7 @@ from torchvision.transforms.v2 import functional as F
 
 from vsodpipe.flows.colour import turned
 from vsodpipe.stream.transforms.clip_tensors import AugmentParams, ClipTensors, is_vectors
+from vsodpipe.stream.transforms.state import FlowColours, TransformState, use_state
 from vsodpipe.stream.transforms.tensor_types import Flow
 
 
@@ -53,7 +54,8 @@ def augment(
 def _apply_geometric(
     change: Callable[..., Tensor], key: str, value: Tensor, *how: Any, **more: Any
 ) -> Tensor:
-    moved: Tensor = change(Flow(value) if key == "flow" else value, *how, **more)
+    with use_state(TransformState(FlowColours.KEEP)):  # `augment` turns them in one step
+        moved: Tensor = change(Flow(value) if key == "flow" else value, *how, **more)
     return moved.as_subclass(Tensor)
 
 

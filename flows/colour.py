@@ -187,6 +187,12 @@ def turned(picture: Image, *, mirrored: bool, angle: float = 0.0) -> Image:
     return np.rint(recoloured).astype(np.uint8)
 
 
+def decode_hues(hues: NDArray[np.floating]) -> NDArray[np.float64]:
+    """Return the direction that each HSV hue shows on the wheel, in degrees from right to down."""
+    wheel_hues, _ = _locate_hues()
+    return np.asarray(np.interp(hues, wheel_hues, np.linspace(0, 360, len(wheel_hues))))
+
+
 def _make_hue_table(mirrored: bool, angle: float) -> NDArray[np.float32]:
     """Return the hue in degrees that each hue becomes, in steps of 1 / _HUE_STEPS degrees."""
     wheel_hues, positions = _locate_hues()

@@ -6,7 +6,6 @@ other engine gets uint8 arrays through `Engine.clip`.
 
 import math
 import os
-import warnings
 from collections.abc import Iterator, Mapping, Sequence
 from copy import deepcopy
 from itertools import pairwise
@@ -55,8 +54,6 @@ class FlowEstimator:
         >>> estimate(torch.rand(4, 3, 48, 64), torch.rand(4, 3, 48, 64)).shape
         torch.Size([4, 2, 48, 64])
     """
-
-    _has_warned_of_gradient = False
 
     @name_keywords(advises_command=True)
     def __init__(
@@ -197,7 +194,7 @@ class FlowEstimator:
             gradient. For NumPy frames, they are an array (..., H, W, 2).
 
         Raises:
-            UsageError: If the frames have another type, shape or range.
+            UsageError: If the frames have another type, shape or range, or require a gradient.
 
         Examples:
             >>> import torch
@@ -215,7 +212,7 @@ class FlowEstimator:
     def _estimate(self, first: Any, second: Any, direction: str) -> Any:
         flows.check_clip(direction, 1)
         inputs = tensor_frames.check_frames(first, second)
-        self._warn_of_gradient(first, second)
+        _refuse_gradient(first, second)
         self._check_first_floats(inputs)
         with use_keywords():  # a decorator of `__call__` would be traced by torch.compile
             results: list[Any] = self._compute_results(self._match_dtypes(inputs), direction)
@@ -223,17 +220,6 @@ class FlowEstimator:
         if isinstance(first, np.ndarray):
             results = [flow.movedim(-3, -1).contiguous().numpy() for flow in results]
         return tuple(results) if direction == "both" else results[0]
-
-    def _warn_of_gradient(self, *arguments: object) -> None:
-        needs_gradient = any(isinstance(x, Tensor) and x.requires_grad for x in arguments)
-        if needs_gradient and torch.is_grad_enabled() and not self._has_warned_of_gradient:
-            warnings.warn(
-                "The frames require a gradient, but the flow of a FlowEstimator has none, so a "
-                "loss on this flow trains nothing. If that is intended, pass frames.detach(). For "
-                "gradients through RAFT, use vsodpipe.raft.raft_large(weights='DEFAULT').eval().",
-                stacklevel=4,
-            )
-            self._has_warned_of_gradient = True
 
     def _check_first_floats(self, inputs: list[Tensor]) -> None:
         floats = [frames for frames in inputs if frames.is_floating_point() and frames.numel()]
@@ -363,6 +349,17 @@ class FlowEstimator:
         if device not in self._copies:
             self._copies[device] = raft.copy_to(devices.resolve_device(device))
         return self._copies[device]
+
+
+def _refuse_gradient(*arguments: object) -> None:
+    """Raise UsageError for frames through which a loss on the flow would train nothing."""
+    needs_gradient = any(isinstance(x, Tensor) and x.requires_grad for x in arguments)
+    if needs_gradient and torch.is_grad_enabled():
+        raise UsageError(
+            "frames: require a gradient, but the flow of a FlowEstimator has none. If you need "
+            "none, pass frames.detach(). For gradients through RAFT, use "
+            "vsodpipe.raft.raft_large(weights='DEFAULT').eval()."
+        )
 
 
 def _find_raft(engine: flows.Engine) -> Any:

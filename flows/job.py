@@ -97,7 +97,6 @@ def run(options: JobOptions, reporter: Reporter) -> Outcome:
         with lock_path(options.preview, reporter.say):  # jobs that share the work end together
             preview.write_preview(options.preview, flow_images)
         text.append(f"Preview: {options.preview}")
-    review.note_unlisted_direction(dataset, options, reporter)
     next_command = "" if options.out else review.propose_next(options.names, options, root)
     return Outcome({"dataset": dataset.name, **vars(summary)}, tuple(text), next_command)
 

@@ -1,7 +1,6 @@
 """The flow of any video, frame by frame."""
 
 import os
-import warnings
 from collections.abc import Callable, Iterator
 from functools import wraps
 from typing import Any, ParamSpec, TypeVar, cast
@@ -80,10 +79,8 @@ def optical_flow(
     if not hasattr(engine, "clip"):
         engine = flows.create(engine, **options)
     elif options:
-        warnings.warn(
-            f"optical_flow ignores {', '.join(options)}, because the engine is already created. "
-            "Pass the options to vsodpipe.flows.create, or pass the engine's name.",
-            stacklevel=3,
+        raise UsageError(
+            f"{', '.join(options)}: the engine is already created. Pass its name instead."
         )
     frames = read_frames(video)
     flows.check_clip(direction, gap)

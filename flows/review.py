@@ -219,19 +219,6 @@ def warn_of_results(
         )
 
 
-def note_unlisted_direction(
-    dataset: DatasetFolder, options: FlowOptions, reporter: Reporter
-) -> None:
-    """Say that backward flow images reach no training, if the dataset has forward ones too."""
-    is_backward = options.direction == "backward" and options.is_flow_image
-    if is_backward and any(video.has_flow_images for video in dataset.videos):
-        reporter.warn(
-            f"{dataset.name} also has forward flow, which manifests list instead. To train on "
-            "backward flow, import the dataset into another data root with --data, and compute "
-            "only that direction there."
-        )
-
-
 def propose_next(inputs: Sequence[str], options: FlowOptions, root: Path) -> str:
     """Return the shell command to suggest after this job; empty if there is no obvious one."""
     if all(map(is_list, inputs)):  # txt lists of frames

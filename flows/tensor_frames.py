@@ -4,7 +4,6 @@ Only `check_range` and `to_image` wait for a device.
 """
 
 import math
-import warnings
 from collections.abc import Sequence
 from typing import Any
 
@@ -124,7 +123,7 @@ def _check_tensor(name: str, frames: Any) -> None:
 
 
 def check_range(floats: Sequence[Tensor], value_range: Range) -> None:
-    """Raise UsageError for values far outside `value_range`; warn if they hardly use it.
+    """Raise UsageError for values far outside `value_range`, or that hardly use it.
 
     Frames with NaN or infinity do not count, unless there are no others.
     """
@@ -155,12 +154,17 @@ def check_range(floats: Sequence[Tensor], value_range: Range) -> None:
             f"{found} {remedy if low < 0 else 'Create'} the FlowEstimator with "
             f"value_range=({black:.12g}, {white:.12g})."
         )
-    if fitting and _is_narrow(low, high, value_range):
-        warnings.warn(
-            f"{found} Unless they are almost uniform, create the FlowEstimator with "
-            f"value_range={fitting[0]}.",
-            stacklevel=5,
+    if fitting and _is_narrow(low, high, value_range) and not _are_dark_levels(floats, high):
+        raise UsageError(
+            f"{found} Create the FlowEstimator with value_range={fitting[0]}. If the frames are "
+            "really almost uniform, pass them as uint8."
         )
+
+
+def _are_dark_levels(floats: Sequence[Tensor], high: float) -> bool:
+    """Return whether frames have only the lowest few whole levels, as at the start of a fade."""
+    is_dark = high <= MIN_USED_RANGE * 255 + 1
+    return is_dark and not any(frames.nan_to_num().frac().any() for frames in floats)
 
 
 def _is_within(low: float, high: float, value_range: Range) -> bool:

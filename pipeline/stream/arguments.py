@@ -23,6 +23,7 @@ from vsodpipe.flows.records.remedy import format_flow_remedy
 from vsodpipe.manifest.maps import propose_map
 from vsodpipe.models.data_hooks import can_call
 from vsodpipe.models.recipe import FLOW_FLAGS, FLOW_KEYS, is_size
+from vsodpipe.provenance.remedies import propose_vectors
 from vsodpipe.runtime.python_call import name_option, spell_options
 from vsodpipe.store import settings as store_settings
 from vsodpipe.store.schema import TIME
@@ -224,20 +225,9 @@ def check_flow_normalisation(transform: object, has_flow_images: bool) -> None:
 
 
 def check_flow_images(frame_step: int | Sequence[int], compose_flow: bool | None) -> None:
-    """Check `frame_step` for samples with flow images, which cannot span skipped frames.
-
-    If clips skip frames, `compose_flow=True` raises UsageError, None warns, and False is accepted.
-    """
-    if set(parse_frame_steps(frame_step)) == {1}:
-        return
-    if compose_flow:
+    """Raise UsageError if flow images would have to be composed over skipped frames."""
+    if compose_flow and set(parse_frame_steps(frame_step)) != {1}:
         raise UsageError(CANNOT_COMPOSE_IMAGES)
-    if compose_flow is None:
-        log.warning(
-            f"frame_step={frame_step}: flow images show the motion to the next frame of the video, "
-            "not of the clip. flow='vectors' fits the clip; compose_flow=False keeps the images "
-            "without this warning."
-        )
 
 
 KEYS = tuple(dict.fromkeys(("img", *FLOW_KEYS, *_USUAL_KEYS)))
@@ -281,6 +271,10 @@ def choose_keys(
                 raise _explain_stills(reader)
             require_backward_flow(reader)
 
+    if flow == "vectors" and (keys is None or "flow" in keys):
+        for reader in flow_readers:
+            _require_vectors(reader)
+
     keys_by_reader = [_find_available_keys(reader, zero_flow) for reader in readers]
     if keys is None:
         _warn_of_lost_flow(readers, keys_by_reader)
@@ -303,6 +297,17 @@ def choose_keys(
         for reader in flow_readers:
             reader.check_flow(flow)
     return chosen_keys
+
+
+def _require_vectors(reader: Reader) -> None:
+    """Raise DataError for a dataset without flow images or stored vectors, such as .flo files."""
+    if reader.holds("flow"):  # `check_flow` sees to its form
+        return
+    if reader.is_still:
+        raise _explain_stills(reader)
+    raise DataError(
+        f"{reader.dataset}: has no flow vectors in a store. {propose_vectors(reader.origin)}"
+    )
 
 
 def list_array_keys(keys: Sequence[str], readers: Sequence[Reader]) -> tuple[str, ...]:

@@ -30,13 +30,14 @@ from vsodpipe.resolve.names import NameOrPath
 from vsodpipe.runtime.own_code import call_in_loop
 from vsodpipe.runtime.python_call import name_keywords
 from vsodpipe.store.reader import Store
-from vsodpipe.stream import arguments
+from vsodpipe.stream import arguments, flow_colours
 from vsodpipe.stream.attributes import list_attributes
 from vsodpipe.stream.batching.collate import (
     Batch,
     Fields,
     TupleSample,
     collate_samples,
+    get_fields_type,
     split_batches,
 )
 from vsodpipe.stream.reading import whole_video
@@ -97,8 +98,8 @@ class VideoDataset(Dataset[Any]):
             videos, such as `label`, is one value for the whole sample: int64, float64, bool or
             text. It comes with `has_label`, which is False for a video without a value.
         flow: "images" for the colour image, "vectors" for (T, 2, H, W), (u, v) in pixels, or "both"
-            for the image, and the vectors as `flow_vectors`. Vectors need a store. "picture" and
-            "raw" are older names of the first two.
+            for the image, and the vectors as `flow_vectors`. Vectors need a store, and a dataset
+            without them is an error. "picture" and "raw" are older names of the first two.
         direction: "both" adds `flow_backward`, the flow to the previous frame, in the form of
             `flow`; with flow="both", also `flow_backward_vectors`. It needs a store of
             `pack --direction both`.
@@ -111,25 +112,29 @@ class VideoDataset(Dataset[Any]):
             see `normalize_flow`. Put `v2.ToDtype(torch.float32, scale=True)` before
             `v2.Normalize`, which needs floats. The dict also has the attributes among `keys`.
         dtype: torch.float32, or torch.uint8 for images in 0..255.
-        turn_flow: Whether flips and rotations in `transform` adapt the colours of flow images to
-            the new directions. By default they do not, and a warning says so. With True,
-            `Tensor.flip` adapts images and vectors too. Pass False if you adapt the flow yourself.
+        turn_flow: Whether flips and rotations adapt the colours of flow images to the new
+            directions, in `transform` and after loading. By default they do, and so does
+            `Tensor.flip` in `transform`; with True, it adapts vectors too. Supplied flow images are
+            first compared with the motion of a few frames. Unless that confirms the standard colour
+            wheel, a flip or rotation raises; True vouches for images whose frames show no motion.
+            Pass False to keep the colours, or if you adapt them yourself.
         compose_flow: With a `frame_step` above 1, whether flow leads to the next frame of the clip.
-            By default, vectors are composed from the stored steps; images cannot be, and a warning
-            says so. False gives the stored flow. With `clip_sampler` and in `read`, the stored flow
-            is the default. True composes there too, except for the last frame of the clip. A step
-            back in time then needs a store with both directions.
+            By default, vectors are composed from the stored steps. Images cannot be, so without
+            vectors, `flow_valid` is False. False gives the stored flow with its flags. With
+            `clip_sampler` and in `read`, the stored flow is the default. True composes there too,
+            except for the last frame of the clip. A step back in time then needs a store with both
+            directions.
         weighted: Whether the weights of a manifest apply to a mixture of training datasets. Each
             sample of a dataset with weight 3 then has three indices. With weight 0.5, a dataset has
             half as many indices as samples, and each index gives a random sample.
         normalize_flow: Whether `v2.Normalize` in `transform` normalises flow images like the
-            frames. By default they stay in 0..1, and a warning says so. Vectors never change.
+            frames. By default they stay in 0..1. Vectors never change.
         as_tuple: Give each sample as a tuple of these keys, such as ("img", "flow", "gt"), and not
             as a dict. Only these are read, unless `keys` names more.
         check_transform: Whether to try a copy of `transform` on synthetic samples before the first
-            real one. A warning then names the keys that it does not move with the frames, and
-            flow that it does not adapt. The first real samples also show whether masks and object
-            IDs keep their values. Pass False if you do such things on purpose.
+            real one. The dataset raises if the transform does not move a key with the frames, or
+            does not adapt flow. It also raises if the first real samples show that masks or object
+            IDs lose their values. Pass False if you do such things on purpose.
         clip_sampler: A function (anchor, rng) that returns the frames of a clip, as indices in the
             video, in any order and with repeats. `rng` is a NumPy generator. `anchor` has `video`,
             `frame`, `shot` (the range of frames between two cuts), `annotated` (those of them with
@@ -240,17 +245,25 @@ class VideoDataset(Dataset[Any]):
         """The shards that are shuffled together; None if all samples are."""
         self._reader = VisitReader(spec, self._table)
         maps = find_sparse_maps(spec.readers, (*data.inputs, *data.aux_inputs), data.aux_inputs)
+        if isinstance(source, DatasetSpec):
+            self._colours = flow_colours.choose_recipe_colours(spec.readers, spec.stage)
+        else:
+            self._colours = flow_colours.choose_colours(spec.readers, spec.stage, turn_flow)
         self._runner = TransformRunner(
             clips=data.sample != "frame",
-            turn_flow=turn_flow,
-            normalize_flow=normalize_flow,
+            colours=self._colours,
+            flips_vectors=bool(turn_flow),
+            compose_flow=spec.compose_flow,
+            normalize_flow=bool(normalize_flow),
             maps=maps,
             attribute_keys=spec.attributes.keys,
         )
         self.transform = transform
         self._training_transform = None
         if spec.sample_transform is not None:
-            self._training_transform = TrainingTransform(spec.sample_transform, spec.stage, maps)
+            self._training_transform = TrainingTransform(
+                spec.sample_transform, spec.stage, maps, self._colours
+            )
         if spec.clip_sampler is not None:
             anchor = self._table.describe_anchor(self._table.find_central_anchor(), epoch=0)
             clip_samplers.warn_of_other_generators(spec.clip_sampler, anchor)
@@ -349,7 +362,8 @@ class VideoDataset(Dataset[Any]):
             return self.finish(self.read(indices))
         with self._include_own_generators():
             samples = [call_in_loop("__getitem__", self.__getitem__, index) for index in indices]
-        return [Fields(sample) if type(sample) is dict else sample for sample in samples]
+        fields_type = get_fields_type(self._colours)
+        return [fields_type(sample) if type(sample) is dict else sample for sample in samples]
 
     @name_keywords(advises_command=True)
     def read(
@@ -432,7 +446,7 @@ class VideoDataset(Dataset[Any]):
             with self._include_own_generators():
                 clip = self._runner.run_on_video(self.transform, clip, self.dtype)
             self._reader.restore_zeros(clip)
-        return split_batches([clip], self._spec.tuple_names)[0]
+        return split_batches([clip], self._spec.tuple_names, self._colours)[0]
 
     def _read_samples(self, indices: Sequence[int]) -> list[Batch]:
         """Return the samples at `indices` before the transform; see `VisitReader.read_samples`."""
@@ -484,7 +498,7 @@ class VideoDataset(Dataset[Any]):
                     )
             for batch in batches:
                 self._reader.restore_zeros(batch)
-        return split_batches(batches, self._spec.tuple_names)
+        return split_batches(batches, self._spec.tuple_names, self._colours)
 
     def begin_batch(self, visits: Sequence[Visit]) -> Callable[[], Any]:
         """Read the samples of `visits`; return a function that transforms and collates them."""

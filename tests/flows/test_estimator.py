@@ -264,15 +264,14 @@ def test_a_nan_frame_spoils_only_its_own_pairs(engine, options):
     assert flow[1:3].isnan().all() and flow[0::3].equal(estimate(clip)[0::3])
 
 
-def test_frames_that_need_a_gradient_get_one_warning():
+def test_frames_that_need_a_gradient_are_refused():
     estimate = vp.FlowEstimator(subtract_frames)
     generated = FRAMES.clone().requires_grad_()
     with torch.no_grad():
         estimate(generated)
-    with pytest.warns(UserWarning, match=r"detach\(\).*vsodpipe.raft.*weights=") as caught:
+    with pytest.raises(UsageError, match=r"detach\(\).*vsodpipe.raft.*weights="):
         estimate(FRAMES, generated)
-        estimate(generated)
-    assert [warning.filename for warning in caught] == [__file__]
+    assert not estimate(FRAMES, generated.detach()).any()
 
 
 @pytest.mark.parametrize(
@@ -332,8 +331,9 @@ def test_wrong_frames_are_told_what_works(arguments, message):
 
 def test_the_range_is_checked_once():
     estimate = vp.FlowEstimator(subtract_frames, value_range=(0, 255))
-    with pytest.warns(UserWarning, match=r"value_range=\(0, 1\)"):
+    with pytest.raises(UsageError, match=r"value_range=\(0, 1\)"):
         estimate(FRAMES)
+    estimate(FRAMES.round())  # the first levels of a fade
     assert estimate(FRAMES + 1000).eq(-255).all()
     with pytest.raises(UsageError, match="value_range: expected"):
         vp.FlowEstimator("dis", value_range=(1, 0))

@@ -110,8 +110,7 @@ def test_a_checkpoint_never_runs_code(
             flow_settings.choose_engine(saved, None, {})
 
 
-def test_options_beside_a_created_engine_give_a_warning():
+def test_options_beside_a_created_engine_are_refused():
     frames = np.zeros((2, 32, 32, 3), np.uint8)
-    with pytest.warns(UserWarning, match="ignores max_side"):
-        (flow,) = optical_flow(frames, flows.create("dis"), max_side=16)
-    assert flow.shape == (32, 32, 2)
+    with pytest.raises(UsageError, match="max_side: the engine is already created"):
+        optical_flow(frames, flows.create("dis"), max_side=16)

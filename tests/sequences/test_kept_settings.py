@@ -475,8 +475,6 @@ def test_backward_flow_reaches_the_training(lab):
     assert np.allclose(flow.reshape(3, *SIZE).permute(1, 2, 0), expected / 255)
     lab.add_video("b")
     assert "--direction backward" in lab.run("manifest", code=2)
-    lab.run(FLOW)
-    assert "also has forward flow" in lab.run(f"{FLOW} --direction backward")
 
 
 @pytest.mark.parametrize(

@@ -70,12 +70,12 @@ def test_a_weight_gives_the_samples_of_its_dataset_more_indices(source):
     assert len(VideoDataset(write_mixture(source, 3), keys="gt")) == 9 + 3 * 5
 
 
-@pytest.mark.parametrize("compose_flow, warnings", [(None, 1), (False, 0)])
-def test_flow_images_of_clips_that_skip_frames_get_a_warning(
-    source, caplog, compose_flow, warnings
-):
-    train(source, frames_per_clip=2, frame_step=2, compose_flow=compose_flow)
-    assert caplog.text.count("flow images show the motion to the next frame") == warnings
+def test_flow_images_of_clips_that_skip_frames_are_not_flagged_as_measured(source, caplog):
+    stored = train(source, frames_per_clip=2, frame_step=2, compose_flow=False)[0]
+    sample = train(source, frames_per_clip=2, frame_step=2)[0]
+    assert stored["flow_valid"].all() and not sample["flow_valid"].any()
+    assert sample["flow"].equal(stored["flow"]) and not caplog.text
+    assert train(source, frames_per_clip=2)[0]["flow_valid"].all()
 
 
 def test_a_manifest_without_training_data_proposes_its_first_split(source):
@@ -231,13 +231,20 @@ def test_ranks_come_from_torch_distributed(source, ranks, caplog):
         flags = torch.cat([batch["valid"] for batch in batches])
         valid += [name for name, flag in zip(name_samples(batches), flags, strict=True) if flag]
     assert sorted(valid) == sorted(whole), "each sample must count once"
-    assert caplog.text.count(f"each of the {ranks} ranks") == 1
+    assert not caplog.text
 
 
-def test_a_launcher_without_a_process_group_is_noticed(source, monkeypatch, caplog):
+def test_a_rank_that_cannot_know_its_share_is_refused(source, monkeypatch):
+    data = train(source, keys="gt")
+    with pytest.raises(UsageError, match="without a rank"):
+        list(VideoLoader(data, 4, world_size=2))
     monkeypatch.setenv("WORLD_SIZE", "2")
-    assert len(name_samples(VideoLoader(train(source, keys="gt"), 4))) == 9
-    assert "torch.distributed is not initialised" in caplog.text
+    assert len(name_samples(VideoLoader(data, 4))) == 9, "without RANK, this process is no rank"
+    monkeypatch.setenv("RANK", "1")
+    with pytest.raises(UsageError, match="torch.distributed is not initialised"):
+        list(VideoLoader(data, 4))
+    assert len(name_samples(VideoLoader(data, 4, world_size=1))) == 9
+    assert len(name_samples(VideoLoader(data, 4, rank=1, world_size=2))) == 5
 
 
 @pytest.mark.parametrize("style", ["plain", "set_epoch", "set_epoch of the checkpoint"])

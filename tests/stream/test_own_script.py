@@ -56,12 +56,11 @@ def test_tuples_come_through_every_loader(root):
     assert valid.tolist() == [False], "the sample that pads the last batch counts"
 
 
-def test_normalize_leaves_flow_images_alone_and_says_so(root, caplog):
+def test_normalize_leaves_flow_images_alone(root, caplog):
     flow = read_all()["flow"]
     assert read_all(transform=v2.Compose(NORMALIZE), normalize_flow=False)["flow"].equal(flow)
-    assert not caplog.text
     assert read_all(transform=v2.Compose(NORMALIZE))["flow"].equal(flow)
-    assert caplog.text.count("normalize_flow=True") == 1
+    assert not caplog.text
 
 
 @pytest.mark.parametrize("is_first", [False, True])

@@ -44,14 +44,14 @@ def test_tensors_take_the_flow_of_optical_flow():
             assert type(typed) is vp.Flow and typed.dtype == torch.float32 and typed.equal(vectors)
 
 
-def test_flow_keeps_images_as_bytes_and_warns_of_the_units_of_a_store():
+def test_flow_keeps_images_as_bytes_and_refuses_the_units_of_a_store():
     images = np.arange(210, dtype=np.uint8).reshape(2, 3, 5, 7)
     for form in (images, list(images), np.moveaxis(images, 1, -1), torch.from_numpy(images)):
         typed = vp.Flow(form)
         assert typed.dtype == torch.uint8 and typed.equal(torch.from_numpy(images))
     stored = np.zeros((2, 5, 7), np.int16)
     for form in (stored, torch.from_numpy(stored)):
-        with pytest.warns(UserWarning, match="flow / 64"):
+        with pytest.raises(vp.VsodpipeError, match="flow / 64"):
             vp.Flow(form)
 
 

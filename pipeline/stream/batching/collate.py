@@ -4,24 +4,32 @@
 DataLoader then collates exactly these samples, `collate` returns the original batch. `Fields` is
 the dict form; `TupleSample` and `TupleBatch` are for `VideoDataset(as_tuple=...)`. All are
 registered with torch, so that torchvision's v2 transforms change frames, flow and masks together.
+
+A container also tells what a flip does to the colours of its flow images. Libraries rebuild a
+container from its type and its values, which would lose an instance attribute. So each rule has a
+subclass.
 """
 
 import sys
-from collections.abc import Callable, Iterable, Sequence
-from contextlib import suppress
+from collections.abc import Iterable, Sequence
 from functools import cache, partial
-from typing import Any, ClassVar, Self
+from typing import Any, ClassVar, NamedTuple, Self
 
 import torch
 from torch import Tensor
+from torch.utils._pytree import register_pytree_node
 from torch.utils.data import default_collate
+from torch.utils.data._utils.collate import default_collate_fn_map
 
 from vsodpipe.errors import DataError, UsageError, counted, few
+from vsodpipe.stream.transforms.state import FlowColours
 
 Batch = dict[str, Any]
 """Tensors (B, ...), and lists of B names or sizes."""
 _LISTED_KEYS = ("size", "frame_names")
 """The keys whose values a batch lists by sample; torch would transpose them."""
+_TRANSFORMS = "torchvision.transforms.v2"
+"""It takes seconds to import, so only the user does that."""
 
 
 class MissingKey(DataError, KeyError):
@@ -33,6 +41,8 @@ class MissingKey(DataError, KeyError):
 class Fields(dict[str, Any]):
     """A sample or batch as a dict. A v2 transform applies the same geometry to all its images."""
 
+    colours = FlowColours.TURN
+
     def to(self, device: torch.device | str | int, non_blocking: bool = False) -> "Fields":
         """Return a sample or batch with all tensors on `device`; see `Tensor.to`."""
         if not isinstance(device, (torch.device, str, int)):
@@ -40,11 +50,12 @@ class Fields(dict[str, Any]):
                 f"to: expected a device, such as 'cuda', got {device!r}. To change a dtype, "
                 "assign to the key, as in batch['img'] = batch['img'].half()."
             )
-        return Fields({k: _move_tensors(v, device, non_blocking) for k, v in self.items()})
+        moved = {k: _move_tensors(v, device, non_blocking) for k, v in self.items()}
+        return get_fields_type(self.colours)(moved)
 
     def copy(self) -> "Fields":
         """Return a shallow copy; that of `dict` would be a plain one."""
-        return Fields(self)
+        return get_fields_type(self.colours)(self)
 
     def __missing__(self, key: str) -> Any:
         remedy = "Choose what to read with VideoDataset(keys=...)."
@@ -55,6 +66,29 @@ class Fields(dict[str, Any]):
         if key in ("frame_index", "frame_names"):
             remedy = "Only the samples of a clip_sampler and of VideoDataset.read have it."
         raise MissingKey(f"no {key!r} among {', '.join(self)}. {remedy}")
+
+
+class _KeptFields(Fields):
+    colours = FlowColours.KEEP
+
+
+class _OtherWheelFields(Fields):
+    colours = FlowColours.OTHER_WHEEL
+
+
+class _UnknownWheelFields(Fields):
+    colours = FlowColours.UNKNOWN_WHEEL
+
+
+_FIELDS_TYPES = {
+    fields_type.colours: fields_type
+    for fields_type in (Fields, _KeptFields, _OtherWheelFields, _UnknownWheelFields)
+}
+
+
+def get_fields_type(colours: FlowColours) -> type[Fields]:
+    """Return the type of dict whose flow images follow this rule."""
+    return _FIELDS_TYPES[colours]
 
 
 def _move_tensors(value: Any, device: torch.device | str | int, non_blocking: bool) -> Any:
@@ -72,14 +106,15 @@ def _move_tensors(value: Any, device: torch.device | str | int, non_blocking: bo
 class BatchSample(Fields):
     """One sample of a batch: a dict of views."""
 
-    def __init__(self, batch: Batch, index: int) -> None:
+    def __init__(self, batch: Batch, index: int, colours: FlowColours) -> None:
         super().__init__({key: value[index] for key, value in batch.items()})
+        self.colours = colours
         self._batch = batch
         self._index = index
         self._views = tuple(self.items())
 
     def __reduce__(self) -> Any:  # copies lose the connection to the batch
-        return Fields, (dict(self),)
+        return get_fields_type(self.colours), (dict(self),)
 
     def is_part(self, batch: Batch, index: int) -> bool:
         """Return whether this is the unchanged sample at `index` of `batch`."""
@@ -112,22 +147,22 @@ class TupleSample(tuple[Any, ...]):
 class TupleBatch(tuple[Any, ...]):
     """A batch of `as_tuple` that knows the key of each part, as v2 transforms need to.
 
-    Libraries rebuild a tuple from its type and its values, which would lose an instance attribute.
-    So each combination of keys gets a subclass, with the keys in `_fields`.
+    Each combination of keys gets a subclass, with the keys in `_fields`.
     """
 
     _fields: ClassVar[tuple[str, ...]]
+    colours: ClassVar[FlowColours]
 
     def __new__(cls, *values: Any) -> Self:
         # torch's pinning calls cls(a, b), as for a namedtuple; others call cls([a, b]).
         return super().__new__(cls, values[0] if len(values) == 1 else values)
 
     def __reduce__(self) -> Any:
-        return _create_tuple_batch, (self._fields, tuple(self))
+        return _create_tuple_batch, (self._fields, tuple(self), self.colours)
 
     def name_parts(self) -> Fields:
         """Return the parts of the batch by their keys."""
-        return Fields(zip(self._fields, self, strict=True))
+        return get_fields_type(self.colours)(zip(self._fields, self, strict=True))
 
     def to(self, device: torch.device | str | int, non_blocking: bool = False) -> Self:
         """Return the batch with all tensors on `device`; see `Tensor.to`."""
@@ -136,46 +171,59 @@ class TupleBatch(tuple[Any, ...]):
 
 
 @cache
-def _create_batch_type(names: tuple[str, ...]) -> type[TupleBatch]:
+def _create_batch_type(names: tuple[str, ...], colours: FlowColours) -> type[TupleBatch]:
     """Return the subclass of TupleBatch whose parts have these `names`."""
-    batch_type = type("TupleBatch", (TupleBatch,), {"_fields": names})
+    batch_type = type("TupleBatch", (TupleBatch,), {"_fields": names, "colours": colours})
 
-    def restore_batch(values: Iterable[Any], layout: _Layout) -> Any:
+    def restore_batch(values: Iterable[Any], layout: "_Layout") -> Any:
         fields = _restore_fields(values, layout)
         return batch_type(fields[name] for name in names)
 
-    register_container(batch_type, lambda batch: _flatten_fields(batch.name_parts()), restore_batch)
+    register_pytree_node(
+        batch_type, lambda batch: _flatten_fields(batch.name_parts()), restore_batch
+    )
     return batch_type
 
 
-def _create_tuple_batch(names: Sequence[str], values: Iterable[Any]) -> tuple[Any, ...]:
+def _create_tuple_batch(
+    names: Sequence[str], values: Iterable[Any], colours: FlowColours
+) -> tuple[Any, ...]:
     """Return a `TupleBatch` with the keys `names`; for a single key, a plain tuple."""
-    return _create_batch_type(tuple(names))(values) if len(names) > 1 else tuple(values)
+    return _create_batch_type(tuple(names), colours)(values) if len(names) > 1 else tuple(values)
 
 
-def split_batches(batches: Iterable[Batch], tuple_names: Sequence[str] | None) -> list[Any]:
+def split_batches(
+    batches: Iterable[Batch], tuple_names: Sequence[str] | None, colours: FlowColours
+) -> list[Any]:
     """Return the samples of `batches` as views: dicts, or tuples of the keys `tuple_names`."""
+    if _TRANSFORMS in sys.modules:
+        from vsodpipe.stream.transforms import special_cases
+
+        special_cases.check_containers()
     samples = [
-        BatchSample(batch, index) for batch in batches for index in range(len(batch["video"]))
+        BatchSample(batch, index, colours)
+        for batch in batches
+        for index in range(len(batch["video"]))
     ]
     if tuple_names is None:
         return samples
     return [TupleSample.pick(sample, tuple_names) for sample in samples]
 
 
-def collate(samples: Sequence[Fields], *, collate_fn_map: Any = None) -> Batch:
+def collate(samples: Sequence[Fields], *, collate_fn_map: Any = None) -> Fields:
     """Stack dict samples into a batch. Raises DataError if their sizes or lengths differ.
 
     If they are all the unchanged views of one batch, that batch is returned without a copy.
     `collate_fn_map` is unused; torch passes it to every registered function.
     """
+    fields_type = get_fields_type(_combine_colours(samples))
     if isinstance(samples[0], BatchSample):
         batch = samples[0]._batch
         if len(batch["video"]) == len(samples) and all(
             isinstance(sample, BatchSample) and sample.is_part(batch, index)
             for index, sample in enumerate(samples)
         ):
-            return Fields(batch)
+            return fields_type(batch)
     _check_lengths(samples)
     for key, value in samples[0].items():
         if isinstance(value, Tensor) and len({sample[key].shape for sample in samples}) > 1:
@@ -186,12 +234,18 @@ def collate(samples: Sequence[Fields], *, collate_fn_map: Any = None) -> Batch:
                 "Give the dataset a size=(H, W), or use batch_size=1."
             )
     values_by_key = {key: [sample[key] for sample in samples] for key in samples[0]}
-    return Fields(
+    return fields_type(
         {
             k: values if k in _LISTED_KEYS else default_collate(values)
             for k, values in values_by_key.items()
         }
     )
+
+
+def _combine_colours(samples: Sequence[Any]) -> FlowColours:
+    """Return the rule for a batch, whose samples a ConcatDataset may take from several datasets."""
+    rules = (sample.colours for sample in samples if isinstance(sample, Fields))
+    return max(rules, key=list(FlowColours).index)
 
 
 def _check_lengths(samples: Sequence[Fields]) -> None:
@@ -213,7 +267,7 @@ def collate_tuples(samples: Sequence[TupleSample], *, collate_fn_map: Any = None
     if not all(isinstance(sample, TupleSample) and sample.names == names for sample in samples):
         return default_collate([tuple(sample) for sample in samples])
     batch = collate([sample.fields for sample in samples])
-    return _create_tuple_batch(names, (batch[name] for name in names))
+    return _create_tuple_batch(names, (batch[name] for name in names), batch.colours)
 
 
 def collate_samples(samples: list[Any]) -> Any:
@@ -225,29 +279,33 @@ def collate_samples(samples: list[Any]) -> Any:
     return default_collate(samples)  # a subclass of VideoDataset may return any type
 
 
-_Layout = list[tuple[str, type[Tensor] | None]]
-"""The keys of a sample or batch, each with the type that its tensor gets back, if any."""
+class _Layout(NamedTuple):
+    """What is needed to rebuild a sample or batch from its values."""
+
+    types: list[tuple[str, type[Tensor] | None]]
+    """The keys, each with the type that its tensor gets back, if any."""
+    colours: FlowColours
 
 
-def _flatten_fields(fields: Batch) -> tuple[list[Any], _Layout]:
+def _flatten_fields(fields: Fields) -> tuple[list[Any], _Layout]:
     """Return the values, typed as image, mask or flow for v2 transforms, and their layout."""
     values = list(fields.values())
-    if "torchvision.transforms.v2" in sys.modules:  # it takes seconds to import
+    if _TRANSFORMS in sys.modules:
         from vsodpipe.stream.transforms import loaded_types
 
-        values = loaded_types.add_types(fields)
-    layout: _Layout = [
+        values = loaded_types.add_types(fields, fields.colours)
+    types = [
         (key, type(original) if type(original) is Tensor or typed is not original else None)
         for (key, original), typed in zip(fields.items(), values, strict=False)
     ]
-    return values, layout
+    return values, _Layout(types, fields.colours)
 
 
 def _restore_fields(values: Iterable[Any], layout: _Layout) -> Fields:
     """Undo `_flatten_fields`: rebuild the dict, with the keys and tensor types that it had."""
-    return Fields(
+    return get_fields_type(layout.colours)(
         (key, value.as_subclass(old_type) if old_type and isinstance(value, Tensor) else value)
-        for (key, old_type), value in zip(layout, values, strict=False)
+        for (key, old_type), value in zip(layout.types, values, strict=False)
     )
 
 
@@ -261,23 +319,10 @@ def _restore_tuple(values: Iterable[Any], context: Any) -> TupleSample:
     return TupleSample.pick(_restore_fields(values, layout), names)
 
 
-def register_container(
-    container_type: type, flatten: Callable[..., Any], restore: Callable[..., Any]
-) -> None:
-    """Let v2 transforms look into a type of container, through a private registry of torch."""
-    with suppress(ImportError):
-        from torch.utils._pytree import register_pytree_node
-
-        register_pytree_node(container_type, flatten, restore)
-
-
-# torch has no public name for this registry; VideoLoader does not need it
-with suppress(ImportError):
-    from torch.utils.data._utils.collate import default_collate_fn_map
-
-    default_collate_fn_map[TupleSample] = collate_tuples
-    default_collate_fn_map[BatchSample] = collate
-    default_collate_fn_map[Fields] = collate
-register_container(TupleSample, _flatten_tuple, _restore_tuple)
-register_container(BatchSample, _flatten_fields, _restore_fields)
-register_container(Fields, _flatten_fields, _restore_fields)
+# torch has no public names for these two registries. Without them, samples would be collated and
+# transformed wrongly, so their loss has to be an ImportError.
+default_collate_fn_map[TupleSample] = collate_tuples
+register_pytree_node(TupleSample, _flatten_tuple, _restore_tuple)
+for _fields_type in (BatchSample, *_FIELDS_TYPES.values()):
+    default_collate_fn_map[_fields_type] = collate
+    register_pytree_node(_fields_type, _flatten_fields, _restore_fields)

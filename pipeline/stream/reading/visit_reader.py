@@ -205,6 +205,23 @@ class VisitReader:
         times = [readers[s.reader_index].read_times(s.video).take(s.frames) for s in samples]
         return torch.from_numpy(np.stack(times))
 
+    def _has_skipping_images(self, purpose: _Purpose) -> bool:
+        """Return whether the user's `frame_step` asks for flow that flow images cannot give."""
+        spec = self._spec
+        skips_frames = (
+            max(spec.frame_steps or (1,)) > 1 and self._choose_flow_span(purpose) == "step"
+        )
+        return skips_frames and spec.stage.data.flow == "picture"
+
+    def _clear_flags_of_images(self, samples: list[SampleFrames], batch: Batch) -> None:
+        """Flag the flow images as not measured in the clips whose step they do not span."""
+        for flag in FLOW_FLAGS.keys() & batch.keys():
+            for sample, row in zip(samples, batch[flag], strict=True):
+                reader = self._spec.fastest_readers[sample.reader_index]
+                if len(sample.frames) > 1 and row.any():
+                    stride = reader.classify_flow(sample.video, FLOW_FLAGS[flag], "picture").stride
+                    row &= sample.frames[1] - sample.frames[0] == abs(stride)
+
     def _read_in_public_format(
         self, samples: list[SampleFrames], purpose: _Purpose, uint8: bool
     ) -> Batch:
@@ -228,6 +245,8 @@ class VisitReader:
                 batch[flag] &= vectors[flag]
             if "occlusion" in tensors:
                 tensors["occlusion"] = vectors["occlusion"].to(tensors["occlusion"].dtype)
+        elif self._has_skipping_images(purpose):
+            self._clear_flags_of_images(samples, batch)
         if self._spec.has_times:
             tensors[TIME] = self._read_times(samples).view_as(batch["valid"])
         sizes = batch.pop("size")

@@ -6,7 +6,6 @@ only a position (epoch, step), which `run_epoch` advances. A *peek*, such as `ne
 during another loop or right after `load_state_dict`, does not use up a batch.
 """
 
-import logging
 import math
 from collections.abc import Callable, Generator, Iterable, Mapping
 from contextlib import closing
@@ -20,8 +19,6 @@ from vsodpipe.runtime.launcher import read_launch
 from vsodpipe.stream.dataset import VideoDataset
 from vsodpipe.stream.sampling import order
 from vsodpipe.stream.sampling.anchor_table import Visit
-
-log = logging.getLogger(__name__)
 
 
 def is_distributed() -> bool:
@@ -39,7 +36,6 @@ class Ranks:
     """The name of the batch size in error messages."""
     remedy: str = "Use a multiple of {ranks}, or world_size=1 to get all samples in this process."
     """Advice for an indivisible batch; may use `{ranks}`."""
-    has_warned: bool = False
 
     @property
     def world_size(self) -> int:
@@ -80,25 +76,21 @@ class Ranks:
             start + self.rank * samples_per_rank, start + (self.rank + 1) * samples_per_rank
         )
 
-    def warn_of_assumptions(self, batch_size: int) -> None:
-        """Warn once of what was assumed about the ranks of a distributed job."""
-        if self.has_warned:
-            return
-        self.has_warned = True
-        launch = read_launch()
+    def check_known(self) -> None:
+        """Raise UsageError if neither the user nor a process group tells this process its share."""
         if is_distributed():
-            if self.named_world_size is None and self.world_size > 1 and self.rank == 0:
-                log.warning(
-                    f"VideoLoader: each of the {self.world_size} ranks of torch.distributed gets "
-                    f"{batch_size // self.world_size} samples of a batch of {batch_size}. With "
-                    "world_size=1, a process gets all samples."
-                )
-        elif self.named_rank is None and self.world_size > 1:
-            log.warning("VideoLoader: world_size is given without a rank, so this is rank 0.")
-        elif self.named_world_size is None and max(launch.world_size, launch.unused_world_size) > 1:
-            log.warning(
-                "VideoLoader: WORLD_SIZE is set, but torch.distributed is not initialised, so "
-                "every process gets all samples. Initialise it, or pass rank and world_size."
+            return
+        if self.named_rank is None and self.world_size > 1:
+            raise UsageError(
+                "VideoLoader: world_size is given without a rank. Pass rank, or initialise "
+                "torch.distributed before the loop."
+            )
+        launched_ranks = read_launch().world_size
+        if self.named_world_size is None and launched_ranks > 1:
+            raise UsageError(
+                f"VideoLoader: this process is one of {launched_ranks} ranks, but "
+                "torch.distributed is not initialised. Initialise it before the loop, or pass rank "
+                "and world_size. With world_size=1, each process gets all samples."
             )
 
 
@@ -294,8 +286,8 @@ class EpochSampler:
         While another loop is open, the first batch counts as a peek, and leaves the position alone.
         So does a single batch after `load_state_dict`: the next loop begins with that batch again.
         """
+        self.ranks.check_known()
         self.ranks.check_batch(self.batch_size)
-        self.ranks.warn_of_assumptions(self.batch_size)
         is_inner = self._loop is not None
         is_first_after_restore = self._is_restored and not is_inner
         loop = self._start_loop()

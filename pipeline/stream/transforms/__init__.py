@@ -4,7 +4,7 @@ clip_tensors, augmentation      resizing, normalisation and the augmentation of 
 typed_call, *_types, state      let torchvision's v2 transforms handle flow, masks and depth
 special_cases                   MixUp and CutMix, and random crops of flow without frames
 kernels                         the pixel operations, in OpenCV
-probe*, value_check, isolation  warn if a transform misaligns or destroys masks or flow
+probe*, value_check, isolation  raise if a transform misaligns or destroys masks or flow
 random_state                    seed every random generator that a transform uses
 """
 

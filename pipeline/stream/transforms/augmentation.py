@@ -1,9 +1,8 @@
 """Training augmentation of clips: crop, flip, rotation and colour jitter (`augment`).
 
 A clip is a dict of tensors (frames, C, H, W), and `AugmentParams` holds the random parameters,
-which are the same for all its frames. Flow vectors are flipped and rotated with the frame. The
-colours of flow images are not adapted, as in published training code, unless the recipe sets
-`turn_flow`; `rotate_colours` then turns their hue, which shows the direction.
+which are the same for all its frames. Flow vectors are flipped and rotated with the frame. If the
+recipe has `turn_flow`, `rotate_colours` turns the hue of flow images, which shows the direction.
 
 A store may hold frames at another aspect ratio. `stretch` is the stored width/height ratio divided
 by the original one; a rotation that ignored it would shear the scene.
@@ -203,6 +202,26 @@ def rotate_colours(image: NDArray[Any], *, mirrored: bool, angle: float = 0.0) -
         for saturated in _rotate_hues(mirrored, angle)
     ]
     return cv2.merge(channels)
+
+
+def rotate_image_colours(images: Tensor, *, mirrored: bool, angle: float = 0.0) -> Tensor:
+    """Do the same for flow images as a uint8 tensor (..., 3, H, W), on its device."""
+    if not images.is_cpu:
+        return rotate_colours_in_torch(images, mirrored=mirrored, angle=angle)
+    arrays = images.reshape(-1, *images.shape[-3:]).permute(0, 2, 3, 1).contiguous().numpy()
+    colours = [rotate_colours(array, mirrored=mirrored, angle=angle) for array in arrays]
+    return torch.from_numpy(np.stack(colours)).permute(0, 3, 1, 2).reshape(images.shape)
+
+
+def rotate_colours_in_torch(images: Tensor, *, mirrored: bool, angle: float) -> Tensor:
+    """Compute `rotate_colours` for a uint8 tensor (..., 3, H, W) without OpenCV."""
+    hue_table = torch.from_numpy(_tabulate_hues().astype(np.int32)).to(images.device)
+    saturated = torch.from_numpy(_rotate_hues(mirrored, angle)[:, :_HUES]).to(images.device)
+    red, green, blue = images.int().unbind(-3)
+    hues = hue_table[green - blue + _LEVELS, red - green + _LEVELS]
+    grey = images.amin(-3, keepdim=True)
+    chroma = images.amax(-3, keepdim=True) - grey
+    return (saturated[:, hues].movedim(0, -3) * (chroma / _LEVELS)).round().byte() + grey
 
 
 @cache

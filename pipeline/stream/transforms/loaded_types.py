@@ -2,14 +2,13 @@
 
 Of several plain tensors, torchvision changes only the first, so masks would not move with their
 frames. When torchvision flattens a batch, `collate.py` therefore calls `add_types`, which wraps
-each tensor as an image, a mask or flow. Operations that cannot be right after loading warn or
-raise.
+each tensor as an image, a mask or flow. Operations that cannot be right after loading raise.
 """
 
 import logging
 from collections.abc import Mapping
 from functools import cache
-from typing import Any
+from typing import Any, ClassVar
 
 from torch import Tensor
 from torchvision import tv_tensors
@@ -17,27 +16,32 @@ from torchvision.transforms.v2 import functional as F
 
 from vsodpipe.errors import UsageError
 from vsodpipe.stream.transforms import fast_types, special_cases, tensor_types
-from vsodpipe.stream.transforms.state import TransformState, use_state
+from vsodpipe.stream.transforms.state import FlowColours, TransformState, use_state
 from vsodpipe.stream.transforms.tensor_types import AuxiliaryImage, Flow
 
 log = logging.getLogger(__name__)
 
 
 class LoadedFlow(Flow):
-    """Flow after loading. Its range is unknown, so the colours of an image cannot be adapted."""
+    """Flow after loading. Each rule for its `colours` has a subclass, which copies keep."""
+
+    colours: ClassVar[FlowColours]
+
+
+_FLOW_TYPES = {rule: type("LoadedFlow", (LoadedFlow,), {"colours": rule}) for rule in FlowColours}
 
 
 class Metadata(tv_tensors.TVTensor):
     """A tensor that is no image, such as `valid`, which transforms leave alone."""
 
 
-def add_types(fields: Mapping[str, Any]) -> list[Any]:
+def add_types(fields: Mapping[str, Any], colours: FlowColours) -> list[Any]:
     """Return the values of a sample or batch, with each plain tensor wrapped in a tensor type.
 
     A further value may follow them; see `special_cases.add_size_reference`.
     """
     transform = special_cases.find_calling_transform()
-    values = _wrap_plain_tensors(fields)
+    values = _wrap_plain_tensors(fields, _FLOW_TYPES[colours])
     if isinstance(transform, special_cases.FINDING_LABELS):
         pairs = zip(fields.values(), values, strict=True)
         values = [original if isinstance(typed, Metadata) else typed for original, typed in pairs]
@@ -54,7 +58,7 @@ def _wrap_for_mixing(value: Any) -> Any:
     return value.as_subclass(tv_tensors.Video if has_time_axis else tv_tensors.Image)
 
 
-def _wrap_plain_tensors(fields: Mapping[str, Any]) -> list[Any]:
+def _wrap_plain_tensors(fields: Mapping[str, Any], flow_type: type[Tensor]) -> list[Any]:
     """Return the values of a sample or batch in the types that all transforms can handle.
 
     A known key, such as `gt`, decides the type. An unknown key of the frame's size is flow if it
@@ -70,41 +74,34 @@ def _wrap_plain_tensors(fields: Mapping[str, Any]) -> list[Any]:
             str(key).removeprefix("ref_"), value=None, clips=False
         )
         if named_type is not Tensor:  # a known key
-            return LoadedFlow if named_type is Flow else named_type
+            return flow_type if named_type is Flow else named_type
         if images[key].shape[-2:] != images[main_key].shape[-2:]:
             return Metadata
         if key == main_key:  # the frame, which a transform has renamed
             return fast_types.Image
-        type_by_channels = {2: LoadedFlow, 3: AuxiliaryImage}
+        type_by_channels = {2: flow_type, 3: AuxiliaryImage}
         return type_by_channels.get(images[key].shape[-3], fast_types.Mask)
 
     return [v.as_subclass(choose_type(k)) if type(v) is Tensor else v for k, v in fields.items()]
 
 
 @cache
-def _warn_once(problem: str, argument: str) -> None:
-    """Warn of a problem, and name the `argument` of `VideoDataset` that solves it."""
+def _warn_of_white() -> None:
     log.warning(
-        f"transform after loading: {problem}. To change that, pass the transform to "
-        f"VideoDataset(transform=..., {argument}=True)."
+        "transform after loading: flow images outside 0..1 are padded with a guess of white. To "
+        "change that, pass the transform to VideoDataset(transform=..., normalize_flow=True)."
     )
 
 
-def _register_warning_kernel(name: str) -> None:
-    """Register a kernel for the functional `name` that warns if flow images are not adapted."""
+def _register_kernel(name: str) -> None:
+    """Make the functional `name` treat flow as the dataset would that has loaded it."""
 
     def kernel(value: LoadedFlow, *args: Any, **options: Any) -> Any:
-        with use_state(TransformState(turn_colours=False)) as state:
+        with use_state(TransformState(value.colours)) as state:
             result = getattr(F, name)(value.as_subclass(Flow), *args, **options)
-        if state.kept_colours:
-            _warn_once("the colours of flow images still show the old directions", "turn_flow")
-        if state.kept_range:
-            _warn_once("Normalize leaves flow images as they are", "normalize_flow")
         if state.has_guessed_white:
-            _warn_once(
-                "flow images outside 0..1 are padded with a guess of white", "normalize_flow"
-            )
-        return result.as_subclass(LoadedFlow)
+            _warn_of_white()
+        return result.as_subclass(type(value))
 
     F.register_kernel(name, LoadedFlow)(kernel)
 
@@ -116,6 +113,6 @@ def _refuse_subsampling(value: Tensor, num_samples: int) -> Tensor:
 
 
 for _name in (*tensor_types.ADAPTERS, "normalize"):
-    _register_warning_kernel(_name)
+    _register_kernel(_name)
 for _tensor_type in (Metadata, LoadedFlow):
     F.register_kernel(F.uniform_temporal_subsample, _tensor_type)(_refuse_subsampling)

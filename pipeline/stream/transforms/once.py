@@ -31,6 +31,11 @@ class Once:
             return type(self), (self._has_happened.value,)
         return super().__reduce_ex__(protocol)
 
+    @property
+    def has_happened(self) -> bool:
+        """Whether any process has claimed the flag."""
+        return bool(self._has_happened.value)
+
     def claim(self) -> bool:
         """Return True to the first caller in any process."""
         if self._has_happened.value:

@@ -26,7 +26,7 @@ from vsodpipe.stream.transforms.probe_findings import Findings
 from vsodpipe.stream.transforms.probe_motion import colours_match_motion, vectors_match_motion
 from vsodpipe.stream.transforms.probe_samples import MOTION, Patches, ProbeScene, is_backward
 from vsodpipe.stream.transforms.random_state import seed_generators
-from vsodpipe.stream.transforms.state import TransformState
+from vsodpipe.stream.transforms.state import FlowColours, TransformState
 
 SEEDS = 12
 """Sets of random numbers that are tried. They all miss a flip once in 4,096 transforms."""
@@ -51,8 +51,6 @@ def probe_transform(
     sample: Mapping[str, Tensor],
     types: Mapping[str, type[Tensor]],
     state: TransformState,
-    *,
-    checks_colours: bool,
 ) -> Findings:
     """Try a copy of a transform on synthetic samples, and return what it gets wrong.
 
@@ -63,8 +61,10 @@ def probe_transform(
         sample: A real sample, whose keys, shapes and dtypes are imitated.
         types: The tensor type of each key: image, mask or flow.
         state: The dataset's settings for flow.
-        checks_colours: Whether the colours of flow images must follow flips and rotations.
     """
+    checks_colours = state.colours is not FlowColours.KEEP
+    if checks_colours:  # whatever the real images are, the synthetic ones follow the wheel
+        state = replace(state, colours=FlowColours.TURN)
     findings = Findings()
     try:
         with isolation.isolate(transform) as duplicate, np.errstate(all="ignore"):
@@ -267,8 +267,6 @@ class _Trial:
         is_single = len(change.shape) == 3 or len(change.frames) == 1
         if not is_single or change.shape[-2:] != frame_change.shape[-2:]:
             return False
-        # colours that a kernel has kept get a warning of their own
-        checks_colours &= not self._background.state.kept_colours
         channels = change.shape[-3]
         return channels in self._scene.flow_channels.values() and (channels == 2 or checks_colours)
 

@@ -1,4 +1,4 @@
-"""The result of `probe.probe_transform`, which tests a user's transform, and its warning text.
+"""The result of `probe.probe_transform`, which tests a user's transform, and its description.
 
 A key of a sample, such as `gt`, is *misaligned* if the transform moves its pixels differently from
 the frame's. Flow is *unadapted* if its directions or lengths do not follow the transform.
@@ -25,7 +25,7 @@ class Findings:
     """Why the transform could not be checked, if it could not."""
 
     def describe(self, *, has_frame_index: bool) -> str:
-        """Return what the transform does wrong, with remedies; empty if all is well."""
+        """Return what the transform does wrong, with remedies; empty if nothing is proven."""
         parts = []
         if self.misaligned:
             parts.append(
@@ -38,17 +38,12 @@ class Findings:
             parts.append(
                 f"flips, rotates, resizes or reverses {self.frame_key}, but does not adapt "
                 f"{', '.join(sorted(unadapted))} to the new motion. Move flow with "
-                "torchvision.transforms.v2, and pass turn_flow=True for its colours; or adapt it "
-                "yourself, and pass turn_flow=False, which also accepts unchanged colours."
+                "torchvision.transforms.v2, or with Tensor.flip and turn_flow=True; or adapt it "
+                "yourself, with turn_flow=False, which also accepts unchanged colours."
             )
         if self.reorders_frames and has_frame_index:
             parts.append(
                 "reorders the frames of a clip, but frame_index and frame_names keep their order, "
                 "as do flow_valid and time. Choose the order in clip_sampler."
-            )
-        if self.obstacle and not parts:
-            return (
-                f"cannot be checked on synthetic samples ({self.obstacle}). Look at some samples "
-                "to see that flow and masks move with the frames."
             )
         return " It also ".join(parts)

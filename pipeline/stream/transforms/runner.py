@@ -32,7 +32,7 @@ from vsodpipe.stream.batching.buffers import Buffers, view_as_tensor
 from vsodpipe.stream.batching.collate import Batch
 from vsodpipe.stream.reading.readers import Allocator, get_presence_key
 from vsodpipe.stream.transforms import isolation
-from vsodpipe.stream.transforms.clip_tensors import MASKS
+from vsodpipe.stream.transforms.clip_tensors import MASKS, is_vectors
 from vsodpipe.stream.transforms.kept_frames import (
     FrameTracer,
     count_kept_frames,
@@ -43,8 +43,8 @@ from vsodpipe.stream.transforms.kept_frames import (
 )
 from vsodpipe.stream.transforms.once import Once, WarnOnce
 from vsodpipe.stream.transforms.random_state import RandomState, keep_random_state, seed_generators
-from vsodpipe.stream.transforms.state import TransformState
-from vsodpipe.stream.transforms.value_check import ValueCheck
+from vsodpipe.stream.transforms.state import FlowColours, TransformState
+from vsodpipe.stream.transforms.value_check import CHECKED_SAMPLES, ValueCheck
 
 log = logging.getLogger(__name__)
 
@@ -52,7 +52,7 @@ Transform = Callable[[dict[str, Any]], dict[str, Any]]
 
 PROBED_FRAMES = 16
 """Frames of a longer clip, such as a whole video, on which a transform is tried."""
-_WARNING = "transform: {problem} If this is intended, pass VideoDataset(check_transform=False)."
+_MESSAGE = "transform: {problem} If this is intended, pass VideoDataset(check_transform=False)."
 _SMALL_INTEGERS = (torch.uint8, torch.int8, torch.uint16, torch.int16, torch.int32)
 """The dtypes in which labels come back from Pillow and OpenCV."""
 
@@ -62,8 +62,11 @@ class TransformRunner:
 
     Args:
         clips: Whether samples are clips (T, C, H, W), and not single frames.
-        turn_flow: Whether flips and rotations recolour flow images. None means no, with a warning.
-        normalize_flow: Whether `Normalize` applies to flow images. None means no, with a warning.
+        colours: What flips and rotations do to the colours of flow images.
+        colour_remedy: How to keep these colours, if not by an argument of VideoDataset.
+        flips_vectors: Whether `Tensor.flip` adapts flow vectors.
+        compose_flow: As for VideoDataset; it tells whether vectors lead to the clip's next frame.
+        normalize_flow: Whether `Normalize` applies to flow images.
         maps: The descriptions of the optional arrays in a sample, such as `object_ids`, by key.
         attribute_keys: The keys of a sample that are attributes of its video.
     """
@@ -72,8 +75,11 @@ class TransformRunner:
         self,
         *,
         clips: bool,
-        turn_flow: bool | None = None,
-        normalize_flow: bool | None = None,
+        colours: FlowColours = FlowColours.TURN,
+        colour_remedy: str | None = None,
+        flips_vectors: bool = False,
+        compose_flow: bool | None = None,
+        normalize_flow: bool = False,
         maps: Mapping[str, Array] = {},
         attribute_keys: Sequence[str] = (),
     ) -> None:
@@ -84,26 +90,21 @@ class TransformRunner:
         """Those that its first call has returned. The further calls only trace frames."""
         self._maps = maps
         self._has_clips = clips
-        self._turn_flow = turn_flow
+        self._colours = colours
+        self._colour_remedy = colour_remedy
+        self._flips_vectors = flips_vectors
+        self._compose_flow = compose_flow
         self._normalize_flow = normalize_flow
         self._label_keys = [key for key, array in maps.items() if array.role.name == "labels"]
-        self._message = _WARNING
+        self._message = _MESSAGE
         self._tracer = FrameTracer()
-        # Both checks are off until `start_checks`.
-        self._first_batch = Once(has_happened=True)
+        # The checks are off until `start_checks`.
+        self._passed_probe = Once(has_happened=True)
+        self._is_probing = False
+        self._step_checks_left = 0
         self._value_check = ValueCheck((), (), self._message)
         self.allocate: Allocator = Buffers().allocate_output
         """Gives the memory of the transformed images."""
-        self._warn_of_range = WarnOnce(
-            "transform: Normalize changes the frames, but flow images stay in 0..1. Pass "
-            "VideoDataset(normalize_flow=True) to normalise them alike, or normalize_flow=False to "
-            "keep them without this warning."
-        )
-        self._warn_of_colours = WarnOnce(
-            "transform: flips or rotates flow images, but their colours still show the old "
-            "directions, as in published training code. Pass VideoDataset(turn_flow=True) to adapt "
-            "the colours, or turn_flow=False to keep them without this warning."
-        )
         self._warn_of_white = WarnOnce(
             "transform: pads flow images that are neither uint8 nor in 0..1, so it has to guess "
             "their white. Pad them before you change their range, or use normalize_flow=True."
@@ -112,34 +113,39 @@ class TransformRunner:
             "transform: {key} is uint8 without a type, and is divided by 255 like an image. Return "
             "it as tv_tensors.Mask to keep its values, or as tv_tensors.Image to end this warning."
         )
-        self._warn_of_steps = WarnOnce(
-            "transform: changes the number of frames, but flow vectors still lead to the next "
-            "frame of the original clip. With VideoDataset(frame_step=N) they fit the clip."
-        )
 
-    def start_checks(self, message: str = _WARNING) -> None:
-        """Check the next transform that runs; `message` is the warning, with a field `problem`."""
+    def start_checks(self, message: str = _MESSAGE) -> None:
+        """Check the next transform that runs; `message` is the error, with a field `problem`."""
         masks = [key for key, array in self._maps.items() if array.role.name == "mask"]
         self._message = message
-        self._first_batch = Once()
+        self._passed_probe = Once()
+        self._step_checks_left = CHECKED_SAMPLES
         self._value_check = ValueCheck((*MASKS, *masks), self._label_keys, message)
 
-    def warn_of_misalignment(self, transform: Transform, batch: Batch) -> None:
-        """Warn if `transform` does not move the keys of samples like those of `batch` together."""
+    def check_alignment(self, transform: Transform, batch: Batch) -> None:
+        """Raise UsageError if `transform` does not move the keys of such samples together.
+
+        Every process checks until one has passed, so that none hands out a sample before that.
+        """
         from vsodpipe.stream.transforms import probe
 
         sample = {key: value[0] for key, value in select_images(batch).items()}
         has_frame_index = "frame_names" in batch
         if self._has_clips and has_frame_index:
             sample = {key: value[:PROBED_FRAMES] for key, value in sample.items()}
-        findings = probe.probe_transform(
-            transform,
-            sample,
-            self._choose_types(sample),
-            self._bind_sample(batch, 0)._create_state(),
-            checks_colours=self._turn_flow is None or bool(self._turn_flow),
-        )
+        state = self._bind_sample(batch, 0)._create_state()
+        self._is_probing = True  # the transform may read further samples of its dataset
+        try:
+            findings = probe.probe_transform(transform, sample, self._choose_types(sample), state)
+        finally:
+            self._is_probing = False
         if problem := findings.describe(has_frame_index=has_frame_index):
+            raise UsageError(self._message.format(problem=problem))
+        if self._passed_probe.claim() and findings.obstacle:
+            problem = (
+                f"cannot be checked on synthetic samples ({findings.obstacle}). Look at some "
+                "samples to see that flow and masks move with the frames."
+            )
             log.warning(self._message.format(problem=problem))
 
     def run_on_video(self, transform: Transform, clip: Batch, dtype: torch.dtype) -> Batch:
@@ -177,8 +183,8 @@ class TransformRunner:
         `seeds` has one seed per sample for the global generators of torch, numpy and Python. This
         makes random transforms reproducible.
         """
-        if self._first_batch.claim():
-            self.warn_of_misalignment(transform, batches[0])
+        if not (self._passed_probe.has_happened or self._is_probing):
+            self.check_alignment(transform, batches[0])
         remaining = None if seeds is None else iter(seeds)
         with nullcontext() if seeds is None else keep_random_state():
             return [self.transform_batch(transform, batch, dtype, remaining) for batch in batches]
@@ -201,6 +207,7 @@ class TransformRunner:
             sample = {key: value[position] for key, value in images.items()}
             runner = self._bind_sample(batch, position)
             transformed = runner._transform_sample(transform, sample, batch, position)
+            self._step_checks_left = runner._step_checks_left
             attributes.append(runner._returned_attributes)
             if position == 0:
                 keys = transformed.keys()
@@ -254,7 +261,8 @@ class TransformRunner:
         values = {k: batch[k][position] for k in list_frame_values(batch) if self._has_clips}
         has_mixed_values = any(len(set(value.tolist())) > 1 for value in values.values())
         may_replay = has_mixed_flags or has_mixed_values or checked_keys or "frame_names" in batch
-        rng_state = RandomState.capture() if may_replay else None
+        checks_steps = self._step_checks_left > 0 and self._has_clip_vectors(sample, batch)
+        rng_state = RandomState.capture() if may_replay or checks_steps else None
         # the transform may work in place
         before = {key: value.clone() for key, value in sample.items()} if checked_keys else {}
         result = self._call_and_update_valid(transform, sample, batch["valid"][position])
@@ -264,6 +272,8 @@ class TransformRunner:
         for key in checked_keys:
             trial = partial(self._replay_on_copy, transform, rng_state)
             self._value_check.compare(key, before, _remove_types(result), trial)
+        if checks_steps:
+            self._check_steps(transform, sample, result, rng_state)
         tracing_state = rng_state if has_mixed_flags else None
         result |= self._update_map_flags(transform, sample, result, map_flags, tracing_state)
         if "frame_names" in batch and rng_state is not None:
@@ -278,6 +288,35 @@ class TransformRunner:
         elif values:
             kept = torch.zeros(len(result["valid"]), dtype=torch.int64)
         return result | {key: value[kept] for key, value in values.items() if key not in result}
+
+    def _has_clip_vectors(self, sample: Mapping[str, Tensor], batch: Batch) -> bool:
+        """Return whether a sample has vectors that lead to the next frame of its clip."""
+        is_composed = (
+            "frame_names" not in batch if self._compose_flow is None else self._compose_flow
+        )
+        return self._has_clips and is_composed and any(map(is_vectors, sample.values()))
+
+    def _check_steps(
+        self,
+        transform: Transform,
+        sample: dict[str, Tensor],
+        result: dict[str, Tensor],
+        rng_state: RandomState | None,
+    ) -> None:
+        """Raise UsageError if the transform skips frames of a clip, whose vectors span one step."""
+        channels = {key: value.shape[1] for key, value in sample.items()}
+        frame_count = count_kept_frames(result, channels)
+        keeps_vectors = any(key in result for key, value in sample.items() if is_vectors(value))
+        if keeps_vectors and frame_count and frame_count != len(next(iter(sample.values()))):
+            replay = partial(self._replay, transform, rng_state)
+            kept = self._tracer.find_positions(transform, replay, sample, frame_count)
+            if (kept.diff().abs() > 1).any():
+                problem = (
+                    "skips frames, but flow vectors still lead to the next frame of the original "
+                    "clip. With VideoDataset(frame_step=N) they fit the clip."
+                )
+                raise UsageError(self._message.format(problem=problem))
+        self._step_checks_left -= 1
 
     def _replay_on_copy(
         self, transform: Transform, rng_state: RandomState | None, sample: Mapping[str, Tensor]
@@ -368,9 +407,6 @@ class TransformRunner:
         frame_count = count_kept_frames(result, channels)
         if frame_count is None:  # the time axis is unknown
             return {"valid": valid, **result}
-        has_flow_vectors = 2 in channels.values()
-        if frame_count != len(valid) and has_flow_vectors:
-            self._warn_of_steps()
         if "valid" in result:  # the transform has set it
             return result
         if rng_state is None:  # all frames have the same flag
@@ -431,7 +467,7 @@ class TransformRunner:
         return flag_nonempty(is_one if is_one.any() else traced)
 
     def _call_transform(self, transform: Transform, sample: dict[str, Tensor]) -> dict[str, Tensor]:
-        """Call the transform on torchvision's tensor types, and warn of what it did not do."""
+        """Call the transform on torchvision's tensor types."""
         # torchvision takes seconds to import
         from vsodpipe.stream.transforms import typed_call
 
@@ -440,12 +476,8 @@ class TransformRunner:
         result = typed_call.call_with_types(transform, sample, types, state)
         if not self._returned_attributes:
             self._returned_attributes.update(state.attributes)
-        if state.kept_colours and self._turn_flow is None:
-            self._warn_of_colours()
         if state.has_guessed_white:
             self._warn_of_white()
-        if state.kept_range and self._normalize_flow is None:
-            self._warn_of_range()
         if self._normalize_flow and state.mean_and_std is None:
             raise UsageError(f"normalize_flow: no Normalize got the flow images. {ADD_NORMALIZE}")
         return result
@@ -457,7 +489,13 @@ class TransformRunner:
         return tensor_types.choose_types(sample, clips=self._has_clips) | by_role
 
     def _create_state(self) -> TransformState:
-        return TransformState(bool(self._turn_flow), bool(self._normalize_flow), self._attributes)
+        return TransformState(
+            self._colours,
+            self._normalize_flow,
+            self._attributes,
+            self._colour_remedy,
+            self._flips_vectors,
+        )
 
     def _allocate_batch(self, batch_size: int, like: Tensor, dtype: torch.dtype) -> Tensor:
         """Return memory for `batch_size` tensors, channels-last for images."""

@@ -7,12 +7,16 @@ sample asks which transform is flattening it, with `find_calling_transform`.
 
 import inspect
 from collections.abc import Sequence
+from functools import cache
 from typing import Any
 
 import torch
+import torchvision
+from torch.utils._pytree import register_pytree_node
 from torchvision import tv_tensors
 from torchvision.transforms import v2
 
+from vsodpipe.errors import VsodpipeError
 from vsodpipe.stream.transforms.tensor_types import AuxiliaryImage
 
 MIXING = (v2.MixUp, v2.CutMix)
@@ -47,6 +51,35 @@ def find_calling_transform() -> object:
             return frame.f_locals.get("self")
         frame = frame.f_back
     return None
+
+
+class _Witness:
+    """An empty container that notes which transform has flattened it."""
+
+    transform: object = None
+
+    def flatten(self) -> tuple[list[Any], None]:
+        self.transform = find_calling_transform()
+        return [], None
+
+
+register_pytree_node(_Witness, _Witness.flatten, lambda values, context: _Witness())
+
+
+@cache
+def check_containers() -> None:
+    """Raise VsodpipeError unless v2 transforms look into our containers, and can be recognised.
+
+    Both rest on private interfaces. Without them, a transform would skip flow and masks.
+    """
+    transform = v2.Identity()
+    witness = _Witness()
+    transform(witness)
+    if witness.transform is not transform:
+        raise VsodpipeError(
+            f"torchvision {torchvision.__version__}: its transforms would not move flow and masks "
+            "with their frames. Upgrade vsodpipe, or install an earlier torchvision."
+        )
 
 
 def add_size_reference(values: Sequence[Any], transform: object) -> list[Any]:

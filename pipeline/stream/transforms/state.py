@@ -9,27 +9,57 @@ from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from contextvars import ContextVar
 from dataclasses import dataclass, field
+from enum import Enum
 from typing import Any
 
 from torch import Tensor
+
+
+class FlowColours(Enum):
+    """What a flip or rotation does to the colours of flow images.
+
+    In a batch of several datasets, the latest of their rules in this list applies.
+    """
+
+    TURN = "turn"
+    KEEP = "keep"
+    OTHER_WHEEL = "other wheel"
+    """It raises, as supplied images do not follow the standard colour wheel."""
+    UNKNOWN_WHEEL = "unknown wheel"
+    """It raises, as no frames show whether supplied images follow that wheel."""
+
+    def explain_refusal(self, remedy: str | None = None) -> str:
+        """Return why the colours cannot be turned. The default `remedy` is for a VideoDataset."""
+        keep_colours = "To keep the colours, pass VideoDataset(turn_flow=False)."
+        if self is FlowColours.OTHER_WHEEL:
+            return (
+                "the supplied flow images do not show the motion in the standard colour wheel, as "
+                "with HSV or with red and blue swapped, so a flip or rotation cannot adapt them. "
+                f"{remedy or keep_colours}"
+            )
+        return (
+            "the frames show no motion that tells whether the supplied flow images follow the "
+            "standard colour wheel, so a flip or rotation cannot adapt them. "
+            f"{remedy or f'{keep_colours} If they do follow it, pass turn_flow=True.'}"
+        )
 
 
 @dataclass
 class TransformState:
     """The dataset's settings for flow, and what the kernels have done to flow so far."""
 
-    turn_colours: bool
-    """Whether flips and rotations adapt the colours of flow images, and `Tensor.flip` all flow."""
+    colours: FlowColours = FlowColours.TURN
+    """Unless it is KEEP, `Tensor.flip` adapts flow images too."""
     normalize: bool = False
     """Whether `Normalize` applies to flow images."""
     attributes: Mapping[str, Any] = field(default_factory=dict)
     """The attributes of the sample. After the call, they are as the transform has returned them."""
+    colour_remedy: str | None = None
+    """How to keep the colours, if not by an argument of VideoDataset."""
+    flips_vectors: bool = False
+    """Whether `Tensor.flip` adapts vectors, which many transforms negate themselves."""
 
     # The kernels set the following fields.
-    kept_colours: bool = False
-    """Whether a flow image was flipped or rotated without a change of its colours."""
-    kept_range: bool = False
-    """Whether `Normalize` has left a flow image as it was."""
     is_distorted: bool = False
     """Whether a flow image was sheared or warped, which its colours cannot follow."""
     has_guessed_white: bool = False

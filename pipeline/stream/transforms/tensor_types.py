@@ -9,7 +9,6 @@ Flow is either *vectors* (2 channels) or a colour *image* (3 channels, white for
 read the dataset's settings from `current_state`, which is None outside of a dataset's transform.
 """
 
-import warnings
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from inspect import signature
@@ -27,7 +26,7 @@ from vsodpipe.models.recipe import FLOW_KEYS
 from vsodpipe.stream.arguments import VECTOR_KEYS
 from vsodpipe.stream.transforms import augmentation, fast_types
 from vsodpipe.stream.transforms.clip_tensors import is_vectors
-from vsodpipe.stream.transforms.state import current_state
+from vsodpipe.stream.transforms.state import FlowColours, TransformState, current_state
 
 _COPYING_METHODS = ("clone", "contiguous", "detach")
 _RANGE_MARGIN = 0.25
@@ -42,10 +41,10 @@ class Flow(AuxiliaryImage):
     """Optical flow that is transformed with its frame by torchvision's v2 transforms.
 
     Either a colour image, uint8 (..., 3, H, W), or vectors (u, v) in pixels, float32 (..., 2, H,
-    W). Flips, resizing, crops, rotations and reflected padding also adapt the vectors. The colours
-    of an image are adapted in a `VideoDataset` with `turn_flow=True`; otherwise they stay as they
-    are, as in published training code. Colour transforms have no effect, and `Normalize` only has
-    one on images in a `VideoDataset` with `normalize_flow=True`.
+    W). Flips, resizing, crops, rotations and reflected padding also adapt the vectors. Flips and
+    rotations adapt the colours of an image, which has to follow the standard colour wheel, unless
+    it comes from a `VideoDataset` with `turn_flow=False`. Colour transforms have no effect, and
+    `Normalize` only has one on images in a `VideoDataset` with `normalize_flow=True`.
 
     Padding is white in a flow image, and zero in vectors. Affine, perspective and elastic
     transforms warp flow images, and reject vectors.
@@ -53,6 +52,9 @@ class Flow(AuxiliaryImage):
     Args:
         data: A flow image or vectors, as a tensor or an array. Channels that come last, as
             `optical_flow` yields them, are moved first.
+
+    Raises:
+        UsageError: For int16, in which a store keeps fractions of a pixel.
 
     Examples:
         >>> import torch
@@ -70,10 +72,9 @@ class Flow(AuxiliaryImage):
             arguments = (keywords.pop("data"),)
         if len(arguments) == 1:
             if str(getattr(arguments[0], "dtype", "")) in ("int16", "torch.int16"):
-                warnings.warn(
-                    "Flow takes these int16 vectors as pixels. For the vectors of a Store, pass "
-                    f"flow / {STEPS}; for pixels, pass floats.",
-                    stacklevel=2,
+                raise UsageError(
+                    "Flow: expected floats in pixels, got int16. For the vectors of a Store, pass "
+                    f"flow / {STEPS}; for whole pixels, pass flow / 1."
                 )
             arguments = (_convert_flow(arguments[0]),)
         return super().__new__(cls, *arguments, **keywords)
@@ -84,9 +85,10 @@ class Flow(AuxiliaryImage):
     ) -> Any:
         result = super().__torch_function__(func, types, args, kwargs)
         state = current_state.get()
-        if state is None or not state.turn_colours:
+        if state is None or state.colours is FlowColours.KEEP:
             return result
-        return _adapt_tensor_method(getattr(func, "__name__", ""), args, kwargs or {}, result)
+        name = getattr(func, "__name__", "")
+        return _adapt_tensor_method(name, args, kwargs or {}, result, state.flips_vectors)
 
 
 def _convert_flow(data: Any) -> Any:
@@ -105,15 +107,17 @@ def _convert_flow(data: Any) -> Any:
 
 
 def _adapt_tensor_method(
-    name: str, args: Sequence[Any], kwargs: Mapping[str, Any], result: Any
+    name: str, args: Sequence[Any], kwargs: Mapping[str, Any], result: Any, with_vectors: bool
 ) -> Any:
     """Correct the `result` of the tensor method `name`, called on flow with `args` and `kwargs`.
 
     Copies, crops and flips get the type `Flow` back, and a flip also mirrors the directions. Any
-    other result is returned unchanged.
+    other result is returned unchanged, as are vectors unless `with_vectors`.
     """
     source = args[0] if args else kwargs.get("input")
     if not isinstance(source, Flow) or type(result) is not Tensor or result.ndim < 3:
+        return result
+    if not with_vectors and (source.ndim < 3 or is_vectors(source)):
         return result
     options = [*args[1:], *(value for key, value in kwargs.items() if key != "input")]
     if name == "flip":
@@ -182,30 +186,25 @@ Adapt = Callable[[Tensor, Tensor, Arguments], Tensor]
 def _rotate_flow(flow: Tensor, *, mirrored: bool = False, angle: float = 0.0) -> Tensor:
     """Mirror the directions of flow, and rotate them by `angle` degrees; pixels do not move.
 
-    A flow image is recoloured only if the dataset asks for that. Otherwise the state notes that its
-    colours were kept, for a later warning.
+    Raises UsageError for a flow image whose colours should be adapted, but cannot be.
     """
     if is_vectors(flow):
         return augmentation.rotate_vectors(flow, mirrored=mirrored, angle=angle)
-    state = current_state.get()
-    if state is None or not (mirrored or angle % 360) or not flow.numel():
+    state = current_state.get() or TransformState()
+    if state.colours is FlowColours.KEEP or not (mirrored or angle % 360) or not flow.numel():
         return flow
-    if not state.turn_colours:
-        state.kept_colours = True
-        return flow
+    if state.colours is not FlowColours.TURN:
+        raise UsageError(f"turn_flow: {state.colours.explain_refusal(state.colour_remedy)}")
     if not _has_known_range(flow):
         raise UsageError(
             "turn_flow: a flow image is neither uint8 nor in 0..1, so its colours cannot be "
-            "adapted. Flip and rotate it before you change its range, or use normalize_flow=True."
+            "adapted. Flip and rotate it before you change its range. "
+            f"{state.colour_remedy or 'To keep the colours, pass VideoDataset(turn_flow=False).'}"
         )
-    mean, std = _get_mean_and_std()
+    mean, std = (numbers.to(flow.device) for numbers in _get_mean_and_std())
     is_uint8 = flow.dtype == torch.uint8
     levels = flow if is_uint8 else ((flow * std + mean) * 255).round().clamp(0, 255).byte()
-    images = levels.reshape(-1, *flow.shape[-3:]).permute(0, 2, 3, 1).contiguous().numpy()
-    colours = [
-        augmentation.rotate_colours(image, mirrored=mirrored, angle=angle) for image in images
-    ]
-    result = torch.from_numpy(np.stack(colours)).permute(0, 3, 1, 2).reshape(flow.shape)
+    result = augmentation.rotate_image_colours(levels, mirrored=mirrored, angle=angle)
     return result if is_uint8 else ((result.to(flow.dtype) / 255 - mean) / std).to(flow.dtype)
 
 
@@ -234,10 +233,7 @@ def _normalize_flow(
     """Normalise a flow image like a frame in 0..1, if the dataset asks for that."""
     state = current_state.get()
     flow = value.as_subclass(Tensor)
-    if state is None or is_vectors(flow):
-        return value
-    if not state.normalize:
-        state.kept_range = True
+    if state is None or not state.normalize or is_vectors(flow):
         return value
     earlier_mean, earlier_std = _get_mean_and_std()
     shift, scale = (torch.as_tensor(numbers).view(-1, 1, 1) for numbers in (mean, std))
@@ -271,9 +267,6 @@ def _adapt_to_resize(before: Tensor, after: Tensor, arguments: Arguments) -> Ten
 def _adapt_to_padding(before: Tensor, after: Tensor, arguments: Arguments) -> Tensor:
     """Mirror the motion where the padding mirrors the image."""
     if arguments.get("padding_mode") not in ("reflect", "symmetric"):
-        return after
-    state = current_state.get()
-    if not is_vectors(after) and not (state and state.turn_colours):
         return after
     padding = arguments["padding"]
     sides = list(padding) if isinstance(padding, Sequence) else [padding]

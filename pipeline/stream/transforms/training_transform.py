@@ -15,14 +15,17 @@ from vsodpipe.arrays import Array
 from vsodpipe.errors import UsageError
 from vsodpipe.models.recipe import Stage
 from vsodpipe.stream.batching.collate import Batch
+from vsodpipe.stream.flow_colours import describe_recipe_remedy
 from vsodpipe.stream.transforms import clip_tensors
-from vsodpipe.stream.transforms.once import WarnOnce
 from vsodpipe.stream.transforms.runner import Transform, TransformRunner, select_images
+from vsodpipe.stream.transforms.state import FlowColours
 
 REFERENCES = "reference frames"
 """The key of a nested batch of reference frames, which become `ref_img` and `ref_flow`."""
 _RANGE_MARGIN = 0.75
 """By how much frames may leave 0..1, as with added noise, before they count as normalised."""
+_MAX_OUTLIER_SHARE = 0.01
+"""Share of the values of a sample that may leave that margin too."""
 
 
 class TrainingTransform:
@@ -32,21 +35,24 @@ class TrainingTransform:
         transform: The network's `sample_transform`.
         stage: The stage of the recipe, which gives the normalisation.
         maps: The descriptions of the optional arrays in a sample, such as `object_ids`, by key.
+        colours: What flips and rotations do to the colours of flow images.
     """
 
-    def __init__(self, transform: Transform, stage: Stage, maps: Mapping[str, Array]) -> None:
+    def __init__(
+        self, transform: Transform, stage: Stage, maps: Mapping[str, Array], colours: FlowColours
+    ) -> None:
         self._transform = transform
         self._data = stage.data
         self._runner = TransformRunner(
             clips=stage.data.sample != "frame",
-            turn_flow=stage.augment.turn_flow,
-            normalize_flow=False,
+            colours=colours,
+            colour_remedy=describe_recipe_remedy(),
+            flips_vectors=stage.augment.turn_flow,
             maps=maps,
         )
-        self._runner.start_checks("sample_transform: {problem}")
-        self._warn_of_range = WarnOnce(
-            "sample_transform: returns frames outside 0..1, but validation and test do not run it. "
-            "Keep the range, and normalise with the recipe keys data.mean and data.std."
+        self._runner.start_checks(
+            "sample_transform: {problem} If this is intended, do it in augment_batch, which is not "
+            "checked."
         )
 
     def apply(self, batch: Batch, seeds: Sequence[Sequence[int]] | None) -> Batch:
@@ -80,13 +86,24 @@ class TrainingTransform:
         (result,) = self._runner.run_all(self._transform, [batch | images], torch.float32, seeds)
         for key, original in images.items():
             _check_result(key, result.get(key), original)
-        lowest, highest = result["img"][0].aminmax()  # only the first sample is checked
-        if lowest < -_RANGE_MARGIN or highest > 1 + _RANGE_MARGIN:
-            self._warn_of_range()
+        _check_range(result["img"][0])
         for key, original in images.items():
             if original.dtype != torch.int64:  # labels, such as object IDs, stay integers
                 result[key] = clip_tensors.normalise(key, result[key].float(), self._data)
         return result
+
+
+def _check_range(frames: Tensor) -> None:
+    """Raise UsageError if the transformed frames of a sample have another range than 0..1."""
+    lowest, highest = frames.aminmax()
+    if -_RANGE_MARGIN <= lowest and highest <= 1 + _RANGE_MARGIN:
+        return
+    is_outside = (frames < -_RANGE_MARGIN) | (frames > 1 + _RANGE_MARGIN)
+    if is_outside.sum() > _MAX_OUTLIER_SHARE * frames.numel():
+        raise UsageError(
+            "sample_transform: returns frames outside 0..1, but validation and test do not run it. "
+            "Keep the range, and normalise with the recipe keys data.mean and data.std."
+        )
 
 
 def _check_result(key: str, result: Tensor | None, original: Tensor) -> None:

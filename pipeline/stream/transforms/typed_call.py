@@ -12,13 +12,13 @@ from typing import Any
 
 import torch
 from torch import Tensor, nn
+from torch.utils._pytree import register_pytree_node
 from torchvision import transforms as v1
 from torchvision import tv_tensors
 from torchvision.transforms import v2
 
 from vsodpipe.errors import UsageError
 from vsodpipe.runtime.own_code import call_in_loop
-from vsodpipe.stream.batching.collate import register_container
 from vsodpipe.stream.transforms import fast_types, special_cases, tensor_types
 from vsodpipe.stream.transforms.state import TransformState, use_state
 from vsodpipe.stream.transforms.tensor_types import AuxiliaryImage, Flow
@@ -114,7 +114,7 @@ def _restore_frameless(values: Iterable[Any], keys: list[str]) -> _FramelessSamp
     return _FramelessSample(zip(keys, values, strict=False))
 
 
-register_container(_FramelessSample, _flatten_frameless, _restore_frameless)
+register_pytree_node(_FramelessSample, _flatten_frameless, _restore_frameless)
 
 
 class _Attribute(tv_tensors.TVTensor):

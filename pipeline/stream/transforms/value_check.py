@@ -1,4 +1,4 @@
-"""Warn if a user's transform destroys the values of masks or object IDs.
+"""Raise if a user's transform destroys the values of masks or object IDs.
 
 Typical mistakes are dividing a mask of 0 and 1 by 255, normalising it, or interpolating IDs.
 `runner.py` passes the first real samples to `ValueCheck.compare`. In doubt, a *trial* runs the
@@ -11,7 +11,7 @@ from contextlib import suppress
 import torch
 from torch import Tensor
 
-from vsodpipe.stream.transforms.once import WarnOnce
+from vsodpipe.errors import UsageError
 
 CHECKED_SAMPLES = 12
 """Samples with foreground that each process checks. A step that runs for half of all samples is
@@ -29,25 +29,25 @@ Trial = Callable[[Sample], Sample]
 
 
 class ValueCheck:
-    """Warns once for each key whose values a transform destroys.
+    """Checks on the first samples that a transform keeps the values of masks and labels.
 
     Args:
         masks: The keys that hold 0 and 1.
         labels: The keys that hold integer labels, such as object IDs.
-        message: The warning, with a field for the `problem`.
+        message: The text of the error, with a field for the `problem`.
     """
 
     def __init__(self, masks: Sequence[str], labels: Sequence[str], message: str) -> None:
         self._label_keys = labels
         self._checks_left = dict.fromkeys((*masks, *labels), CHECKED_SAMPLES)
-        self._warnings = {key: WarnOnce(message) for key in self._checks_left}
+        self._message = message
 
     def choose_keys(self, sample: Sample) -> list[str]:
         """Return the keys of `sample` that are still to be checked, and have foreground."""
         return [key for key in sample if self._checks_left.get(key) and sample[key].any()]
 
     def compare(self, key: str, before: Sample, after: Sample, trial: Trial) -> None:
-        """Warn if the transform has destroyed the values of one key.
+        """Raise UsageError if the transform has destroyed the values of one key.
 
         Args:
             key: A key from `choose_keys`.
@@ -55,7 +55,6 @@ class ValueCheck:
             after: The sample after it.
             trial: Repeats the transform on a test sample.
         """
-        self._checks_left[key] -= 1
         new_keys = [name for name in after if name not in before]
         find_problem = _find_label_problem if key in self._label_keys else _find_mask_problem
         # If the key is gone, the transform may have renamed it to any of the new keys.
@@ -65,14 +64,14 @@ class ValueCheck:
             if result.ndim < 2 or not result.numel():
                 continue
             if problem := find_problem(key, result_key, before, result, trial):
-                self._warnings[key](problem=problem)
-                self._checks_left[key] = 0
+                raise UsageError(self._message.format(problem=problem))
+        self._checks_left[key] -= 1
 
 
 def _find_mask_problem(
     key: str, result_key: str, before: Sample, result: Tensor, trial: Trial
 ) -> str | None:
-    """Return a warning if a mask was normalised, divided by 255 or erased; else None.
+    """Return the problem if a mask was normalised, divided by 255 or erased; else None.
 
     `before[key]` is the original mask. `result` is what the transform returned under `result_key`,
     which differs from `key` if the mask may have been renamed.
@@ -105,7 +104,7 @@ def _find_mask_problem(
 def _find_label_problem(
     key: str, result_key: str, before: Sample, result: Tensor, trial: Trial
 ) -> str | None:
-    """Return a warning if integer labels became fractions or were interpolated; else None.
+    """Return the problem if integer labels became fractions or were interpolated; else None.
 
     The arguments are those of `_find_mask_problem`.
     """

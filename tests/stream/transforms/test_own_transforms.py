@@ -1,4 +1,4 @@
-"""Functions, and transforms after loading, give right masks and flow, or a warning."""
+"""Functions, and transforms after loading, give right masks and flow, or an error."""
 
 import copy
 import pickle
@@ -15,6 +15,7 @@ from vsodpipe.stream.batching.collate import Fields
 from vsodpipe.stream.dataset import VideoDataset
 from vsodpipe.stream.transforms import loaded_types
 from vsodpipe.stream.transforms.runner import TransformRunner
+from vsodpipe.stream.transforms.state import FlowColours
 
 
 def make_batch():
@@ -29,10 +30,10 @@ def make_batch():
     return Fields({**images, "flow_vectors": sample(9, 2).float(), **rest})
 
 
-def run(transform, **options):
-    return TransformRunner(clips=True, **options).transform_batch(
-        transform, make_batch(), torch.float32, None
-    )
+def run(transform, turn_flow=None, **options):
+    colours = FlowColours.KEEP if turn_flow is False else FlowColours.TURN
+    runner = TransformRunner(clips=True, colours=colours, flips_vectors=bool(turn_flow), **options)
+    return runner.transform_batch(transform, make_batch(), torch.float32, None)
 
 
 def on_all(function):
@@ -81,6 +82,7 @@ def test_turn_flow_follows_plain_flips(flip, steps, caplog):
     for key in ("img", "gt", "flow", "flow_vectors"):
         assert type(batch[key]) is torch.Tensor and batch[key].equal(expected[key])
     assert not caplog.text
+    assert run(on_all(flip))["flow"].equal(expected["flow"])
     assert run(on_all(flip))["flow_vectors"][0].equal(flip(make_batch()["flow_vectors"][0]))
 
 
@@ -93,7 +95,7 @@ def test_flips_of_time_and_channels_mirror_no_flow(axis):
 def test_turn_flow_follows_the_flip_of_a_cropped_single_frame():
     vectors = make_batch()["flow_vectors"][:, 0]
     frames = Fields({k: v if k == "video" else v[:, 0] for k, v in make_batch().items()})
-    runner = TransformRunner(clips=False, turn_flow=True)
+    runner = TransformRunner(clips=False, flips_vectors=True)
     batch = runner.transform_batch(
         on_all(lambda value: value[:, 2:].flip(-1)), frames, torch.float32, None
     )
@@ -180,7 +182,7 @@ def test_renamed_added_and_reshaped_keys_keep_moving():
 def test_any_key_of_a_sample_moves_and_keeps_its_values(dtype, channels):
     own = torch.randint(4, (2, 3, channels, 8, 10), generator=torch.Generator()).to(dtype)
     steps = [on_all(lambda value: value[..., 1:]), FLIP, v2.RandomInvert(1), v2.Pad(1)]
-    batch = TransformRunner(clips=True, turn_flow=False).transform_batch(
+    batch = TransformRunner(clips=True).transform_batch(
         v2.Compose([*steps, on_all(lambda value: value[..., 1:-1, 1:-1])]),
         {**make_batch(), "own": own},
         torch.float32,
@@ -225,7 +227,7 @@ def test_flow_images_of_an_unknown_range_are_not_changed_silently(caplog):
         run(v2.Compose([to_float, FLIP]), turn_flow=True)
     assert run(v2.Compose([to_float, v2.Pad(1)]))["flow"][..., 0].min() > 240
     assert caplog.text.count("has to guess their white") == 1
-    loaded_types._warn_once.cache_clear()
+    loaded_types._warn_of_white.cache_clear()
     v2.CenterCrop(12)(Fields(to_float(make_batch())))
     assert caplog.text.count("a guess of white") == 1
 
@@ -244,18 +246,17 @@ def test_a_batch_on_a_device_still_moves_together():
 
 
 def test_a_transform_after_loading_moves_all_keys(caplog):
-    loaded_types._warn_once.cache_clear()
     batch = make_batch()
     batch["edge"] = batch["gt"].clone()
     batch["typed"] = tv_tensors.Mask(batch["gt"])
     batch["valid"][:, 0] = False
     flipped = v2.RandomHorizontalFlip(1)(batch)
     assert type(flipped["typed"]) is tv_tensors.Mask
-    for key in ("img", "flow", "gt", "edge"):
+    for key in ("img", "gt", "edge"):
         assert type(flipped[key]) is torch.Tensor and flipped[key].equal(batch[key].flip(-1))
     assert flipped["flow_vectors"][:, :, 0].equal(-batch["flow_vectors"][:, :, 0].flip(-1))
     assert flipped["valid"].equal(batch["valid"]) and flipped["video"] == batch["video"]
-    assert caplog.text.count("still show the old directions") == 1
+    assert (flipped["flow"] / 255).equal(run(FLIP)["flow"]) and not caplog.text
     with pytest.raises(UsageError, match="cannot pick frames"):
         v2.UniformTemporalSubsample(2)(batch)
 
@@ -301,7 +302,7 @@ def test_reflected_padding_mirrors_the_flow_on_each_side(padding):
     expected[:, :, 0, :, ~inside.any(0)] *= -1
     expected[:, :, 1, ~inside.any(1)] *= -1
     assert padded["flow_vectors"].equal(expected)
-    kept = run(reflect)["flow"]
+    kept = run(reflect, turn_flow=False)["flow"]
     assert kept.equal(reflect(make_batch()["flow"]) / 255)
     assert padded["flow"].eq(kept).flatten(0, 2).all(0).equal(inside)
 

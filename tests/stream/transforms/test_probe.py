@@ -15,10 +15,12 @@ from torchvision.transforms import v2
 
 from helpers.slow import slow_except
 from helpers.systems import needs_posix
+from vsodpipe.errors import UsageError
 from vsodpipe.stream.dataset import VideoDataset
 from vsodpipe.stream.transforms import isolation, probe
 from vsodpipe.stream.transforms.random_state import RandomState
 from vsodpipe.stream.transforms.runner import TransformRunner
+from vsodpipe.stream.transforms.state import FlowColours
 from vsodpipe.stream.video_loader import VideoLoader
 
 FLIP = v2.RandomHorizontalFlip()
@@ -41,9 +43,14 @@ def check(caplog):
             dtype = torch.float32 if CHANNELS[key] == 2 else torch.uint8
             tensors[key] = torch.zeros(1, *frames, CHANNELS[key], 64, 96, dtype=dtype)
         caplog.clear()
-        TransformRunner(clips=bool(frames), turn_flow=turn_flow).warn_of_misalignment(
-            transform, tensors
-        )
+        colours = FlowColours.KEEP if turn_flow is False else FlowColours.TURN
+        runner = TransformRunner(clips=bool(frames), colours=colours, flips_vectors=bool(turn_flow))
+        runner.start_checks()
+        try:
+            runner.check_alignment(transform, tensors)
+        except UsageError as error:
+            assert not caplog.text
+            return f"ERROR {error}"
         assert len(caplog.records) <= 1
         return caplog.text
 
@@ -132,9 +139,9 @@ def test_a_right_transform_is_checked_without_a_word(check, name, frames):
         (v2.Compose([FLIP, on_keys(mirror), on_keys(mirror, "gt")]), "move gt .* also flips"),
     ],
 )
-def test_one_warning_names_the_keys_and_the_remedy(check, transform, words, frames):
+def test_one_error_names_the_keys_and_the_remedy(check, transform, words, frames):
     said = check(transform, frames=(frames,) if frames else ())
-    assert re.search(words, said) and "WARNING" in said and "check_transform=False" in said
+    assert re.search(words, said) and "ERROR" in said and "check_transform=False" in said
 
 
 def test_randaugment_leaves_the_flow_behind(check, monkeypatch):
@@ -147,7 +154,7 @@ def test_turn_flow_false_accepts_kept_colours_and_nothing_else(check):
     assert "not adapt flow_vectors to" in check(on_keys(mirror), turn_flow=False)
     assert "not move gt" in check(on_keys(mirror, "gt"), turn_flow=False)
     assert "not adapt flow to" in check(flip_by_hand, turn_flow=None)
-    assert not check(FLIP, turn_flow=None), "these colours have a warning of their own"
+    assert not check(FLIP, turn_flow=None)
 
 
 def test_vectors_that_are_adapted_twice_are_found(check):
@@ -250,20 +257,24 @@ def test_own_generators_are_replayed_and_no_state_changes(check):
     assert take_snapshot() == before
 
 
-def test_a_dataset_checks_each_transform_once_and_gives_the_same_batches(source, caplog):
-    def load(**options):
-        data = VideoDataset(source.file, "train", transform=apart, turn_flow=False, **options)
-        torch.manual_seed(0)
-        return data, torch.stack([data[index]["img"] for index in range(4)])
-
-    apart = on_keys(FLIP)
-    _, unchecked = load(check_transform=False)
-    assert not caplog.text
-    data, checked = load()
-    assert checked.equal(unchecked) and caplog.text.count("does not move") == 1
+def test_a_dataset_refuses_a_misaligning_transform_at_every_attempt(source):
+    data = VideoDataset(source.file, "train", transform=FLIP)
+    assert data[0]
     data.transform = on_keys(mirror, "gt")
-    list(VideoLoader(data, 4))
-    assert caplog.text.count("does not move") == 2
+    for load in (lambda: data[0], lambda: data[0], lambda: list(VideoLoader(data, 4))):
+        with pytest.raises(UsageError, match="does not move gt .*check_transform=False"):
+            load()
+    meant = VideoDataset(source.file, "train", transform=data.transform, check_transform=False)
+    assert meant[0]["gt"].equal(VideoDataset(source.file, "train")[0]["gt"].flip(-1))
+
+
+def test_the_check_changes_no_batch(source):
+    def load(**options):
+        data = VideoDataset(source.file, "train", transform=FLIP, **options)
+        torch.manual_seed(0)
+        return torch.stack([data[index]["img"] for index in range(4)])
+
+    assert load().equal(load(check_transform=False))
 
 
 @pytest.mark.slow
@@ -271,16 +282,22 @@ def test_a_dataset_checks_each_transform_once_and_gives_the_same_batches(source,
 @pytest.mark.filterwarnings("ignore:This DataLoader will create")  # on a single core
 @pytest.mark.filterwarnings("ignore:.*use of fork:DeprecationWarning")
 @pytest.mark.parametrize("kind", [DataLoader, VideoLoader])
-def test_the_workers_of_all_epochs_check_once_together(source, tmp_path, monkeypatch, kind):
+def test_workers_check_until_one_has_passed(source, tmp_path, monkeypatch, kind):
+    def load(transform):
+        data = VideoDataset(source.file, "train", transform=transform)
+        return kind(data, 2, num_workers=2, multiprocessing_context="fork")
+
     def note_check(*_):
         with (tmp_path / "checks").open("a") as file:
             file.write("x")
+        return probe.Findings()
 
-    monkeypatch.setattr(TransformRunner, "warn_of_misalignment", note_check)
-    data = VideoDataset(source.file, "train", transform=dict)
-    batches = kind(data, 2, num_workers=2, multiprocessing_context="fork")
-    assert len([*batches, *batches]) == 10 and data[0]
-    assert (tmp_path / "checks").read_text() == "x"
+    with pytest.raises(UsageError, match="does not move gt"):
+        next(iter(load(on_keys(mirror, "gt"))))
+    monkeypatch.setattr(probe, "probe_transform", note_check)
+    batches = load(dict)
+    assert len([*batches, *batches]) == 10 and batches.dataset[0]
+    assert (tmp_path / "checks").read_text() in ("x", "xx")
 
 
 def test_plain_v2_steps_get_no_warning_where_the_probe_sees_nothing(check):

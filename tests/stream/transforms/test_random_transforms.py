@@ -11,7 +11,9 @@ from torchvision.transforms import v2
 
 import vsodpipe as vp
 from helpers.slow import slow_except
+from vsodpipe.errors import UsageError
 from vsodpipe.stream.transforms.runner import TransformRunner
+from vsodpipe.stream.transforms.state import FlowColours
 
 SIZE = (96, 128)
 MOTION = (10, -5)
@@ -150,7 +152,7 @@ def list_steps(A):
 
 @pytest.mark.parametrize("library", slow_except([None], [None, "albumentations"]))
 @pytest.mark.parametrize("seed", slow_except([0, 1], range(24)))
-def test_a_composition_is_true_by_warping_or_gets_a_warning(seed, library, caplog, monkeypatch):
+def test_a_composition_is_true_by_warping_or_is_refused(seed, library, monkeypatch):
     monkeypatch.setenv("NO_ALBUMENTATIONS_UPDATE", "1")  # or its import asks PyPI
     right, wrong = list_steps(library and pytest.importorskip(library))
     rng = random.Random(f"{seed} {library}")
@@ -159,22 +161,22 @@ def test_a_composition_is_true_by_warping_or_gets_a_warning(seed, library, caplo
     if not is_right:
         names.insert(rng.randint(0, len(names)), rng.choice(list(wrong)))
     transform = v2.Compose([{**right, **wrong}[name] for name in names])
-    runner = TransformRunner(clips=True, turn_flow=False)
-    runner.warn_of_misalignment(transform, make_batch())
-    is_warned = "check_transform=False" in caplog.text
+    runner = TransformRunner(clips=True, colours=FlowColours.KEEP)
+    try:
+        runner.check_alignment(transform, make_batch())
+    except UsageError:
+        assert not is_right, names
+        return
     results = (
         runner.transform_batch(transform, make_batch(), torch.uint8, iter([(n,)])) for n in range(6)
     )
-    if is_right:
-        assert not is_warned and all(map(is_true_by_warping, results)), names
-    else:
-        assert is_warned or all(map(is_true_by_warping, results)), names
+    assert all(map(is_true_by_warping, results)), names
 
 
 @pytest.mark.parametrize("name", list_steps(None)[1])
 def test_warping_exposes_each_wrong_step(name):
     step = list_steps(None)[1][name]
-    runner = TransformRunner(clips=True, turn_flow=False)
+    runner = TransformRunner(clips=True, colours=FlowColours.KEEP)
     results = (
         runner.transform_batch(step, make_batch(), torch.uint8, iter([(n,)])) for n in range(8)
     )

@@ -15,6 +15,7 @@ import vsodpipe as vp
 from helpers.made_frames import Made
 from helpers.systems import needs_posix
 from vsodpipe.arrays import get_array
+from vsodpipe.errors import UsageError
 from vsodpipe.models.recipe import Data, Stage
 from vsodpipe.stream.spec import specify_stage
 from vsodpipe.stream.transforms.runner import TransformRunner
@@ -59,9 +60,9 @@ def enlarge(value):
         (change("object_ids", to_tensor), "object_ids into fractions"),
     ],
 )
-def test_destroyed_values_get_one_warning(transform, words, caplog):
-    run(transform)
-    assert words in caplog.text and len(caplog.records) == 1
+def test_destroyed_values_are_refused(transform, words):
+    with pytest.raises(UsageError, match=f"{words}.*check_transform=False"):
+        run(transform)
 
 
 @pytest.mark.parametrize(
@@ -137,11 +138,29 @@ def test_a_transform_moves_all_parts_of_a_tuple_batch(loader):
         assert video == batch[2]
 
 
-def test_a_transform_that_reorders_chosen_frames_gets_a_warning(caplog):
+def test_a_transform_that_reorders_chosen_frames_is_refused():
     batch = {"img": torch.zeros(1, 3, 3, 48, 64).byte(), "frame_names": [[*"abc"]]}
-    TransformRunner(clips=True).warn_of_misalignment(v2.RandomHorizontalFlip(), batch)
-    assert not caplog.text
-    TransformRunner(clips=True).warn_of_misalignment(
-        lambda sample: {"img": sample["img"].flip(0)}, batch
-    )
-    assert "Choose the order in clip_sampler" in caplog.text
+    TransformRunner(clips=True).check_alignment(v2.RandomHorizontalFlip(), batch)
+    with pytest.raises(UsageError, match="Choose the order in clip_sampler"):
+        TransformRunner(clips=True).check_alignment(
+            lambda sample: {"img": sample["img"].flip(0)}, batch
+        )
+
+
+def test_a_transform_may_shorten_a_clip_with_vectors_but_not_skip_its_frames():
+    def pick(frames, **options):
+        img = torch.arange(5).byte().view(1, 5, 1, 1, 1).repeat(1, 1, 3, 8, 8)
+        batch = {"img": img, "flow": torch.ones(1, 5, 2, 8, 8), "valid": torch.ones(1, 5).bool()}
+        runner = TransformRunner(clips=True, **options)
+        runner.start_checks()
+        return runner.transform_batch(
+            lambda sample: {key: value[frames] for key, value in sample.items()},
+            {**batch, "video": ["a"]},
+            torch.uint8,
+            None,
+        )["img"][0, :, 0, 0, 0].tolist()
+
+    assert pick([1, 2, 3]) == [1, 2, 3]
+    assert pick([0, 2, 4], compose_flow=False) == [0, 2, 4]
+    with pytest.raises(UsageError, match="skips frames.*frame_step"):
+        pick([0, 2, 4])

@@ -1,20 +1,17 @@
 """Transforms and augmentations change frames, flow, masks and `valid` together."""
 
-import pickle
 import runpy
 from types import SimpleNamespace
 
 import numpy as np
 import pytest
 import torch
-from torch.utils.data import DataLoader
 from torchvision import tv_tensors
 from torchvision.transforms import v2
 from torchvision.transforms.v2 import functional as F
 
 from helpers import ROOT
 from helpers.made_frames import Made
-from helpers.slow import slow_except
 from helpers.stores import add_vectors, pack_train
 from vsodpipe import models
 from vsodpipe.errors import UsageError
@@ -61,6 +58,7 @@ def test_a_transform_over_time_changes_all_keys(source, transform, video, index)
     for frame in ("00001", "00002"):
         (source.file.parent.parent / f"datasets/TINY_train/ball/GT/{frame}.png").unlink()
     options = {"frames_per_clip": 6, "videos": [video], "dtype": torch.uint8}
+    options["turn_flow"] = False  # reversed clips keep their flow images
     whole = VideoDataset(f"{source.root}/TINY_train", **options)[index]
     clip = VideoDataset(f"{source.root}/TINY_train", transform=transform, **options)[index]
     assert len({len(clip[key]) for key in ("img", "flow", "gt", "valid")}) == 1
@@ -111,7 +109,7 @@ def render(vectors):
 def test_turned_colours_are_those_of_the_turned_vectors(transform, dtype):
     vectors = torch.tensor([3.0, 4.0]).view(2, 1, 1).repeat(1, 12, 12)
     scale = 1 if dtype == torch.uint8 else 255
-    with use_state(TransformState(turn_colours=True)):
+    with use_state(TransformState()):
         image = transform(Flow(render(vectors).div(scale).to(dtype)))
     expected = render(transform(Flow(vectors)).as_subclass(torch.Tensor))
     assert image.dtype == dtype and (image.float() * scale - expected).abs().max() <= 4
@@ -119,30 +117,12 @@ def test_turned_colours_are_those_of_the_turned_vectors(transform, dtype):
 
 def test_affine_turns_colours_and_reflection_mirrors_vectors():
     vectors = torch.tensor([3.0, 4.0]).view(2, 1, 1).repeat(1, 8, 8)
-    with use_state(TransformState(turn_colours=True)):
+    with use_state(TransformState()):
         affine = F.affine(Flow(render(vectors)), 90.0, [0, 0], 1.0, [0.0])
         assert affine.equal(v2.RandomRotation((-90, -90))(Flow(render(vectors))))
     padded = v2.Pad(2, padding_mode="reflect")(Flow(vectors))
     corners = [padded[:, y, x].tolist() for y, x in ((5, 5), (5, 0), (11, 5), (0, 11))]
     assert corners == [[3, 4], [-3, 4], [3, -4], [-3, -4]]
-
-
-@pytest.mark.slow
-@pytest.mark.parametrize("method", slow_except(["fork"], ["fork", "spawn"]))
-def test_open_flow_colours_are_told_once(source, method, caplog):
-    flip = v2.RandomHorizontalFlip(1)
-    mirrored = train(source)[0]["flow"].flip(-1)
-    assert train(source, transform=flip, turn_flow=False)[0]["flow"].equal(mirrored)
-    assert not train(source, transform=flip, turn_flow=True)[0]["flow"].equal(mirrored)
-    train(source, transform=v2.Resize(20))[0]
-    assert not caplog.text
-    data = train(source, transform=flip)
-    assert data[0]["flow"].equal(mirrored) and pickle.loads(pickle.dumps(data))[1]
-    assert caplog.text.count("turn_flow=True") == 1
-    data = train(source, transform=v2.RandomRotation((10, 20)))
-    list(DataLoader(data, 9, num_workers=1, multiprocessing_context=method))
-    data[0]
-    assert caplog.text.count("turn_flow=True") == 1, "the worker has told it already"
 
 
 def test_vectors_are_tracked_from_field_to_field():
@@ -179,14 +159,12 @@ def test_flow_fits_a_clip_that_skips_frames(source, tmp_path, size, caplog):
         )
         flow = VideoDataset(store, size=size, **options, **clip)[0]["flow"]
         torch.testing.assert_close(flow, expected["flow"])
-    VideoDataset(store, frames_per_clip=2, frame_step=2, compose_flow=False)
-    assert not caplog.text
-    VideoDataset(store, frames_per_clip=2, frame_step=2)
-    assert "frame_step=2: flow images show" in caplog.text
+    both = VideoDataset(store, frames_per_clip=2, frame_step=2, flow="both")[0]
+    assert both["flow_valid"].all() and not caplog.text
     with pytest.raises(UsageError, match="cannot be composed"):
         VideoDataset(store, frames_per_clip=2, frame_step=2, compose_flow=True)
-    VideoDataset(store, frames_per_clip=4, transform=pick([0, 2]), **options)[0]
-    assert "flow vectors still lead to the next frame of the original" in caplog.text
+    with pytest.raises(UsageError, match="vectors still lead to the next frame of the original"):
+        VideoDataset(store, frames_per_clip=4, transform=pick([0, 2]), **options)[0]
 
 
 @pytest.mark.parametrize("mirrored, angle", [(True, 0), (False, 7.5), (True, -130)])

@@ -104,10 +104,10 @@ def test_unsuitable_hooks_are_refused(fit, attributes, words):
         fit(make_network([], **attributes))
 
 
-def test_a_normalisation_that_test_would_lack_gets_a_warning(fit, caplog):
+def test_a_normalisation_that_test_would_lack_is_refused(fit):
     steps = [v2.ToDtype(torch.float32, scale=True), v2.Normalize([0.5] * 3, [0.1] * 3)]
-    fit(make_network([], sample_transform=v2.Compose(steps)), epochs=1)
-    assert caplog.text.count("data.mean and data.std") == 1
+    with pytest.raises(UsageError, match="data.mean and data.std"):
+        fit(make_network([], sample_transform=v2.Compose(steps)), epochs=1)
 
 
 def test_each_reference_has_its_own_random_numbers_and_masks_stay_soft():
