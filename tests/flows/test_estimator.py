@@ -271,7 +271,7 @@ def test_frames_that_need_a_gradient_are_refused():
         estimate(generated)
     with pytest.raises(UsageError, match=r"detach\(\).*vsodpipe.raft.*weights="):
         estimate(FRAMES, generated)
-    assert not estimate(FRAMES, generated.detach()).any()
+    assert estimate(FRAMES, generated.detach()).equal(estimate(FRAMES, FRAMES))
 
 
 @pytest.mark.parametrize(
