@@ -64,7 +64,8 @@ def find_existing_flow(dataset: DatasetFolder, reporter: Reporter) -> FoundFlow:
     OF_FlowNet2, is used if the dataset has no other flow; otherwise it causes a warning.
 
     Raises:
-        DataError: If frames lack flow, or flow files match no frame.
+        DataError: If frames lack flow, flow files match no frame, or vectors have other axes, signs
+            or units.
     """
     records: dict[str, Mapping[str, Any] | None] = {
         video.name: flow_record.read_metadata(video.flow_folder, video.name)
@@ -191,6 +192,8 @@ def _attach_flow(
     to_align = {name: flow for name, flow in video_flows.items() if name not in named_videos}
     aligned_files = {name: dict(flow.flows) for name, flow in video_flows.items()}
     aligned_files |= alignment.align_flow_files(dataset.name, to_align, reporter)
+    aligned_flows = [replace(flow, flows=aligned_files[name]) for name, flow in video_flows.items()]
+    vector_check.check_vectors(dataset.name, alignment.sample_pairs(aligned_flows), reporter)
     size_changes = {conversion.choose_change(flow) for flow in video_flows.values()} - {None}
     needs_fitting = bool(size_changes)  # some flow must be cropped or resized
     conversion.report_changes(dataset.name, size_changes, reporter)
@@ -213,8 +216,6 @@ def _attach_flow(
                 frames = (replace(frame, flow=flows[frame.name]) for frame in video.frames)
                 video = replace(video, frames=tuple(frames))
             videos.append(video)
-    aligned_flows = [replace(flow, flows=aligned_files[name]) for name, flow in video_flows.items()]
-    vector_check.warn_of_misfit(dataset.name, alignment.sample_pairs(aligned_flows), reporter)
     return FoundFlow(replace(dataset, videos=tuple(videos)), records, repeated_count)
 
 

@@ -109,7 +109,7 @@ def find_unpacked_files(video: VideoFiles) -> dict[str, FilesByFrame]:
 
 
 def check_backward_flow(dataset: str, videos: Sequence[VideoFiles], reporter: Reporter) -> None:
-    """Raise DataError for given backward flow that cannot be read, and warn if it does not fit."""
+    """Raise DataError for given backward flow that cannot be read, or does not fit its frames."""
     files = find_further_files(videos, "flow_backward")
     reversed_videos = []
     for video in videos if files else ():
@@ -119,7 +119,7 @@ def check_backward_flow(dataset: str, videos: Sequence[VideoFiles], reporter: Re
         frames = {frame.name: frame.img for frame in reversed(video.frames)}
         reversed_videos.append(alignment.VideoFlow(frames, files[video.name], read_vectors))
     pairs = alignment.sample_pairs(reversed_videos)
-    vector_check.warn_of_misfit(dataset, pairs, reporter, "flow_backward")
+    vector_check.check_vectors(dataset, pairs, reporter, "flow_backward")
 
 
 def index_flow_images(videos: Sequence[VideoFiles]) -> Mapping[str, FilesByFrame]:

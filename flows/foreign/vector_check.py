@@ -1,7 +1,7 @@
 """Test whether given vectors explain the motion between two frames, and name what would.
 
-Flow explains a pair of frames if warping the second along it gives the first. `warn_of_misfit`
-tries other axes, signs and scales on a few pairs. It converts nothing.
+Flow explains a pair of frames if warping the second along it gives the first. `check_vectors`
+tries other axes, signs and scales on a few pairs, and refuses vectors that one of these would mend.
 """
 
 from collections import Counter
@@ -12,6 +12,7 @@ import cv2
 import numpy as np
 from numpy.typing import NDArray
 
+from vsodpipe.errors import DataError
 from vsodpipe.flows import Flow, Image, warping
 from vsodpipe.flows.foreign.sparse_flow import resize_known
 from vsodpipe.runtime.progress import Reporter
@@ -104,16 +105,22 @@ class FramePair:
         yield "at another scale, times half of width and height", flow * self._native_sides / 2
 
 
-def warn_of_misfit(
+def check_vectors(
     name: str, pairs: Iterable[FramePair], reporter: Reporter, key: str = "flow"
 ) -> None:
-    """Warn if the vectors `key` of a dataset or store explain less than half of the `pairs`."""
+    """Raise DataError if most `pairs` prove that the vectors `key` follow another convention.
+
+    If nothing explains the frames, the flow may just be poor or simulated, which gets a warning.
+    """
     verdicts = [pair.describe_misfit() for pair in pairs if pair.shows_motion]
-    misfits = Counter(filter(None, verdicts))
-    if 2 * misfits.total() > len(verdicts):
-        finding = max(misfits, key=lambda text: (text != _NOTHING, misfits[text]))
-        reporter.warn(
-            f"{name}: the vectors of {key} do not explain the motion of the frames; {finding}. "
-            "They are used as they are. Expected (u, v) in pixels, to the right and down: convert "
-            "them, and pass them to vsodpipe.write_store."
-        )
+    misfits = list(filter(None, verdicts))
+    proofs = Counter(misfit for misfit in misfits if misfit != _NOTHING)
+    problem = f"{name}: the vectors of {key} do not explain the motion of the frames"
+    neighbour = "next" if key == "flow" else "previous"
+    expected = f"Expected (u, v) in pixels, to the right and down, towards the {neighbour} frame"
+    if 2 * proofs.total() > len(verdicts):
+        finding = max(proofs, key=proofs.__getitem__)
+        raise DataError(f"{problem}; {finding}. {expected}. Convert them, and run again.")
+    if 2 * len(misfits) > len(verdicts):
+        finding = max(proofs, key=proofs.__getitem__, default=_NOTHING)
+        reporter.warn(f"{problem}; {finding}. {expected}. Check that they belong to these frames.")

@@ -13,6 +13,7 @@ import numpy as np
 
 from vsodpipe.arrays import VECTOR_ARRAYS
 from vsodpipe.datasets.pixels import pixel_check, pixel_measures
+from vsodpipe.errors import DataError
 from vsodpipe.flows.files import STEPS
 from vsodpipe.flows.foreign import vector_check
 from vsodpipe.flows.records.record import is_given
@@ -57,7 +58,7 @@ def warn_of_pixels(source: PackSource[Any], result: PackResult, reporter: Report
 
 
 def warn_of_flow(result: PackResult, reporter: Reporter) -> None:
-    """Warn if a store has flow of two sources, or given vectors that do not fit its frames."""
+    """Warn if a store has flow of two sources. Raises DataError for given vectors that misfit."""
     if warning := store_inputs.describe_mixed_flow(result.metadata):
         reporter.warn(warning)
     record = result.metadata["flow_vectors"]["record"]
@@ -66,7 +67,10 @@ def warn_of_flow(result: PackResult, reporter: Reporter) -> None:
     if is_given(record) and "made_from" not in record:  # else they were checked in their dataset
         store = Store(result.path)
         for key in (key for key in VECTOR_ARRAYS if key in store.arrays):
-            vector_check.warn_of_misfit(result.path, _sample_pairs(store, key), reporter, key)
+            try:
+                vector_check.check_vectors(result.path, _sample_pairs(store, key), reporter, key)
+            except DataError as error:
+                raise DataError(f"{error} Until then, the store has the wrong vectors.") from error
 
 
 def warn_of_still_frames(

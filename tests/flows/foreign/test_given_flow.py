@@ -105,6 +105,28 @@ def test_the_check_names_what_would_fit(change, finding):
     assert finding in FramePair(render(2), render(3), change(move(2, 3))).describe_misfit()
 
 
+def test_vectors_of_another_convention_are_refused_until_they_are_converted():
+    def supply(change):
+        for frame in range(3):
+            save(f"{DATASET}/a/FLOW/{frame}.flo", change(move(frame, frame + 1)))
+            save(f"of/fw-{frame + 1}-a.flo", change(move(frame, frame + 1)))
+
+    steps = [
+        lambda: commands.manifest("pan_train"),
+        lambda: commands.import_("own", "clips", own=True, map=[FLOW]),
+        lambda: pack("clips", map=[FLOW], size="native"),
+    ]
+    supply(lambda flow: flow[..., ::-1].copy())
+    for step in steps:
+        with pytest.raises(DataError, match="would with swapped axes.*Convert them"):
+            step()
+    assert not Path(DATASET, "a/FLOW_COLOUR").exists() and not Path("datasets/own/a").exists()
+    supply(lambda flow: flow)
+    for step in steps:
+        step()
+    assert read_u("s.zarr") == [-2, -3, -4, -4]
+
+
 def test_numbers_without_padding_keep_each_flow_with_its_frames():
     for frame in range(4):  # as text, 10 comes before 8
         save(f"datasets/x/a/RGB/{frame + 8}.png", render(frame))
@@ -259,16 +281,6 @@ def test_flow_of_all_frames_is_refused_for_a_dataset_with_a_stride():
     commands.import_("own", "clips", own=True, stride=2)
     with pytest.raises(DataError, match="frames that are left out"):
         pack("own", map=FLOW)
-
-
-@pytest.mark.slow
-def test_swapped_axes_are_named_and_not_converted(capsys):
-    for frame in range(3):
-        save(f"{DATASET}/a/FLOW/{frame}.npy", move(frame, frame + 1)[..., ::-1])
-    for source, options in (("pan_train", {}), ("clips", {"map": f"flow={DATASET}"})):
-        commands.pack(source, size="24x64", flow="both", out=f"{source}.zarr", **options)
-        assert "with swapped axes" in capsys.readouterr().err
-        assert read_u(f"{source}.zarr") == [2, 2, 2, 2]
 
 
 @pytest.mark.slow
