@@ -16,6 +16,7 @@ from typing import Any, Literal
 from vsodpipe import record_files
 from vsodpipe.datasets.catalogue import DatasetFolder, VideoFiles
 from vsodpipe.datasets.naming import folders
+from vsodpipe.datasets.video_layouts import get_class_path
 from vsodpipe.errors import DataError, counted, few, shell
 from vsodpipe.flows import Engine
 from vsodpipe.flows.compute import pairs as flow_pairs
@@ -181,20 +182,25 @@ def redirect_flow(dataset: DatasetFolder, out: Path, several: bool = False) -> D
 
     Args:
         dataset: The videos. With only one video, the level VIDEO below is left out.
-        out: The output folder. Flow goes to `out`/VIDEO.
+        out: The output folder. Flow goes to `out`/VIDEO, or to `out`/CLASS/VIDEO if the frames
+            are in several folders JPEGImages/CLASS.
         several: Whether there are several formats or directions. Flow then goes to
             `out`/FLOW/VIDEO, `out`/FLOW_FLO/VIDEO and so on.
     """
+    paths = [get_class_path(v.frames[0].img.parent) if v.frames else "" for v in dataset.videos]
+    has_classes = all(paths) and len({path.partition("/")[0] for path in paths}) > 1
+    if not has_classes or len(set(paths)) < len(paths):
+        paths = [video.name for video in dataset.videos]
     videos = (
         replace(
             video,
             flow_base=out / "FLOW" if several else out,
-            flow_inner=video.name if len(dataset.videos) > 1 else "",
+            flow_inner=path if len(paths) > 1 else "",
             flow_is_here=not several,
             flow_is_elsewhere=True,
             is_flat=False,
         )
-        for video in dataset.videos
+        for video, path in zip(dataset.videos, paths, strict=True)
     )
     return replace(dataset, videos=tuple(videos))
 
