@@ -31,11 +31,12 @@ MOVING_SHARE = 0.3
 """Pixels count if their motion and their chroma have this share of the largest."""
 MIN_PIXELS = 30
 """Such pixels that a pair needs."""
-MAX_ERROR = 20.0
-"""Mean error of the directions (degrees) up to which images follow the wheel."""
+MAX_ERROR = 25.0
+"""Error (degrees) up to which images follow the wheel. RAFT on DAVIS typically has 4, and 44 with
+red and blue swapped."""
 OUTLIER_ERROR = 45.0
 """Degrees at which the error of a pixel is cut off, so that failures of DIS do not decide."""
-HSV_MARGIN = 1.0
+HSV_MARGIN = 0.5
 """Degrees by which the hue itself must fit better for the images to count as HSV."""
 MIN_BRIGHTNESS = 160
 """Median of the brightest channel below which an image is dark. On the wheel, it is 255."""
@@ -50,8 +51,9 @@ def follows_wheel(pairs: Iterable[FramesWithImage]) -> bool | None:
     errors = list(islice(filter(None, measured), DECIDING_PAIRS))
     if not errors:
         return None
-    wheel_error, hsv_error = np.mean(errors, axis=0)
-    return bool(wheel_error <= min(MAX_ERROR, hsv_error + HSV_MARGIN))
+    wheel_errors, hsv_errors = np.transpose(errors)
+    is_hsv = np.median(wheel_errors - hsv_errors) > HSV_MARGIN
+    return bool(np.median(wheel_errors) <= MAX_ERROR and not is_hsv)
 
 
 def shrink_image(image: Image, native_size: tuple[int, int]) -> Image:

@@ -105,6 +105,13 @@ def is_given(metadata: Mapping[str, Any] | None) -> bool:
     return metadata is not None and metadata.get("engine") == {"engine": "unknown"}
 
 
+def may_be_foreign_images(metadata: Mapping[str, Any] | None) -> bool:
+    """Return whether another program may have rendered the flow images with this `metadata`."""
+    if not metadata or "engine" not in metadata:
+        return True
+    return is_given(metadata) and metadata.get("made_from", "images") == "images"
+
+
 def hash_settings(settings: Mapping[str, Any]) -> str:
     """Return the fingerprint of `settings`, which does not depend on the order of their keys."""
     return _hash_json(unify_precision(settings))

@@ -10,13 +10,10 @@ from contextlib import suppress
 
 from vsodpipe.errors import DataError
 from vsodpipe.flows.foreign import wheel_check
-from vsodpipe.flows.records.record import is_given
 from vsodpipe.io import images
 from vsodpipe.models.recipe import Stage
 from vsodpipe.runtime.python_call import spell_options
-from vsodpipe.store.schema import is_same_flow
 from vsodpipe.stream.reading.readers import Reader
-from vsodpipe.stream.reading.store_reader import StoreReader
 from vsodpipe.stream.transforms.state import FlowColours
 
 
@@ -56,28 +53,12 @@ def _examine_images(reader: Reader, stage: Stage) -> FlowColours:
     """Return whether the flow images that a stage reads of a dataset can be turned."""
     data = stage.data
     reads_images = data.takes_flow and data.flow == "picture" and reader.holds("flow")
-    if not reads_images or not _has_supplied_images(reader):
+    if not reads_images or not reader.has_supplied_images:
         return FlowColours.TURN
     verdict = wheel_check.follows_wheel(_sample_pairs(reader))
     if verdict is None:
         return FlowColours.UNKNOWN_WHEEL
     return FlowColours.TURN if verdict else FlowColours.OTHER_WHEEL
-
-
-def _has_supplied_images(reader: Reader) -> bool:
-    """Return whether another program may have rendered the flow images of a dataset."""
-    if isinstance(reader, StoreReader):
-        metadata = reader.store.metadata
-        record, vector_record = metadata["flow"], metadata["flow_vectors"]["record"]
-        if vector_record is not None and is_same_flow(record, vector_record):
-            return False
-        if "has_given_flow" in reader.store.record.settings:  # `write_store` takes only vectors
-            return False
-    else:
-        record = reader.origin.split.flow
-    if not record or "engine" not in record:
-        return True
-    return is_given(record) and record.get("made_from", "images") == "images"
 
 
 def _sample_pairs(reader: Reader) -> Iterator[wheel_check.FramesWithImage]:

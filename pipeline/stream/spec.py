@@ -257,7 +257,10 @@ def _choose_fastest(reader: Reader, keys: Sequence[str], data: Data) -> Reader:
 
 def _list_sizes(reader: Reader, settings: PackSettings) -> list[tuple[int, int]]:
     """Return the size at which `pack` would store each video."""
-    return [settings.choose_size(reader.size(video)) for video in range(len(reader.videos))]
+    videos = range(len(reader.videos))
+    if not isinstance(settings.size, int):  # only the short side depends on the shape of pixels
+        return [settings.choose_size(reader.size(video)) for video in videos]
+    return [settings.choose_size(reader.size(v), reader.read_pixel_ratio(v)) for v in videos]
 
 
 def _create_data_settings(

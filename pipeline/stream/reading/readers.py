@@ -21,7 +21,7 @@ from numpy.typing import NDArray
 from vsodpipe import arrays
 from vsodpipe.arrays import Array
 from vsodpipe.errors import DataError, UsageError
-from vsodpipe.flows.records.record import FlowAtCuts
+from vsodpipe.flows.records.record import FlowAtCuts, may_be_foreign_images
 from vsodpipe.flows.shot_ends import ClassifiedFlow
 from vsodpipe.manifest import maps
 from vsodpipe.manifest.schema import Split
@@ -128,6 +128,11 @@ class Reader(ClipReader, Protocol):
         """Whether the dataset has masks, and their files do not tell objects apart."""
         return False
 
+    @property
+    def has_supplied_images(self) -> bool:
+        """Whether another program may have rendered its flow images."""
+        return False
+
     def derives_from_masks(self, key: str) -> bool:
         """Return whether `key` is computed from `gt`.
 
@@ -181,6 +186,9 @@ class Reader(ClipReader, Protocol):
 
     def read_times(self, video: int) -> NDArray[np.float64]:
         """Return the seconds of a video's frames. Raises DataError if they are unknown."""
+
+    def read_pixel_ratio(self, video: int) -> float:
+        """Return the width / height of a pixel of a video's original frames."""
 
     def stored_size(self, video: int) -> tuple[int, int]:
         """Return the (height, width) at which a video is read."""
@@ -395,6 +403,10 @@ class FileReader(Reader):
     def has_binary_masks(self) -> bool:
         return self.split.has_any("gt") and self.origin.mask_encoding.foreground is not None
 
+    @property
+    def has_supplied_images(self) -> bool:
+        return may_be_foreign_images(self.split.flow)
+
     def list_map_presence(self, clip: Clip, key: str) -> list[bool]:
         array = self.get_map(key)
         video, indices = clip
@@ -416,6 +428,9 @@ class FileReader(Reader):
 
     def size(self, video: int) -> tuple[int, int]:
         return self.split.videos[video].size
+
+    def read_pixel_ratio(self, video: int) -> float:
+        return self.origin.read_pixel_ratio(self.split.videos[video])
 
     def read(self, video: int, frame: int, key: str, *, soft: bool = False) -> NDArray[np.uint8]:
         """Return an image as uint8 RGB (H, W, 3), or `gt` as uint8 (H, W) of 0 and 1.

@@ -20,7 +20,7 @@ from vsodpipe.datasets.masks import mask_survey
 from vsodpipe.datasets.masks.mask_decoding import MaskEncoding
 from vsodpipe.errors import DataError, RemoteError, UsageError
 from vsodpipe.flows.files import STEPS
-from vsodpipe.flows.records.record import FlowAtCuts
+from vsodpipe.flows.records.record import FlowAtCuts, may_be_foreign_images
 from vsodpipe.flows.shot_ends import ClassifiedFlow
 from vsodpipe.io import images
 from vsodpipe.manifest.schema import Split
@@ -34,7 +34,7 @@ from vsodpipe.resolve.store_inputs import MASK_READING
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.runtime.python_call import spell_options
 from vsodpipe.store.reader import Store
-from vsodpipe.store.schema import WITH_VECTORS
+from vsodpipe.store.schema import WITH_VECTORS, is_same_flow
 from vsodpipe.store.view import StoreView
 from vsodpipe.stream.reading.readers import Allocator, Clip, Reader, Rows, StoreFacts, get_weight
 
@@ -110,6 +110,16 @@ class StoreReader(Reader):
         foregrounds = [MaskEncoding.parse(text).foreground for text in encodings if text]
         return "gt" in store.arrays and None not in foregrounds
 
+    @property
+    def has_supplied_images(self) -> bool:
+        metadata = self.store.metadata
+        record, vector_record = metadata["flow"], metadata["flow_vectors"]["record"]
+        if vector_record is not None and is_same_flow(record, vector_record):
+            return False
+        if "has_given_flow" in self.store.record.settings:  # `write_store` takes only vectors
+            return False
+        return may_be_foreign_images(record)
+
     def list_map_presence(self, clip: Clip, key: str) -> list[bool]:
         """Return whether each frame of a clip, (video, frames), has the map `key`."""
         return self.store.has(self._get_array_name(key, "picture"))[self.store.rows(*clip)].tolist()
@@ -142,6 +152,9 @@ class StoreReader(Reader):
 
     def size(self, video: int) -> tuple[int, int]:
         return self.store.size(video)
+
+    def read_pixel_ratio(self, video: int) -> float:
+        return self.store.get_pixel_ratio(video)
 
     def stored_size(self, video: int) -> tuple[int, int]:
         return self.store.stored_size(int(self.store.offsets[video]))
