@@ -261,7 +261,7 @@ def test_from_videos_to_a_report_by_clicks(page: Any, server: Server, tmp_path: 
     drop_files(page, "#source-drop", sorted(tmp_path.glob("*.mp4")))
     expect(page.locator("#source-faults")).to_contain_text("broken.mp4: not a known video")
     page.get_by_label("Choose a folder").set_input_files(tmp_path / "masks")
-    expect(page.locator("#sources td:nth-child(3)")).to_have_text(["8", "8"])
+    expect(page.locator("#sources td:nth-child(4)")).to_have_text(["8", "8"])
 
     page.get_by_role("link", name="Next: prepare").click()
     page.get_by_label("Frame size").select_option("native")

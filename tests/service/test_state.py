@@ -18,7 +18,7 @@ pytest.importorskip("starlette", reason="the extra serve is not installed")
 from starlette.testclient import TestClient
 
 import vsodpipe as vp
-from helpers.routed import settings_of
+from helpers.routed import connect, settings_of
 from helpers.stores import pack_train, use_small_shards
 from helpers.videos import render_shot, write_file
 from vsodpipe import record_files
@@ -197,7 +197,8 @@ def test_videos_and_their_frames(client: TestClient, settings: Settings) -> None
     assert broken.status_code == 400 and "matches no frame by number" in broken.json()["error"]
 
 
-def test_runs(client: TestClient, settings: Settings) -> None:
+def test_runs(settings: Settings) -> None:
+    client = connect(settings)
     assert client.get("/api/runs").json() == {"runs": []}
     run = settings.runs / "a b"
     write_bytes(run / "run.json", b'{"model": "dpa", "stages": ["main"]}')
@@ -213,13 +214,16 @@ def test_runs(client: TestClient, settings: Settings) -> None:
     assert (found["name"], found["model"], found["stages"]) == ("a b", "dpa", ["main"])
     assert found["reports"] == ["/runs/a%20b/report.html"] and found["checkpoints"] == ["last"]
     fault = "cannot be checked: maps or manifest are gone"
-    assert found["scores"] == [
-        {"method": "a b", "dataset": "D", "scores": {"J&F": 0.5}, "notes": [], "fault": fault}
-    ]
+    row = {"method": "a b", "dataset": "D", "scores": {"J&F": 0.5}, "notes": [], "fault": fault}
+    assert found["scores"] == [{**row, "is_outdated": False}]
+    assert (found["state"], found["continue_arguments"]) == ("unfinished", None)
+    write_bytes(run / "checkpoints" / "main.pt", b"x")
+    assert client.get("/api/runs").json()["runs"][0]["state"] == "finished"
 
 
-def test_nested_runs_are_listed(client: TestClient, settings: Settings) -> None:
+def test_nested_runs_are_listed(settings: Settings) -> None:
     """`vsodpipe run` writes runs/NAME/NETWORK, and one report in runs/NAME."""
+    client = connect(settings)
     comparison = settings.runs / "tiny"
     write_bytes(comparison / "dpa" / "run.json", b'{"model": "dpa"}')
     write_bytes(comparison / "dpa" / "checkpoints" / "last.pt", b"x")

@@ -24,6 +24,7 @@ from vsodpipe.service.data.pairing_process import PairedVideo, Pairing, PairingR
 from vsodpipe.service.data.sorting import is_class_list, list_files
 from vsodpipe.service.page_wording import reword_message
 from vsodpipe.service.server.settings import MASKS, VIDEOS, Settings
+from vsodpipe.store.reader import Store
 
 PAIRING_SECONDS = 900
 """Time limit for one dataset, in which the masks of its exports are drawn."""
@@ -61,6 +62,8 @@ class PairingTable(_Body):
     videos: list[VideoRow]
     unused: list[MaskGroup]
     """The masks and labels that no video gets."""
+    labelled: int
+    """The videos with masks, also those that the store has from elsewhere. A split needs two."""
     problem: str | None
     warnings: list[str]
     first_packs: list[dict[str, str]]
@@ -167,8 +170,10 @@ def describe_pairing(dataset: str, pairing: Pairing, settings: Settings) -> Pair
     folder = settings.sources / dataset
     paired_videos = {video.path.name: video for video in pairing.videos}
     stored_videos: dict[str, StoredVideo] = {}
-    with suppress(DataError):  # the list of datasets reports a damaged store
+    store = None
+    with suppress(DataError, OSError):  # there is none, or the list of datasets reports its damage
         stored_videos = index_stored_videos(dataset, settings)
+        store = stores.open_store(settings.data / f"{dataset}.zarr")
 
     def reword(text: str) -> str:
         return reword_message(settings.hide_paths(text), is_about_uploads=True)
@@ -192,12 +197,17 @@ def describe_pairing(dataset: str, pairing: Pairing, settings: Settings) -> Pair
         )
         rows.append(row)
     new_uploads = [upload for upload in list_videos(folder) if upload.name not in stored_videos]
+    labelled = (
+        {video["name"] for video in stores.list_videos(store) if video["masks"]} if store else set()
+    )
+    labelled -= {stored_videos[row.name].name for row in rows if row.name in stored_videos}
     return PairingTable(
         videos=rows,
         unused=_list_unused(folder / MASKS, used_files),
+        labelled=len(labelled) + sum(row.masks != 0 for row in rows),
         problem=pairing.problem and reword(pairing.problem),
         warnings=list(dict.fromkeys(map(reword, pairing.warnings))),
-        first_packs=_plan_returns(dataset, new_uploads, settings),
+        first_packs=_plan_returns(dataset, new_uploads, store, settings) if store else [],
     )
 
 
@@ -224,11 +234,11 @@ def _group_masks(files: Collection[Path], root: Path) -> list[MaskGroup]:
     return groups
 
 
-def _plan_returns(dataset: str, uploads: list[Path], settings: Settings) -> list[dict[str, str]]:
+def _plan_returns(
+    dataset: str, uploads: list[Path], store: Store, settings: Settings
+) -> list[dict[str, str]]:
     """Return a job for each of the `uploads` that the store keeps out until it is packed alone."""
-    removed = []
-    with suppress(DataError, OSError):  # there is no store
-        removed = read_removed(stores.open_store(settings.data / f"{dataset}.zarr").metadata)
+    removed = read_removed(store.metadata)
     names = {_name_upload(video.url, dataset) for video in removed}
     contents = {video.content for video in removed}
     return [

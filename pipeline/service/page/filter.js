@@ -147,7 +147,7 @@ export const drawFilter = (dataset) => {
 
   const input = at("selection-name");
   if (input.value === proposedName && document.activeElement !== input) input.value = proposedName = proposeName(dataset.name, names);
-  offerShares(at("selection-hold-out"), dataset.name, shown.selection?.videos ?? shown.stats.videos.length);
+  offerShares(at("selection-hold-out"), dataset.name, { videos: shown.selection?.videos ?? shown.stats.videos.length });
   at("save").textContent = names.includes(`${input.value}.json`) ? "Replace this manifest" : "Save as a manifest";
   at("save").disabled = isPending || !isSettled() || !shown.selection.frames;
   const job = listManifestJobs(dataset.name).find((each) => each.arguments.name && each.arguments.names?.length === 1);

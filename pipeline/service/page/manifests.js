@@ -54,8 +54,8 @@ export const describeManifest = ({ splits }) => splits.map(({ dataset, split, vi
 
 // Offer the shares for validation, or say why a dataset with so many videos cannot be split.
 // The `saved` share of an existing split is chosen until the user takes another.
-export const offerShares = (select, dataset, videos, saved = null) => {
-  const reason = HELD_OUT.test(dataset) ? "held out" : videos < 2 ? "one video" : "";
+export const offerShares = (select, dataset, { videos, labelled, saved }) => {
+  const reason = HELD_OUT.test(dataset) ? "held out" : videos < 2 ? "one video" : labelled === 1 ? "one video with masks" : "";
   if (select.options.length && !select.disabled) select.dataset.share = select.value;
   const preset = typeof saved === "number" ? `${dataset} ${saved}` : "";
   if (preset && preset !== select.dataset.preset) select.dataset.share = saved;

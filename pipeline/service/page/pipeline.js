@@ -46,7 +46,7 @@ const summariseSteps = (project, changes) => {
     videos: unsent ? [false, `sending ${counted(unsent, "file")}`] : videos || dataset ? [true, videos ? counted(videos, "video") : "still images"] : [false, "drop videos and masks"],
     prepare: [isPrepared, isPrepared ? `${engine ? `${engine} flow` : "no flow"}, store, ${isSplit ? "split" : "no split"}` : toPrepare],
     dataset: [isPrepared, dataset?.frames ? counted(dataset.frames, "frame") : "look, select, stream"],
-    train: [runs.some((run) => run.reports.length), runs.length ? counted(runs.length, "run") : "train, evaluate, report"],
+    train: [runs.some((run) => run.reports.length && !run.is_report_outdated), runs.length ? counted(runs.length, "run") : "train, evaluate, report"],
   };
 };
 

@@ -4,7 +4,7 @@ import { createJobCard } from "./jobs.js";
 import { findManifests, offerShares } from "./manifests.js";
 import { REMOVAL_TITLE, findRemoval } from "./removal.js";
 import { cancelJob, complain, emit, findProject, isOpen, linkStep, listJobs, readAddress, refresh, state, submitJobs } from "./state.js";
-import { countUnsent, listUploadFaults } from "./step_videos.js";
+import { countUnsent, findPairing, listUploadFaults } from "./step_videos.js";
 
 const COMPRESSIONS = { raw: "None: loads fastest", lossless: "Lossless", jpeg: "JPEG", small: "JPEG, smaller", video: "Video: smallest" };
 const TITLES = { flow: "Compute the flow", pack: "Pack the store", manifest: "Write the manifest", stats: "Measure the videos" };
@@ -39,7 +39,7 @@ const buildPackArguments = ({ name, dataset, sources }) => {
 
 const planJobs = async (project) => {
   const { name, dataset, sources } = project;
-  const firstPacks = sources && dataset ? (await ask(`/api/sources/${name}/pairing`)).first_packs : [];
+  const { first_packs: firstPacks = [], labelled } = sources ? await ask(`/api/sources/${name}/pairing`) : {};
   const jobs = firstPacks.map((values) => ["pack", values]);
   if (dataset && dataset.form !== "store") {
     // new flow gets the settings of the flow that the data root already has
@@ -49,7 +49,7 @@ const planJobs = async (project) => {
   }
   const pack = buildPackArguments(project);
   if (pack) jobs.push(["pack", pack]);
-  const holdOut = Number(at("hold-out").value);
+  const holdOut = labelled !== 1 && Number(at("hold-out").value);
   return [...jobs, ["manifest", { names: [name], ...(holdOut ? { hold_out: holdOut } : {}) }], ["stats", { names: [name] }]];
 };
 
@@ -153,7 +153,8 @@ export const drawPrepare = (project) => {
   const { name, dataset, sources } = project;
   const split = dataset && findManifests(dataset).list.find((manifest) => manifest.name === `${name.toLowerCase()}-split.json`);
   // a still image counts as a video
-  offerShares(at("hold-out"), name, Math.max(sources?.videos.length ?? 0, dataset?.videos || dataset?.frames || 0), split?.hold_out);
+  const videos = Math.max(sources?.videos.length ?? 0, dataset?.videos || dataset?.frames || 0);
+  offerShares(at("hold-out"), name, { videos, labelled: sources && findPairing(sources).labelled, saved: split?.hold_out });
   const isUploading = drawUploads(project);
   at("prepare").querySelector("button.main").disabled = isRunning || isUploading || !(sources?.videos.length || dataset);
   if (isUploading) clearTimeout(estimateTimer);

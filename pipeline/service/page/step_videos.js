@@ -82,7 +82,7 @@ export const addSources = (files) => {
 };
 
 // The server's pairing of videos and masks. It is asked for after each refresh, once all files are sent.
-const findPairing = (sources) => {
+export const findPairing = (sources) => {
   if (pairing.sources !== sources && !countUnsent(sources.name)) {
     const asked = { sources, answer: pairing.sources?.name === sources.name ? pairing.answer : null };
     pairing = asked;
