@@ -347,7 +347,7 @@ def _make_records(
 def _find_seen_videos(
     saved: checkpoint.Checkpoint, dataset: Dataset, reporter: Reporter
 ) -> seen_videos.SeenVideos:
-    """Return the videos that a checkpoint was trained on. Raises DataError unless that is allowed."""
+    """Return the videos that a checkpoint was trained on. Raises DataError for a test split."""
     seen = seen_videos.find_seen_videos(saved, dataset)
     refuse_training_videos(dataset, {*seen.trained, *seen.related})
     if overlapping := [*seen.trained, *seen.related]:

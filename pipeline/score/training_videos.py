@@ -1,6 +1,8 @@
 """Keep the videos that a network was trained on out of the totals of validation and test splits."""
 
+import json
 from collections.abc import Collection
+from functools import partial
 
 from vsodpipe.errors import DataError, few, shell
 from vsodpipe.resolve.dataset import Dataset
@@ -25,8 +27,9 @@ def refuse_training_videos(dataset: Dataset, overlapping: Collection[str]) -> No
     )
     if len(leaked) == len(annotated):
         raise DataError(f"{problem} Test on other videos, or train without these.")
-    others = " and ".join(f"video != {name!r}" for name in leaked)
-    expression = f"dataset != {dataset.name!r} or {others}"
+    quote = partial(json.dumps, ensure_ascii=False)  # double quotes read well in a shell
+    others = " and ".join(f"video != {quote(name)}" for name in leaked)
+    expression = f"dataset != {quote(dataset.name)} or {others}"
     if len(expression) > where.MAX_LENGTH:
         raise DataError(f"{problem} Remove them from it, or train without them.")
     name = f"{dataset.source.manifest.name}-unseen"
