@@ -10,6 +10,7 @@ import re
 import zipfile
 import zlib
 from collections.abc import Mapping
+from contextlib import suppress
 from pathlib import Path, PurePosixPath
 from typing import Any, BinaryIO
 
@@ -156,12 +157,14 @@ def _may_create_files(store: OutputFolder, names: list[str], archive: zipfile.Zi
 
     An update may have deleted files that an outdated copy has.
     """
-    try:
+    # When xarray writes a table back, zarr deletes its chunk if that has only zeros.
+    is_current = all(
+        name.endswith("/0") and not any(archive.read(name)[: -shards.CRC_BYTES]) for name in names
+    )
+    with suppress(KeyError, TypeError):
         actual = json.loads(store.read(METADATA_FILE) or b"")["attributes"]
         spare = json.loads(archive.read(METADATA_FILE))["attributes"]
         is_current = all(actual[key] == spare[key] for key in ("fingerprint", pack_record.KEY))
-    except (KeyError, TypeError):
-        return False
     if "://" in store.url:
         return is_current
     folder = Path(store.url).resolve()

@@ -124,8 +124,13 @@ def test_an_attribute_of_an_array_does_not_block_the_restore(vsodpipe):
 )
 def test_appending_a_whole_dataset_changes_no_pixel(vsodpipe, compression):
     frames = np.random.default_rng(0).integers(0, 255, (3, 32, 48, 3), np.uint8)
+    masks = frames[..., 0] > 100
     vp.write_store(
-        DISK, {"a": {"img": frames}}, engine="dis", size="native", compression=compression
+        DISK,
+        {"a": {"img": frames, "gt": masks}},
+        engine="dis",
+        size="native",
+        compression=compression,
     )
     dataset = xarray.open_dataset(DISK, engine="zarr").load()
     dataset["score"] = "frame", np.arange(3.0)
