@@ -14,7 +14,7 @@ import re
 import time
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
-from functools import cache, lru_cache
+from functools import lru_cache
 from pathlib import Path
 from typing import Any
 
@@ -36,11 +36,13 @@ from vsodpipe.datasets.masks.mask_decoding import WHITE_ON_BLACK, MaskEncoding
 from vsodpipe.errors import DataError
 from vsodpipe.io import images, numpy_files
 from vsodpipe.io.files import read_bytes
-from vsodpipe.runtime import task_messages
 from vsodpipe.runtime.python_call import spell_options
 from vsodpipe.runtime.stamps import Stamp, read_stamp
 
 log = logging.getLogger(__name__)
+
+_MAX_TINT = 8
+"""Levels by which compression may tint a grey image."""
 
 MAX_COMPARED_FILES = 256
 """Files of a series whose stamps are all compared for each file that is scaled to 8 bits."""
@@ -74,7 +76,7 @@ def decode_array(
     if role.channels == 3 and role.dtype == "uint8" and not _is_numpy(path):
         return images.decode_image(path, data)
     if array.channels > role.channels:  # stored in grey and repeated in a sample, as depth is
-        return _decode_grey_image(array, path, data)
+        return images.decode_depth(path, data)
     if role.name == "labels" and not _is_numpy(path):
         return objects.decode_labels(path, data)
     values = decode_values(path, data)
@@ -222,29 +224,22 @@ def _is_numpy(path: str | Path) -> bool:
     return str(path).lower().endswith(NUMPY_SUFFIX)
 
 
-def _decode_grey_image(array: Array, path: str | Path, data: bytes) -> NDArray[np.uint8]:
-    if _has_colours(path, data):
-        _warn_of_lost_colours(array.key, str(path).rpartition("/")[0], task_messages.get_job())
-    return images.decode_depth(path, data)
+def check_storable(array: Array, path: str | Path, data: bytes) -> None:
+    """Raise DataError if a file has colours that `array`, from `choose_stored_array`, lacks."""
+    if array.channels > array.role.channels and _has_colours(path, data, _MAX_TINT):
+        raise DataError(
+            f"{path}: is in colour, unlike other {array.key} images. Save all of them alike."
+        )
 
 
-@cache
-def _warn_of_lost_colours(key: str, folder: str, _job: str) -> None:
-    """Warn that colour images are read as grey; `cache` limits this to once per folder."""
-    log.warning(
-        f"{folder}: has {key} images in colour among grey ones, and a store keeps only their first "
-        "channel. Save all of them alike."
-    )
-
-
-def _has_colours(path: str | Path, data: bytes) -> bool:
-    """Return whether the image file with the content `data` has any pixel that is not grey."""
+def _has_colours(path: str | Path, data: bytes, tolerance: int = 0) -> bool:
+    """Return whether the channels of a pixel differ by more than `tolerance` levels."""
     if _is_numpy(path):
         return False
     with images.stored(path, io.BytesIO(data)) as image:
         if image.mode not in ("P", "RGB", "RGBA"):
             return False
-    return bool(np.ptp(images.decode_image(path, data), axis=2).any())
+    return bool(np.ptp(images.decode_image(path, data), axis=2).max() > tolerance)
 
 
 def choose_stored_array(array: Array, files: Iterable[str | Path]) -> Array:

@@ -22,15 +22,15 @@ class ArrayCount(NamedTuple):
 
 
 def report_losses(counts: Iterable[ArrayCount], reporter: Reporter) -> None:
-    """Warn once for each array of what was given but not stored, and of what was deleted."""
+    """Say once for each array what was given but not stored, and warn of what was deleted."""
     by_key: dict[str, list[ArrayCount]] = {}
     for count in counts:
         by_key.setdefault(count.key, []).append(count)
     for key, video_counts in by_key.items():
         noun = "mask" if key == "gt" else f"{key} map"
         if skipped := {c.video: c.given - c.stored for c in video_counts if c.given > c.stored}:
-            reporter.warn(
-                f"{counted(sum(skipped.values()), noun)} left out, as {ANY_FRAME_FLAG} skips "
+            reporter.say(
+                f"note: {counted(sum(skipped.values()), noun)} left out, as {ANY_FRAME_FLAG} skips "
                 f"their frames (in {few([*skipped])})."
             )
         if deleted := {c.video: c.deleted for c in video_counts if c.deleted}:

@@ -99,23 +99,22 @@ def _remove_stale_lists(file: Path, new_lists: Iterable[Path], keeper: ManifestK
         remove(stale)
 
 
-def describe_edited_lists(source: Source) -> str | None:
-    """Return a warning if txt lists beside the manifest file of `source` have other frames."""
+def check_lists(source: Source) -> None:
+    """Raise DataError if txt lists beside the manifest file of `source` have other frames."""
     file = source.file
     if not isinstance(file, Path) or file.stem != source.manifest.name:
-        return None
+        return
     lists = locate_txt_lists(source.manifest, file.parent)
     edited = [
         str(lists[split.dataset])
         for split in source.manifest.datasets
         if split.dataset in lists and _is_edited(lists[split.dataset], split, file)
     ]
-    if not edited:
-        return None
-    return (
-        f"{few(edited)} differs from {file}, and only the JSON file is read here. To use the "
-        f"rows of a txt list, name that list instead."
-    )
+    if edited:
+        raise DataError(
+            f"{few(edited)} differs from {file}. To use the rows of a txt list, name that list "
+            "instead. To use the JSON file, rename or delete the list."
+        )
 
 
 def _is_edited(txt_file: Path, split: schema.Split, manifest_file: Path) -> bool:

@@ -173,3 +173,10 @@ def test_an_array_as_an_image(array, values, expected):
     array = get_array(array)
     image = array_files.render_array(array, np.array([values], array.role.dtype))
     assert image.tolist() == [expected]
+
+
+def test_colours_are_not_stored_as_grey(save):
+    file = save("0.png", np.uint8([[(200, 30, 30), (9, 9, 9)]]))
+    array_files.check_storable(get_array("depth_colour"), file, file.read_bytes())
+    with pytest.raises(DataError, match="is in colour, unlike other depth images"):
+        array_files.check_storable(get_array("depth"), file, file.read_bytes())

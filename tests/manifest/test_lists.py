@@ -231,7 +231,7 @@ def test_columns_are_told_by_their_files(capsys, contents, words):
 
 def test_a_header_decides_and_a_folder_is_doubted(run):
     rows = write_list({**DAVIS, "edge": "flow/{v}/{n}.png"})
-    assert "is read as flow, but looks like edge maps" in run("manifest train.txt")
+    assert "of flow, but looks like edge maps" in run("manifest train.txt", code=2)
     for name in ("flow", "other"):
         Path("train.txt").write_text("".join([f"img gt {name}\n", *rows]))
         assert "looks like" not in run("manifest train.txt")

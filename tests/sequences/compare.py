@@ -50,7 +50,7 @@ def compare_store(store: Store, expected: Dataset, result: Result) -> Dataset:
     require("gt" in store.arrays, "masks lost", store.url)
     has_vectors = "flow" in store.arrays
     is_kept = has_vectors or not expected.has_vectors
-    require(is_kept or result.names("vectors", "gets no flow"), "vectors lost", store.url)
+    require(is_kept or result.names("vectors"), "vectors lost", store.url)
     has_backward = "flow_backward" in store.arrays
     is_wanted = expected.has_backward_flow and has_vectors  # a copy of only the images has none
     require(has_backward == is_wanted, "backward flow differs", f"{store.url}: {store.arrays}")

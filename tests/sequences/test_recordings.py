@@ -13,7 +13,7 @@ import pytest
 import vsodpipe as vp
 from helpers.slow import slow_except
 from sequences import files, reference
-from sequences.shell import TRAIN, run_command, succeed
+from sequences.shell import TRAIN, refuse, run_command, succeed
 from vsodpipe.manifest.extent import Extent
 from vsodpipe.manifest.source import read_manifest
 from vsodpipe.models import checkpoint
@@ -152,7 +152,9 @@ def test_a_table_speaks_for_its_own_recordings():
     write_table("monday.csv", [("hall", 1, 3, "a"), ("park", 1, 3, "b")])
     write_table("tuesday.csv", [("park", 5, 7, "c"), ("road", 5, 7, "d")])
     succeed(f"{PACK} --segments monday.csv")
-    assert succeed(f"{PACK} --segments tuesday.csv").names("replaces the segments b of monday.csv")
+    assert "replace the segments b of monday.csv" in refuse(f"{PACK} --segments tuesday.csv").error
+    assert Store("parts.zarr").videos == [*"ab"]
+    succeed(f"{PACK} --segments tuesday.csv --remove b")
     assert succeed(PACK).value["kept"] and Store("parts.zarr").videos == [*"acd"]
     write_table("monday.csv", [("hall", 1, 4, "a")])
     succeed(f"{PACK} --segments monday.csv --stride 2 --force")

@@ -196,7 +196,7 @@ def drop_results_and_proxies(paths: Sequence[Path], reporter: Reporter) -> list[
         skipped_paths.update(results)
     if skipped_paths:
         names = few(sorted(path.name for path in skipped_paths))
-        reporter.warn(f"left out earlier results and small copies: {names}")
+        reporter.say(f"note: left out earlier results and small copies: {names}")
     return [path for path in paths if path not in skipped_paths]
 
 

@@ -62,7 +62,7 @@ def read_videos(
     start = _choose_start(list_file, entries)
     urls = [locate_entry(list_file, entry, start) for entry in entries]
     if not has_segments:
-        _warn_of_segments(list_file, [row.text for row in rows], urls, reporter)
+        _check_for_segments(list_file, [row.text for row in rows], urls, reporter)
     return urls
 
 
@@ -169,10 +169,12 @@ def _choose_start(list_file: str, entries: Sequence[str]) -> Path | None:
     return None
 
 
-def _warn_of_segments(
+def _check_for_segments(
     list_file: str, rows: Sequence[str], urls: Sequence[str], reporter: Reporter
 ) -> None:
     """Warn if a list seems to give time segments, which `pack` reads only with `--segments`.
+
+    Raises UsageError if its header says so.
 
     Args:
         list_file: The list, for the message.
@@ -188,7 +190,13 @@ def _warn_of_segments(
     ]
     url_by_distinct_row = dict(zip(entries, urls, strict=True))
     rows_per_video = Counter(url_by_distinct_row.values())
-    if time_columns:
+    if bounds := [cell for cell in time_columns if not cell.lower().startswith("timestamp")]:
+        raise UsageError(
+            f"{list_file}: has the columns {few(bounds)}, but its videos would be read "
+            "whole. For segments, call the columns start and end, and run vsodpipe pack with "
+            f"{shell('--segments', list_file)}. For whole videos, delete or rename these columns."
+        )
+    if time_columns:  # these may also be dates
         finding = f"the columns {few(time_columns)} are ignored"
     elif all(map(_has_time_span, entries)):
         finding = "its columns that may be start and end times are ignored"

@@ -55,7 +55,7 @@ def infer_kinds(samples: dict[int, list[str]], file: Path, reporter: Reporter) -
     """Guess what each column holds, and return a dict such as `{"img": 0, "gt": 1}`.
 
     A folder name such as GT decides. The other columns have the usual order, unless their pixels
-    fit another order better.
+    fit another order better. Raises DataError if a column of flow has masks or edges.
 
     Args:
         samples: Column index -> a few files of that column.
@@ -87,10 +87,14 @@ def infer_kinds(samples: dict[int, list[str]], file: Path, reporter: Reporter) -
             continue
         columns[kind] = column
         if is_doubtful_flow and (not folder_kind or content in ("masks", "edge maps")):
-            reporter.warn(
-                f"{file}: column {column + 1} is read as flow, but looks like {content}, such as "
-                f"{samples[column][0]}. Name the columns in a first row; `other` ignores one."
+            doubt = (
+                f"{file}: column {column + 1} is in the place of flow, but looks like {content}, "
+                f"such as {samples[column][0]}. Name the columns in a first row, as in "
+                "`img gt flow`; `other` ignores one."
             )
+            if content != "colour images":
+                raise DataError(doubt)
+            reporter.warn(doubt)
     used_kinds = [kind for kind, column in columns.items() if samples[column]]
     usual_columns = dict(zip(USUAL_ORDER, samples, strict=False))
     if any(usual_columns.get(kind) != columns[kind] for kind in used_kinds):

@@ -5,7 +5,6 @@ so it is the same in every frame, in every selection and on every machine. Where
 separate file, `number_files` assigns the IDs and `join_objects` merges the files.
 """
 
-import logging
 import re
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
@@ -18,11 +17,9 @@ from numpy.typing import NDArray
 
 from vsodpipe.datasets.masks import mask_decoding
 from vsodpipe.datasets.masks.mask_decoding import MaskEncoding
-from vsodpipe.errors import few
+from vsodpipe.errors import DataError, few
 from vsodpipe.io import images
 from vsodpipe.io.files import read_bytes
-
-log = logging.getLogger(__name__)
 
 P = TypeVar("P", bound=PurePath)
 IDs = NDArray[np.uint16]
@@ -109,7 +106,8 @@ def pixels_to_objects(
     elif pixels.index is not None and not (encoding.has_varying_palettes or encoding.classes):
         numbers = np.arange(len(values))  # the palette index
     else:
-        numbers = _number_colours(path, values)
+        numbers = _number_colours(values)
+        _check_distinct_ids(path, values * is_object, numbers * is_object, index)
     if is_object[numbers == 0].any():  # an object has the number 0, so it takes the background's
         background_number = numbers[~is_object & ~is_void].min(initial=MAX_ID)
         numbers = np.where(numbers == 0, background_number, numbers)
@@ -125,16 +123,26 @@ def _index_colours(colours: NDArray[Any]) -> tuple[NDArray[Any], NDArray[np.intp
     return distinct, np.searchsorted(distinct, colours)
 
 
-def _number_colours(path: str | Path, colours: NDArray[Any]) -> NDArray[np.int64]:
-    """Return the ID of each colour 0xRRGGBB: its index in `PALETTE`, or else a hash of the colour.
-
-    Warns, naming the file `path`, if two colours get the same ID.
-    """
+def _number_colours(colours: NDArray[Any]) -> NDArray[np.int64]:
+    """Return the ID of each colour 0xRRGGBB: its index in `PALETTE`, or else a hash of it."""
     free_id_count = MAX_ID - FIRST_COLOUR_ID
-    ids = {c: _PALETTE_IDS.get(c, FIRST_COLOUR_ID + c % free_id_count) for c in colours.tolist()}
-    if len(set(ids.values())) < len(ids):
-        log.warning(f"{path}: two colours get the same object ID. Save the masks with a palette.")
-    return np.array([ids[colour] for colour in colours.tolist()])
+    return np.array(
+        [_PALETTE_IDS.get(c, FIRST_COLOUR_ID + c % free_id_count) for c in colours.tolist()]
+    )
+
+
+def _check_distinct_ids(
+    path: str | Path, colours: NDArray[Any], ids: NDArray[np.int64], index: NDArray[Any]
+) -> None:
+    """Raise DataError if two objects have one ID. `index` has each pixel's row in the tables."""
+    if len(np.unique(ids)) == len(np.unique(colours)):
+        return
+    # The many colours along a smoothed outline are no objects, and fill no square of four pixels.
+    corner = index[:-1, :-1]
+    is_solid = (corner == index[1:, :-1]) & (corner == index[:-1, 1:]) & (corner == index[1:, 1:])
+    rows = np.unique(corner[is_solid])
+    if len(np.unique(ids[rows])) < len(np.unique(colours[rows])):
+        raise DataError(f"{path}: two colours get the same object ID. Save masks with a palette.")
 
 
 def decode_labels(path: str | Path, data: bytes) -> IDs:

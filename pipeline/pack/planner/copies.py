@@ -141,6 +141,9 @@ def _plan_copy(command: PackCommand, dataset: Dataset, unreadable: dict[str, Bad
     has_images = split.flow is not None or is_mapped
     warnings = review.warn_of_copy(command, dataset, target, settings)
     notes = []
+    if command.further_given_keys and not settings.has_vectors:
+        keys = " and ".join(sorted(command.further_given_keys))
+        notes.append(f"{dataset.name}: the store gets its {keys} only with --flow both")
     if copied_store is None and not has_images and settings.flow == "both":
         notes.append(f"{dataset.name} has no flow images; readers render them from the vectors")
     origin = compute_origin_path(dataset, target.url)

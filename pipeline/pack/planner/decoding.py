@@ -11,7 +11,7 @@ from typing import Any
 from vsodpipe import record_files
 from vsodpipe.arrays import get_file_array
 from vsodpipe.datasets import card, catalogue
-from vsodpipe.datasets.discovery import found
+from vsodpipe.datasets.discovery import found, split_folders
 from vsodpipe.datasets.discovery.recognition import clean_name
 from vsodpipe.datasets.discovery.search import Discovery
 from vsodpipe.errors import DataError, few
@@ -85,6 +85,8 @@ def plan_decoding(command: PackCommand) -> PackPlan:
         stored_choices = mask_choices.read_choices(target.url, target.metadata)
         choice = command.choose_masks(target)
         discovery = command.discovery
+        if not is_whole:
+            split_folders.check_single_split(options.names, discovery.dataset.videos)
         entries = None if is_whole else _read_source_list(target)
         if entries is not None:
             discovery = naming.follow_store(discovery, entries, target.url, target.metadata)

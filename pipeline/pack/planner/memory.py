@@ -93,7 +93,6 @@ def plan_arrays(command: PackCommand, recorder: Recorder) -> PackPlan:
         return source
 
     flow_origin = f"computed by {options.engine} ({engine_origin})" if has_engine else "as given"
-    no_flow = "the store gets no flow. Pass the key flow, or an engine such as engine='dis'."
     count = "an iterator" if given.is_iterator else counted(len(given.names), "video")
     return PackPlan(
         source=f"the arrays of {count}",
@@ -102,7 +101,6 @@ def plan_arrays(command: PackCommand, recorder: Recorder) -> PackPlan:
         flow=flow_origin if has_flow else "",
         open_source=open_arrays,
         remove=options.remove,
-        warnings=[] if has_flow else [no_flow],
         is_engine_new=has_engine
         and not target.has_flow
         and (options.dry_run or not given.has_iterators),

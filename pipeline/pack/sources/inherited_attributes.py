@@ -19,16 +19,14 @@ def inherit_attributes(
 ) -> SourceAttributes:
     """Add to `given` what `read` returns for the `videos` of a source. A dataset has it in `files`.
 
-    A source without attributes deletes none. Nor does a file that is no table of attributes stop
-    the command, since the folder may have had a file of this name for another purpose.
+    A source without attributes deletes none. Raises DataError for a faulty file.
     """
     try:
         table = read()
     except DataError as error:
         if not files:
             raise
-        reporter.warn(f"{error} Until then, the store gets no attributes from that file.")
-        return given
+        raise DataError(f"{error} If it is no table of attributes, rename it.") from error
     if files:
         dataset_file.warn_of_lost_zeros(files[0], table.list_videos(), videos, reporter)
     table = table.select_videos(videos)

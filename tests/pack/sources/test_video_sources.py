@@ -11,6 +11,7 @@ import pytest
 from helpers.systems import needs_posix
 from helpers.videos import read_store, render_shot, write_file, write_masks
 from vsodpipe.datasets.discovery import search
+from vsodpipe.errors import UsageError
 from vsodpipe.provenance import video_search
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.store import settings
@@ -138,7 +139,7 @@ def test_masks_of_skipped_frames_are_counted_or_refused(pack):
     words = ("a.mp4", "--stride", "3", "--masks")
     assert "seem to count the 4 frames" in pack(*words, "renumbered", code=2)
     said = pack(*words, "sparse")
-    assert "2 masks left out" in said and "gets no flow" in said
+    assert "2 masks left out" in said
     assert read_masks() == {"a": {0: 0, 6: 6}}
 
 
@@ -164,7 +165,10 @@ def test_two_splits_do_not_meet_unnoticed(pack):
     assert len(roots) == 3
     pack("train/videos", out=None)
     assert "Name another store with --out" in pack("val/videos", out=None, code=2)
-    assert "mixes videos of the splits" in pack("val/videos", out="datasets/videos.zarr")
+    assert "test and train and val are splits" in pack("*/videos/*.mp4", code=2)
+    assert not Path("s.zarr").exists()
+    pack("train/videos", "val/videos")
+    assert Store("s.zarr").videos == ["train", "val"]
 
 
 @pytest.mark.parametrize(
@@ -260,8 +264,6 @@ def test_a_path_that_the_locale_cannot_decode(pack):
 @pytest.mark.parametrize(
     ("rows", "words"),
     [
-        ("path,time_start,time_end\na.mp4,0,1\na.mp4,4,5", "columns time_start, time_end"),
-        ("video;Start (s);label\na.mp4;3;cat", "columns Start are"),
         ("a.mp4 0:09.5 0:12\nb.mp4 1:00 1:30", "may be start and end times"),
         ("a.mp4,cat\na.mp4,dog", "different rows for a.mp4"),
         ("path,gender\na.mp4,1\na.mp4,1", ""),
@@ -273,6 +275,15 @@ def test_ignored_segments_are_named_once(tmp_path, capsys, rows, words):
     video_search.discover_sources([str(tmp_path / "parts.csv")], tmp_path, Reporter(quiet=True))
     said = " ".join(capsys.readouterr().err.split())
     assert words in said and said.count("packed whole") == bool(words)
+
+
+@pytest.mark.parametrize(
+    "rows", ["path,time_start,time_end\na.mp4,0,1", "video;Start (s)\na.mp4;3"]
+)
+def test_a_list_of_segments_is_not_read_as_whole_videos(tmp_path, rows):
+    (tmp_path / "parts.csv").write_text(rows)
+    with pytest.raises(UsageError, match="would be read whole"):
+        video_search.discover_sources([str(tmp_path / "parts.csv")], tmp_path, Reporter(quiet=True))
 
 
 @pytest.mark.parametrize("command", [("pack", "--masks", "truth.zip"), ("flow",)])

@@ -19,6 +19,7 @@ from PIL import Image
 import vsodpipe as vp
 from helpers.stores import SIZE, have_same_files, use_small_shards
 from helpers.videos import render_shot
+from vsodpipe.errors import DataError, UsageError
 from vsodpipe.pack.sources.decoded import decode
 from vsodpipe.pack.sources.memory import columns, rows
 from vsodpipe.store.reader import Store
@@ -463,14 +464,15 @@ def test_ignored_pixels_are_background(key, is_sent, monkeypatch):
     assert np.array_equal(read(key), labels) and np.array_equal(read("gt"), labels > 0)
 
 
-def test_the_id_255_without_ignore_gets_a_warning(capsys):
+def test_the_id_255_needs_ignore():
     videos = {"cat": make_video(), "dog": make_video(1)}
     ids = videos["dog"]["object_ids"]
     ids[3, 0, 0] = 255
-    write(videos)
-    assert "warning: dog: the ID 255" in capsys.readouterr().err
-    write({"dog": {**videos["dog"], "ignore": ids == 255}})
-    assert "the ID 255" not in capsys.readouterr().err
+    with pytest.raises(DataError, match="dog: the ID 255 may be void"):
+        write(videos)
+    for ignore, expected in ((ids == 255, 0), (ids < 0, 255)):
+        write({"dog": {**videos["dog"], "ignore": ignore}})
+        assert read("object_ids")[3, 0, 0] == expected
 
 
 def test_what_a_stride_or_a_second_call_drops_is_counted(capsys):
@@ -541,3 +543,11 @@ def test_too_many_frames_are_refused_before_any_is_read(monkeypatch):
     monkeypatch.setattr("vsodpipe.store.settings.MAX_STORE_FRAMES", 12)
     with pytest.raises(vp.VsodpipeError, match=r"\b12\b"):
         write({"dog": {"img": [None] * 3}, "eel": {"img": [None] * 4}})
+
+
+def test_another_rule_for_cuts_needs_all_videos_that_it_may_change():
+    write({"cat": make_video()}, cuts="none")
+    with pytest.raises(UsageError, match="cuts and the flow of cat. Pass these videos too"):
+        write({"dog": make_video(1)}, cuts="auto")
+    write({"cat": make_video(), "dog": make_video(1)}, cuts="auto")
+    assert Store(URL).videos == ["cat", "dog"]

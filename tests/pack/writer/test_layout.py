@@ -9,7 +9,9 @@ from vsodpipe.store.settings import PackSettings
 
 def make_video(name, count, size=(4, 6), masks="old"):
     hashes = {"img": name, "gt": name + masks}
-    return SimpleNamespace(name=name, count=count, size=size, hash_arrays=lambda _: hashes)
+    return SimpleNamespace(
+        name=name, count=count, size=size, pixel_ratio=1, hash_arrays=lambda _: hashes
+    )
 
 
 def make_layout(*videos):

@@ -140,6 +140,7 @@ class FileRows(RowReader):
         if may_copy and size == self.native_size and is_copyable_jpeg(data, size):
             images.check_jpeg(file, data)
             return Cell(data, crc)
+        array_files.check_storable(get_array(array), file, data)
         image = array_files.decode_array(get_array(array), file, data, self.encoding)
         self._check_size(file, image)
         return Cell(resize_frame(image, size, get_array(array).role.is_discrete), crc)

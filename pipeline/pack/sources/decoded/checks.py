@@ -8,7 +8,6 @@ have, and `stored_videos` are the videos that it has now.
 its frames and masks, which stay the same when files are moved.
 """
 
-import re
 from collections import Counter
 from collections.abc import Container, Iterator, Mapping, Sequence
 
@@ -32,13 +31,6 @@ from vsodpipe.runtime.progress import Reporter
 
 MAX_NOTES = 10
 """Notes on the matching of masks that are shown."""
-_SPLIT = re.compile(
-    r"(?i)(?:.*[_-])?(train|val|test)(?:ing|id|idation)?(?:[_-]?(?:set|videos|\d+))?"
-)
-"""Matches the folder of a split, such as `train`, `my_validation` or `test-set`.
-
-Group 1 is `train`, `val` or `test`.
-"""
 
 
 def check_masks(
@@ -170,7 +162,7 @@ def check_related(
 def report_changes(
     videos: Sequence[ScannedVideo], stored_videos: Sequence[ScannedVideo], reporter: Reporter
 ) -> None:
-    """Report moved and distorted videos, new copies of a video, and videos of several splits."""
+    """Report moved and distorted videos, and new copies of a video."""
     stored_by_name = {video.name: video for video in stored_videos}
     moved = []
     for video in videos:
@@ -198,7 +190,6 @@ def report_changes(
             "file of the other, and use --remove."
         )
     if any(video.name not in stored_by_name for video in videos):
-        _warn_of_splits(videos, reporter)
         _warn_of_unrecognised_folders(videos, stored_by_name, reporter)
 
 
@@ -266,21 +257,6 @@ def report_uneven_steps(
     note_uneven_steps(((v.name, v.frames.list_times()) for v in uneven), reporter, cause)
 
 
-def _warn_of_splits(videos: Sequence[ScannedVideo], reporter: Reporter) -> None:
-    """Warn if the videos lie in the folders of several splits, such as `train/` and `val/`."""
-    folder_by_split: dict[str, str] = {}
-    for folder in dict.fromkeys(locations.to_path(video.url).parent for video in videos):
-        for name in reversed(folder.parts):  # the innermost match counts
-            if match := _SPLIT.fullmatch(name):
-                folder_by_split.setdefault(match[1].lower(), str(folder))
-                break
-    if len(folder_by_split) > 1:
-        reporter.warn(
-            f"the store mixes videos of the splits {' and '.join(folder_by_split)} "
-            f"({few(list(folder_by_split.values()))}). Pack each split with an --out of its own."
-        )
-
-
 def count_arrays(
     videos: Sequence[ScannedVideo], discovered_by_url: Mapping[str, FoundVideo]
 ) -> Iterator[ArrayCount]:
@@ -342,7 +318,7 @@ def report_masks(dataset: str, videos: Sequence[ScannedVideo], reporter: Reporte
         reporter.say(f"note: {few(videos_by_note[note])}: {note}")
     unlabelled = [video.name for video in videos if "gt" not in video.labels.arrays]
     if all_labels and unlabelled:
-        reporter.warn(f"no masks for {counted(len(unlabelled), 'video')}: {few(unlabelled)}.")
+        reporter.say(f"note: no masks for {counted(len(unlabelled), 'video')}: {few(unlabelled)}.")
 
 
 def report_pairing(
@@ -376,4 +352,4 @@ def report_pairing(
     if omitted and unlabelled is None:
         reporter.say(f"note: {matching.describe_unlabelled(omitted)}")
     if unlabelled == "empty" and not any(video.labels.is_filled for video in videos):
-        reporter.warn("--unlabelled empty has no effect, as no video has a mask. Add --masks.")
+        reporter.say("note: --unlabelled empty applies only to videos with masks; add --masks")

@@ -19,7 +19,7 @@ from vsodpipe.datasets import segments
 from vsodpipe.datasets.attributes import table_file
 from vsodpipe.datasets.discovery import locations
 from vsodpipe.datasets.segments import SegmentRow
-from vsodpipe.errors import DataError, counted, few
+from vsodpipe.errors import DataError, UsageError, counted, few
 from vsodpipe.io import video as video_files
 from vsodpipe.io.files import shorten_location
 from vsodpipe.pack.source import (
@@ -121,7 +121,7 @@ class SegmentedSource(WatchedSource):
         videos = self._merge_segments(scanned, wanted, described_urls, context)
 
         self._report_unused(videos, assigned, context.reporter)
-        self._report_takeovers(videos, table_by_url, context)
+        self._check_takeovers(videos, table_by_url, context)
         table_by_url |= {redact(entry.url): entry.table for entry in assigned}
         used_urls = [*(video.url for video in videos if video.segment), *(e.url for e in assigned)]
         self._new_tables[:] = self._update_tables(tables, table_by_url, map(redact, used_urls))
@@ -251,13 +251,13 @@ class SegmentedSource(WatchedSource):
                 f"the store also keeps {few(whole)} as a whole. To take a video out, add --remove."
             )
 
-    def _report_takeovers(
+    def _check_takeovers(
         self,
         videos: Sequence[ScannedVideo],
         table_by_url: Mapping[str, str],
         context: ListContext[ScannedVideo],
     ) -> None:
-        """Warn of segments that are dropped because another table now names their recording."""
+        """Raise UsageError if segments would go because another table names their recording."""
         names = {video.name for video in videos}
         dropped = defaultdict(list)
         for video in context.stored:
@@ -266,10 +266,10 @@ class SegmentedSource(WatchedSource):
         opened_files = {table.record.file for table in self.opened}
         for file, lost in dropped.items():
             if file is not None and file not in opened_files:
-                context.reporter.warn(
-                    f"{self.opened[-1].file} replaces the segments {few(lost)} of "
-                    f"{shorten_location(file)}, as it names their recording too. To have both, put "
-                    "the rows of one recording into one table."
+                raise UsageError(
+                    f"{self.opened[-1].file} would replace the segments {few(lost)} of "
+                    f"{shorten_location(file)}, as it names their recording too. Put the rows of "
+                    "one recording into one table, or give these segments up with --remove."
                 )
 
     def _plan_requests(

@@ -78,8 +78,6 @@ class MemoryVideo:
     attributes: Mapping[str, Value | None] | None = field(default=None, compare=False)
     """None leaves those of the store as they are."""
     counts: Sequence[ArrayCount] = field(default=(), compare=False)
-    may_have_void: bool = field(default=False, compare=False)
-    """Whether it has the object `VOID_ID`, and no key `ignore`."""
     has_lost_contrast: bool = field(default=False, compare=False)
     """Whether its images are floats in a range that is too narrow for 8 bits."""
     pixel_ratio: float = 1
@@ -199,7 +197,6 @@ def scan_video(
 
     others = {name: column for name, column in columns.items() if name != "img"}
     counts = []
-    void_ids: list[bool] = []
     complete_keys: set[str] = set()
     end_statuses: dict[str, int] = {}
     for name in sorted(others, key=lambda name: name == "object_ids"):  # which may stand in for gt
@@ -215,7 +212,7 @@ def scan_video(
                 complete_keys.add(name)
             frames = _read_column(column, given_numbers, numbers, size)
         if name == "object_ids" and column.void is None:
-            frames = _record_void_id(frames, void_ids)
+            frames = _refuse_void_id(frames, column.video)
         end_frames: dict[int, Any] = {}
         if column.array.is_vectors:
             end_frames = dict.fromkeys(shot_ends.list_end_frames(name, len(numbers), cuts))
@@ -255,7 +252,6 @@ def scan_video(
         columns=by_array,
         attributes=image_column.read_attributes(),  # which an episode may have filled in since
         counts=counts,
-        may_have_void=any(void_ids),
         has_lost_contrast=bool(image_column.flat_frames),
     )
 
@@ -377,10 +373,14 @@ def _record_frames(frames: Iterable[Any], wanted: dict[int, Any]) -> Iterator[An
         yield frame
 
 
-def _record_void_id(frames: Iterable[Any], findings: list[bool]) -> Iterator[Any]:
+def _refuse_void_id(frames: Iterable[Any], video: str) -> Iterator[Any]:
+    """Yield the object IDs of a video without `ignore`. Raises DataError if they may have void."""
     for frame in frames:
-        if not findings and frame is not None and VOID_ID in frame:
-            findings.append(True)
+        if frame is not None and VOID_ID in frame:
+            raise DataError(
+                f"{video}: the ID {VOID_ID} may be void, as in DAVIS-2017, or an object. For void, "
+                f"add the key 'ignore': ids == {VOID_ID}; for an object, 'ignore': ids < 0."
+            )
         yield frame
 
 

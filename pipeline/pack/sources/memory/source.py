@@ -95,6 +95,9 @@ class MemorySource:
         names = [name for name in given_names if RemovedVideo(clean_name(name)) not in removed]
         unlisted = by_name.keys() - map(clean_name, names)
         unlisted_count = len(unlisted)
+        has_same_cut_rule = read_cuts_setting(context.metadata) == self.settings.cuts
+        if not has_same_cut_rule:
+            self._check_new_cut_rule([by_name[name] for name in sorted(unlisted)])
         check_video_count(unlisted_count + len(names))
         self._check_frame_count(names, sum(by_name[name].count for name in unlisted))
         skipped = []
@@ -119,12 +122,6 @@ class MemorySource:
         videos = scan.complete_object_ids(list(by_name.values()))
         check_same_keys(videos)
         has_same_skipped = [bad.as_record() for bad in skipped] == context.metadata.get("skipped")
-        has_same_cut_rule = read_cuts_setting(context.metadata) == self.settings.cuts
-        if unlisted and not has_same_cut_rule:
-            context.reporter.warn(
-                f"the cuts and the flow of {few(sorted(unlisted))} stay as they are. For the new "
-                f"value of {name_option('cuts')} to apply to these videos, pass them again."
-            )
         is_stored = videos == stored and has_same_skipped and has_same_cut_rule
         return Listing(videos, skipped, is_stored, unlisted_count if names else 0, removed)
 
@@ -151,6 +148,14 @@ class MemorySource:
             if not self.skip_bad:
                 raise
             return BadVideo(name, str(error))
+
+    def _check_new_cut_rule(self, unlisted: Sequence[MemoryVideo]) -> None:
+        """Raise UsageError if stored videos would need their frames for another value of `cuts`."""
+        if names := [v.name for v in unlisted if v.cuts or self.settings.cuts != "none"]:
+            raise UsageError(
+                f"another value of {name_option('cuts')} may change the cuts and the flow of "
+                f"{few(names)}. Pass these videos too, or write another store."
+            )
 
     def _check_frame_count(self, names: Sequence[str], frame_count: int) -> None:
         """Refuse videos that would make the store too long, by their lengths alone."""
@@ -244,18 +249,13 @@ class MemorySource:
         return SourceAttributes(recordings, inherited=[join_dicts(given)] if given else [])
 
     def report_videos(self, videos: Sequence[MemoryVideo], reporter: Reporter) -> None:
-        """Tell of uneven steps, labels that a stride skips, lost contrast and a possible void."""
+        """Tell of uneven steps, labels that a stride skips, and lost contrast."""
         if self.settings.engine is not None:
             given = (video for video in videos if video.columns or video.chunks)
             note_uneven_steps(((v.name, np.frombuffer(v.facts.times)) for v in given), reporter)
         report_losses((count for video in videos for count in video.counts), reporter)
         if names := [video.name for video in videos if video.has_lost_contrast]:
             reporter.warn(describe_lost_contrast(names))
-        if names := [video.name for video in videos if video.may_have_void]:
-            reporter.warn(
-                f"{few(names)}: the ID {scan.VOID_ID} is stored as an object. If it means void, "
-                f"as in DAVIS-2017, add the key 'ignore': ids == {scan.VOID_ID}."
-            )
 
     def take_sample(self, frames: int) -> SourceSample:
         """Return frame counts and readers of the first frames, for the estimate of a dry run.
