@@ -100,20 +100,21 @@ class Lab:
                 assert np.array_equal(sample["ignore"].reshape(SIZE), is_void)
 
     def check_scores(self, name, foreground, void, option=""):
+        skips_void = 7 in void or "--skip-void" in option  # only --void makes 7 void
         rows = []
         for (video, frame), label in self.labels.items():
             saliency = np.where(np.roll(label, 2, 1) > 0, 200, 20 + frame).astype(np.uint8)
             save(f"maps/{video}/{frame:05d}.png", saliency)
             gt, counts = np.isin(label, [*foreground]), ~np.isin(label, [*void])
             if counts.any():
-                counts |= "--skip-void" not in option
+                counts |= not skips_void
                 rows.append(reference_metrics.measure_mask((saliency >= 128) & counts, gt))
         said = self.run(f"eval maps --manifest {name} --protocol pysod --json {option}")
         (result,) = json.loads(self.printed)["methods"]["maps"]["datasets"].values()
         for key in ("j_mean", "f_mean"):
             assert result["total"][key] == pytest.approx(reference_metrics.average(rows)[key])
-        assert result["protocol"].get("skips_void", False) == ("--skip-void" in option)
-        assert said.count("count as background") == (bool(void) and "--skip-void" not in option)
+        assert result["protocol"].get("skips_void", False) == skips_void
+        assert said.count("count as background") == (bool(void) and not skips_void)
 
     def follow_advice(self, said):
         """Run each `Next:` as printed, but for a tiny network; return the data of its training."""
