@@ -6,6 +6,7 @@ of a stage includes that of the stages before it, and that of the weights from -
 
 from collections.abc import Sequence
 from dataclasses import replace
+from itertools import product
 
 from vsodpipe.errors import DataError, few
 from vsodpipe.models.checkpoint import Checkpoint
@@ -68,12 +69,10 @@ def _leave_out_seen(
     data: StageData, earlier: Sequence[Dataset], initial: Sequence[Checkpoint]
 ) -> StageData:
     """Return `data` without the validation videos that overlap any training data."""
-    seen = {
-        (dataset.name, video)
-        for dataset in data.validation
-        for saved in initial
-        for video in find_seen_videos(saved, dataset).trained
-    }
+    seen: Places = set()
+    for dataset, saved in product(data.validation, initial):
+        videos = find_seen_videos(saved, dataset)
+        seen |= {(dataset.name, video) for video in (*videos.trained, *videos.related)}
     # A video that is no longer held out is trained on, and may overlap further ones.
     while seen := seen | _find_trained(data, earlier):
         kept = _list_places(data.validation) - seen

@@ -95,6 +95,7 @@ def compute_metrics(
     videos = [
         (reader, video_index) for reader in readers for video_index in range(len(reader.videos))
     ]
+    skips_void = {d.name: protocols.choose_protocol(d).skips_void for d in datasets}
     local_results = []
     with eval_mode(state.eval_network, is_in_training=True) as network:
         device = str(state.device)
@@ -112,7 +113,9 @@ def compute_metrics(
             is_in_training=True,
         )
         for reader, video_index in videos[job.ranks.rank :: job.ranks.world]:
-            video = _evaluate_video(predictor, reader, video_index, keys)
+            video = _evaluate_video(
+                predictor, reader, video_index, keys, skips_void[reader.dataset]
+            )
             local_results.append((reader.dataset, video))
     by_dataset: dict[str, list[_ScoredVideo]] = {}
     for rank_results in job.ranks.gather(local_results):
@@ -155,12 +158,17 @@ def is_better(stage: Stage, value: float, best: float | None) -> bool:
 
 
 def _evaluate_video(
-    predictor: FramePredictor, reader: FileReader, video_index: int, keys: Sequence[str]
+    predictor: FramePredictor,
+    reader: FileReader,
+    video_index: int,
+    keys: Sequence[str],
+    skips_void: bool,
 ) -> _ScoredVideo:
     """Evaluate the annotated frames of a video for the metrics with `keys`."""
     metrics = [METRICS[key] for key in keys]
     wanted = ALL if "weighted_f" in keys else ALL - {"f_weighted"}  # which takes half the time
     has_mask = reader.annotated(video_index)
+    entries = reader.split.videos[video_index].frames
     totals_by_frame: dict[int, FrameTotals] = {}
     peaks: list[int] = []
 
@@ -168,7 +176,12 @@ def _evaluate_video(
         gt = reader.read(video_index, frame, "gt").view(bool)
         # the final map: 8-bit, at the size of the mask
         prediction = predictor.finished(reader, video_index, frame, saliency)
-        scored = ScoredFrame(prediction, gt, frame_scores(prediction, gt, wanted))
+        void = reader.origin.read_void(entries[frame]) if skips_void else None
+        if void is not None:
+            if void.all():
+                return
+            prediction, gt = prediction * ~void, gt & ~void
+        scored = ScoredFrame(prediction, gt, frame_scores(prediction, gt, wanted, void))
         totals_by_frame[frame] = FrameTotals.from_frame(scored, metrics)
         peaks.append(int(prediction.max()))
 

@@ -109,8 +109,7 @@ def test_a_held_out_store_is_trained_beside_a_folder(succeed, with_flow, network
     events = [json.loads(row) for row in Path("run/events.jsonl").read_text().splitlines()]
     assert sum("loss" in event for event in events) == train.frames
     said = succeed("test", network, "--checkpoint", "run", "--manifest", "mix")
-    assert "clips_val: this checkpoint was chosen on this video" in said
-    assert "TINY_test: this checkpoint" not in said
+    assert "warning:" not in said
     succeed("eval", "run/maps", "--manifest", "mix", "--workers", "1")
     scores = json.loads(Path("run/scores.json").read_text())["methods"]["run"]["datasets"]
     assert scores["clips_val"]["notes"] == [

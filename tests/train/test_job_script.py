@@ -7,6 +7,7 @@ import sys
 from contextlib import nullcontext
 from pathlib import Path
 
+import cv2
 import pytest
 import torch
 from safetensors.torch import save_file, save_model
@@ -248,27 +249,24 @@ def test_tied_weights_that_safetensors_saved_once(tmp_path):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(
-    "copied, words, is_deferred",
-    [
-        ([1, 2, 3], "frames 00000 to 00002 = TINY_train/ball, frames 00001 to 00003", False),
-        ([4], "frame 00000 = TINY_train/ball, frame 00004", True),
-    ],
-)
-def test_frames_shared_with_the_training_are_noticed(
-    train, vsodpipe, source, monkeypatch, copied, words, is_deferred
+@pytest.mark.parametrize("is_deferred", [False, True])
+def test_frames_that_resemble_training_frames_are_noticed(
+    train, vsodpipe, source, monkeypatch, is_deferred
 ):
     if is_deferred:
         monkeypatch.setattr("vsodpipe.train.leaks.MAX_FRAMES_AT_START", 0)
     root = Path(source.root)
     shutil.rmtree(root / "TINY_test/dice")
     write_video(root / "TINY_test/dice", 3, 5)
-    for number, frame in enumerate(copied):  # under other names
-        target = root / f"TINY_test/dice/RGB/{number:05d}.jpg"
-        shutil.copy(root / f"TINY_train/ball/RGB/{frame:05d}.jpg", target)
+    for number in range(3):  # encoded again, so that they are no proven copies
+        frame = cv2.imread(str(root / f"TINY_train/ball/RGB/{number + 1:05d}.jpg"))
+        cv2.imwrite(
+            str(root / f"TINY_test/dice/RGB/{number:05d}.jpg"),
+            frame,
+            [cv2.IMWRITE_JPEG_QUALITY, 99],
+        )
     assert vsodpipe("manifest", "--data", root)[0] == 0
     err = train("--run", "run", "--set", "validate.split=TINY_test")
     assert "1 of 1 video of TINY_test have frames that are also training data" in err
-    assert err.count(f"TINY_test/dice, {words}") == 1
-    _, _, err = vsodpipe("test", "small.py", "--checkpoint", "run", "--manifest", source.file)
-    assert "was trained on this video" in " ".join(err.split())
+    words = "TINY_test/dice, frames 00000 to 00002 = TINY_train/ball, frames 00001 to 00003"
+    assert err.count(words) == 1

@@ -295,7 +295,7 @@ def test_the_joint_chain_from_stores(mini: Source, tmp_path: Path, vsodpipe: Run
         (("a2s-v3", "--task", "d"), "unknown model 'a2s-v3'. Did you mean a2s-v2"),
         (("a2s-v2", "--task", "d", "--compile"), "a2s-v2 does not support --recipe"),
         (("a2s-v2", "--task", "d", "--cluster", "nowhere", *SMALL), "--cluster nowhere"),
-        (("a2s-v2", "--task", "d", "--stage", "cpu", *SMALL), "a2s-v2 takes one of"),
+        (("a2s-v2", "--task", "d", "--stage", "cpu", *SMALL), "a2s-v2 takes one stage"),
         (("a2s-v2", "--resume", "old"), "--resume uses the saved options"),
         (("a2s-v2", "--task", "d", "--set", "loss_weights.saliency=2", *SMALL), "unknown recipe"),
         (("a2s-v2", "--task", "d", "--set", "loss_weights.boundary=2", *SMALL), "unknown recipe"),
@@ -469,7 +469,9 @@ def test_the_options_of_a_chain_reach_stage_1(start: Run, tmp_path: Path) -> Non
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("words, stage", [((), "cpu"), (("--set", "epochs=3"), "d")])
+@pytest.mark.parametrize(
+    "words, stage", [((), "cpu"), (("--set", "epochs=3"), "cpu"), (("--stage", "d"), "d")]
+)
 def test_a_chain_keeps_its_default_stage(start: Run, words: tuple[str, ...], stage: str) -> None:
     for _ in range(2):
         assert start("--task", "d", "--run", "run", *words)[0] == 130
