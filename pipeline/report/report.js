@@ -104,7 +104,7 @@
     const { protocol } = dataset;
     const rows = [
       ["protocol", `${protocol.name}: ${protocol.used_by}`],
-      ["frames", { trim: "without the first and last mask of a video", all: "all with a mask", "non-empty": "those whose mask is not empty" }[protocol.frames]],
+      ["frames", { trim: "without the first and last mask of a video", inner: "all with a mask, except the first and last frame of a video", all: "all with a mask", "non-empty": "those whose mask is not empty" }[protocol.frames]],
       ["average", { frame: "over all frames", video: "per video, then over videos", class: "per video, then over the videos of a class, then over classes" }[protocol.average]],
       ["saliency", protocol.saliency], ["J and boundary F", protocol.threshold], ["curves", protocol.curves],
       ["maps of another size", protocol.sizes === "refused" ? "refused" : "resized, bilinear"],

@@ -27,7 +27,7 @@ from vsodpipe.runtime.progress import Reporter, escape_unprintable
 from vsodpipe.score import match_maps, tables
 from vsodpipe.score.frames import FrameToScore, Rules, read_pair, resize_map
 from vsodpipe.score.metrics.boundary import binarise, region_similarity
-from vsodpipe.score.protocols import METRICS
+from vsodpipe.score.protocols import METRICS, list_skipped_frames
 from vsodpipe.score.results import EvalResult, ResultsByMethod
 
 BEST_VIDEOS = 2
@@ -196,8 +196,9 @@ class _VideoReader:
         frames = [frame for frame in video.frames if frame.gt is not None]
         self._choice = choice
         self._maps = [folder.matched.files for folder in folders]
-        skips_first_and_last = methods[folders[0].method]["protocol"]["frames"] == "trim"
-        ends = video.list_ends() if skips_first_and_last else ()
+        protocol = methods[folders[0].method]["protocol"]
+        self._skips_void = protocol.get("skips_void", False)
+        ends = list_skipped_frames(video, protocol["frames"])
         frames = [frame for frame in frames if frame.name not in ends]
         for map_files in self._maps:
             frames = [frame for frame in frames if (video.name, frame.name) in map_files]
@@ -216,7 +217,9 @@ class _VideoReader:
         prediction, gt = read_pair(
             FrameToScore(self._dataset, video, frame, file, self._rules[method_index])
         )
-        return resize_map(prediction, gt.shape), gt
+        prediction = resize_map(prediction, gt.shape)
+        void = self._dataset.read_void(frame) if self._skips_void else None
+        return (prediction, gt) if void is None else (prediction * ~void, gt & ~void)
 
     def compute_j(self, method_index: int, frame_index: int) -> float:
         """Return J of a frame, as `vsodpipe eval` defines it."""

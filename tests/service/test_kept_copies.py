@@ -84,7 +84,7 @@ def test_the_same_command_works_after_its_copies_are_deleted(server, tmp_path, m
     succeed(command)
     assert len(Store(str(server.log.parent / "datasets/clips.zarr")).videos) == 2
     (job,) = server.get("/api/jobs?limit=1").json["jobs"]
-    assert job["warnings"][0].startswith("the store gets no flow")
+    assert not job["warnings"]
 
 
 @pytest.mark.slow
