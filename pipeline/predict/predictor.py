@@ -175,8 +175,7 @@ class Predictor(FramePredictor):
             self.engine,
             self.look,
             is_adaptive=flow_settings.chooses_own_flow(self.saved),
-            stops_at_cuts=not self.look.is_flow_image
-            and bool(self.saved.provenance.get("flow_stops_at_cuts")),
+            stops_at_cuts=bool(self.saved.provenance.get("flow_stops_at_cuts")),
             has_flags=any(key in recipe.FLOW_FLAGS for key in self.stage.data.inputs),
             detects_cuts=self.detects_cuts,
         )

@@ -111,7 +111,7 @@ def test_pruned_manifests_and_lists_are_kept_and_named():
         assert "previous" not in succeed("manifest").text
     file, rows = Path("manifests/lab.json"), Path("manifests/lab_train.txt")
     rows.write_text("".join(rows.read_text().splitlines(keepends=True)[2:]))
-    assert "lab_train.txt differs from manifests/lab.json" in succeed(f"stats {file}").text
+    assert "lab_train.txt differs from manifests/lab.json" in refuse(f"stats {file}").error
     content = json.loads(file.read_text())
     del content["datasets"][0]["videos"][1]
     file.write_text(json.dumps(content))
@@ -128,7 +128,9 @@ def test_an_edited_path_in_a_list_is_reported():
     succeed(IMPORT), succeed("manifest")
     rows = Path("manifests/lab_train.txt")
     rows.write_text(rows.read_text().replace("GT/00001", "GT/00002"))
-    assert "differs from" in succeed("stats manifests/lab.json").text
+    assert "differs from" in refuse("stats manifests/lab.json").error
+    rows.unlink()
+    succeed("stats manifests/lab.json")
 
 
 @pytest.mark.parametrize("is_known", [True, False])

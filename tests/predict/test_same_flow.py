@@ -183,13 +183,20 @@ def test_a_network_that_computes_its_flow_is_tested_on_a_store(run):
 
 
 @SLOW
-def test_flow_that_crosses_cuts_gets_one_warning(run):
-    write_file("clips/v0.mp4", [*render_shot(0, 4), *render_shot(3, 4)])
+def test_predict_stops_flow_images_at_cuts_and_test_warns_of_files_that_cross_them(run):
+    # The engine finds motion to the right across this cut, and to the left at the end of a shot.
+    write_file("clips/v0.mp4", [*render_shot(0, 4), *render_shot(6, 4)])
     for command in (PACK, IMPORT, FLOW, f"{TRAIN} s.zarr"):
         run(command)
+    log = Path("training-False.txt")
+    log.unlink(missing_ok=True)
     assert "crosses" not in run(f"{TEST} s.zarr")
+    stored = np.loadtxt(log)[-14:-6]  # the frames of v0
+    for option in ("", "--keep-flow --out kept"):
+        log.unlink()
+        run(f"{PREDICT} --no-overlay {option}")
+        assert np.loadtxt(log)[-8:] == pytest.approx(stored, abs=0.01)
     assert run(f"{TEST} s --out maps").count("it crosses the cuts of v0") == 1
-    assert run(f"{PREDICT} --no-overlay").count("Flow images cross them") == 1
 
 
 SELECT = "--where frame!=1 --name part"

@@ -56,7 +56,7 @@ class LiveFlow:
     is_adaptive: bool = True
     """Whether vectors follow `settings.chooses_own_flow`, and not the training."""
     stops_at_cuts: bool = False
-    """Whether the vectors of the training had the tail rule at the end of each shot."""
+    """Whether the flow of the training had the tail rule at the end of each shot."""
     has_flags: bool = False
     """Whether the network takes `flow_valid` or `flow_backward_valid`."""
     detects_cuts: bool = True
@@ -116,14 +116,6 @@ class VideoFlowStream:
         self._stops_at_cuts = flow.stops_at_cuts
         self._has_flags = flow.has_flags
         self._detects_cuts = flow.detects_cuts
-        self._is_by_shot = not (flow.options.is_flow_image or flow.is_adaptive)
-        """Whether it has the vectors of a sample, which end with each shot."""
-        self._context = 0
-        """The frames on either side of a pair in which cuts matter."""
-        if self._is_by_shot or flow.has_flags:
-            self._context = flow.options.gap + shots.CUT_CONTEXT
-        self.lead_in = max(self._context, flow.options.gap * self._has_backward)
-        """How many of the frames before it the flow of a frame needs."""
         video = source.video
         if flow.options.is_flow_image and not self._has_backward and (video.file or video.frames):
             output = flow.describe_output(video)
@@ -131,6 +123,20 @@ class VideoFlowStream:
             if record is not None and record["fingerprint"] == output.metadata["fingerprint"]:
                 is_whole = flow_video.is_done(video, output)
                 self._folder = output.folder if is_whole and source.is_original() else None
+        # Flow images stop at cuts as those of the training did. A camera's frames cannot wait for
+        # the later ones that show a cut.
+        splits_images = flow.stops_at_cuts and flow.detects_cuts and not source.is_stream
+        if splits_images and self._folder is not None and flow_record.read_cuts(video).frames:
+            self._folder = None  # these files cross the cuts
+        splits_images &= self._folder is None and not self._has_backward
+        self._is_by_shot = splits_images if flow.options.is_flow_image else not flow.is_adaptive
+        """Whether it has the flow of a sample, which ends with each shot."""
+        self._context = 0
+        """The frames on either side of a pair in which cuts matter."""
+        if self._is_by_shot or flow.has_flags:
+            self._context = flow.options.gap + shots.CUT_CONTEXT
+        self.lead_in = max(self._context, flow.options.gap * self._has_backward)
+        """How many of the frames before it the flow of a frame needs."""
         self._max_motion = 0.0
         """The largest motion of the video in pixels, for the colour rule `video`."""
         if flow.options.colour == "video" and self._folder is None:
@@ -162,7 +168,7 @@ class VideoFlowStream:
                 self._source.is_stream,
                 locate_frames(self._source.video),
             )
-            flows = finish_ahead(_finish_vectors, vectors, self._threads)
+            flows = finish_ahead(self._finish_inputs, vectors, self._threads)
         elif self._folder is None:
             flows = finish_ahead(self._make_inputs, self._launch_flows(images), self._threads)
         else:
@@ -224,6 +230,9 @@ class VideoFlowStream:
             inputs["flow_backward"] = self._to_network_input(motion.backward)
         return inputs
 
+    def _finish_inputs(self, vectors: shot_vectors.PendingInputs) -> FlowInputs:
+        return {key: self._to_network_input(finish()) for key, finish in vectors.items()}
+
     def _to_network_input(self, vectors: Flow) -> Image | Flow:
         """Return the form that the network takes.
 
@@ -250,10 +259,6 @@ class VideoFlowStream:
 
 def _measure_motion(motion: flow_pairs.FrameFlow) -> float:
     return measure_largest_motion(motion.flow)
-
-
-def _finish_vectors(vectors: shot_vectors.PendingInputs) -> FlowInputs:
-    return {key: finish() for key, finish in vectors.items()}
 
 
 def choose_probe_frames(length: int) -> Sequence[int]:

@@ -48,7 +48,7 @@ def compute_vectors(
     """Yield `flow` of each frame, and `flow_backward` if `options` has both directions.
 
     Args:
-        engine: Computes the flow, which keeps the size at which it is computed.
+        engine: Computes the flow, which is enlarged to the frames only for flow images.
         numbered_images: The frames, each with the number of its shot.
         options: The gap, directions and tail rule of the training.
         stops_at_cuts: Whether the training had the tail rule at cuts too.
@@ -72,7 +72,7 @@ def compute_vectors(
 
     for shot, numbered in groupby(count_images(), key=lambda pair: pair[0]):
         yield from _compute_shot(
-            skip_upscaling(engine),
+            engine if options.is_flow_image else skip_upscaling(engine),
             (image for _, image in numbered),
             options,
             choose_tail(shot == 0),
@@ -149,7 +149,9 @@ def _compute_shot(
             pair = [recent_images[-back], recent_images[-back - gap]]
             launch = partial(launch_flows, engine, direction="forward", gap=1, is_live=True)
             (pending,) = locate_errors(launch, pair, place, first_frame + length - back)
-            inputs = {"flow": partial(_negate_flow, pending[0])}
+            # Flow images keep the reversed direction, as the stored ones do.
+            flow = pending[0] if options.is_flow_image else partial(_negate_flow, pending[0])
+            inputs = {"flow": flow}
         else:
             inputs = {"flow": last_flow}
         if has_backward:

@@ -143,7 +143,6 @@ class SceneCheck:
         if cuts and self._detects_cuts:
             warnings.append(
                 f"seems to have cuts (at frame {few(cuts)}). Maps next to a cut may be wrong. "
-                "Flow images cross them, unlike the flow that pack computes for training. "
                 f"{shots.advise_no_cuts()}"
             )
         if self._frames_with_bars and not self._keeps_bars:
