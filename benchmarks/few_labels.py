@@ -53,7 +53,7 @@ def measure_j(davis: Path, maps: str, videos: list[str], frames: list[int]) -> f
     for video in videos:
         for frame in frames:
             file = f"{video}/{frame:05d}.png"
-            mask = cv2.imread(f"{maps}/all_test/{file}", cv2.IMREAD_GRAYSCALE) > 127
+            mask = cv2.imread(f"{maps}/mixed/{file}", cv2.IMREAD_GRAYSCALE) > 127
             truth = cv2.imread(f"{davis}/Annotations/480p/{file}", cv2.IMREAD_GRAYSCALE) > 0
             scores.append((mask & truth).sum() / max(1, (mask | truth).sum()))
     return float(np.mean(scores))
@@ -65,7 +65,7 @@ def measure_draw(davis: Path, seed: int, settings: list[str]) -> list[float]:
     print(f"seed {seed}: annotated {', '.join(annotated)}; unseen {', '.join(unseen)}")
     lengths = dict.fromkeys(annotated, FRAMES)
     make_dataset(davis, "few_train", lengths)
-    make_dataset(davis, "all_test", lengths | dict.fromkeys(unseen, UNSEEN_FRAMES))
+    make_dataset(davis, "mixed", lengths | dict.fromkeys(unseen, UNSEEN_FRAMES))
 
     # The initial weights with the recipe of the stage, so that both predict on clips of two frames.
     network = vp.create_model("dbsnet", "dbsnet")
@@ -76,7 +76,7 @@ def measure_draw(davis: Path, seed: int, settings: list[str]) -> list[float]:
     )
     seconds = time.process_time() - began
     for maps, weights in (("before", "before.pt"), ("after", "run")):
-        vp.commands.test("dbsnet", checkpoint=weights, manifest="all_test", out=maps, quiet=True)
+        vp.commands.test("dbsnet", checkpoint=weights, manifest="mixed", out=maps, quiet=True)
 
     between = [frame for frame in range(FRAMES) if frame % MASK_STEP]
     groups = ((annotated, between), (unseen, list(range(UNSEEN_FRAMES))))

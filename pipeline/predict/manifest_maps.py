@@ -32,7 +32,7 @@ from vsodpipe.io.image_arrays import Image
 from vsodpipe.io.set_aside import FileKeeper
 from vsodpipe.manifest.schema import Split
 from vsodpipe.manifest.source import Source
-from vsodpipe.models import checkpoint, choose, flops, trained
+from vsodpipe.models import checkpoint, flops, trained, variants
 from vsodpipe.models.networks import _a2s_tasks as a2s_tasks
 from vsodpipe.models.recipe import FLOW_KEYS
 from vsodpipe.predict import seen_videos
@@ -336,7 +336,7 @@ def _make_records(
             origin["maybe_trained_on_recording"] = True
         if video.name in selecting:
             origin["chosen_on"] = True
-        if variant := choose.name_variant(saved.stage.name):
+        if variant := variants.name_variant(saved.stage.name):
             origin["variant"] = variant
         records[video.name] = Record(
             "vsodpipe test", settings, frames[video.name] | other_inputs, dict(origin)

@@ -162,10 +162,12 @@ def test_another_engine_is_marked_in_the_results(run, vsodpipe):
 
 @SLOW
 def test_validation_without_vectors_stops_before_the_first_step(run):
+    write_file("other/w.mp4", render_shot(3, 6))
+    write_masks("other_masks/w", range(6))
     for command in (
         IMPORT,
         FLOW,
-        "import --own t_val clips --masks masks",
+        "import --own t_val other --masks other_masks",
         "manifest s t_val --name both",
     ):
         run(command)
@@ -184,8 +186,8 @@ def test_a_network_that_computes_its_flow_is_tested_on_a_store(run):
 
 @SLOW
 def test_predict_stops_flow_images_at_cuts_and_test_warns_of_files_that_cross_them(run):
-    # The engine finds motion to the right across this cut, and to the left at the end of a shot.
-    write_file("clips/v0.mp4", [*render_shot(0, 4), *render_shot(6, 4)])
+    # The engine finds motion to the left across this cut, and the tail rule to the right.
+    write_file("clips/v0.mp4", [*render_shot(0, 4)[::-1], *render_shot(3, 4)])
     for command in (PACK, IMPORT, FLOW, f"{TRAIN} s.zarr"):
         run(command)
     log = Path("training-False.txt")

@@ -120,6 +120,16 @@ def test_named_void_is_not_scored(run, options):
     assert result["total"]["j_mean"] == 0.5 and result["protocol"]["skips_void"]
 
 
+@SLOW
+def test_validation_leaves_named_void_out(run):
+    for name in ("lab_train", "lab_val"):
+        import_void(run, name)
+    run("manifest")
+    run(f"{TRAIN} --manifest lab")
+    events = map(json.loads, Path("run/events.jsonl").read_text().splitlines())
+    assert {event["proxy"]["j_mean"] for event in events if "proxy" in event} == {0.5}
+
+
 def test_only_named_protocols_count_detected_void(run):
     mask = columns(2, fore=1)
     mask[:, 2:3] = 2
