@@ -247,11 +247,12 @@ def test_a_run_knows_its_recordings(monkeypatch):
     )
     options = "--masks masks --engine dis --size native"
     succeed(f"pack later --segments later.csv {options} --out later_test.zarr")
-    tested = succeed(f"test {TRAIN[1]} --checkpoint run --manifest later_test.zarr")
-    scored = succeed("eval run/maps --manifest later_test.zarr --workers 1")
-    assert tested.names("trained on 1 of these 3 videos (same)") and tested.names("(near)")
-    assert scored.names("trained on same.") and scored.names("recordings of near.")
-    assert tested.names("recordings of new have the name") and scored.names("recordings of new.")
+    test = f"test {TRAIN[1]} --checkpoint run --manifest"
+    refusal = run_command(f"{test} later_test.zarr".split(), codes=(2,))
+    assert "recording or subject of same, near, so" in refusal.text
+    succeed("manifest later_test.zarr --video new --name unseen")
+    assert succeed(f"{test} unseen").names("recordings of new resemble")
+    assert succeed("eval run/maps --manifest unseen --workers 1").names("recordings of new.")
 
     saved = checkpoint.read(Path("run/checkpoints/last.pt"), "OneLayer")
     (dataset,) = list_datasets(open_source("later_test.zarr"))
@@ -270,7 +271,7 @@ def test_a_run_knows_its_recordings(monkeypatch):
     del saved.provenance["segments"]  # as an earlier release has saved it
     assert find_seen_videos(saved, dataset) == (["same"], ["near"], ["new"])
     saved.provenance["manifest"] = "gone.zarr"  # then only the names of the segments are left
-    assert find_seen_videos(saved, dataset) == (["same", "new"], ["near"], [])
+    assert find_seen_videos(saved, dataset) == ([], [], ["same", "near", "new"])
 
     selected = []
     select = job.select_data
