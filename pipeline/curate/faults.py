@@ -83,7 +83,8 @@ class DatasetCheck:
 
     def check_names(self) -> Iterator[Fault]:
         """Yield the faults that show without opening images: in names, duplicates and flow.json."""
-        yield from self._check_alignment()
+        if not self.dataset.is_stored:  # a store has no file names
+            yield from self._check_alignment()
         seen_paths: set[str] = set()
         first_flow_by_folder: dict[tuple[str, str], tuple[str, str]] = {}
         for video in self.dataset.videos:

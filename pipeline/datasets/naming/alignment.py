@@ -7,6 +7,7 @@ Names that have nothing to do with those of the images prove nothing.
 
 import posixpath
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from functools import cache
 from itertools import pairwise
 from pathlib import Path
 from typing import NamedTuple
@@ -16,6 +17,8 @@ from vsodpipe.io import images
 
 Column = Mapping[str, str | None]
 """Path of an image -> path of its file, if it has one. Paths have forward slashes."""
+_ListNeighbours = Callable[[str], list[str]]
+"""Returns the stems of all images on the disk that are in the sequence of a path."""
 
 
 class Misplaced(NamedTuple):
@@ -46,7 +49,13 @@ def find_misplaced(
     sequences: dict[_Sequence, list[str]] = {}
     for image in column:
         sequences.setdefault(_get_sequence(image), []).append(image)
-    found = {entry.image: entry for entry in _compare_frames(column, sequences, kind, locate)}
+    index_folder = cache(_index_folder)
+
+    def list_neighbours(path: str) -> list[str]:
+        folder, prefix = _get_sequence(locate(path))
+        return index_folder(folder).get(prefix, [])
+
+    found = {e.image: e for e in _compare_frames(column, sequences, kind, list_neighbours)}
     found |= {entry.image: entry for entry in _compare_videos(column, sequences)}
     return [found[image] for image in column if image in found]
 
@@ -63,7 +72,7 @@ def _compare_frames(
     column: Column,
     sequences: Mapping[_Sequence, Sequence[str]],
     kind: str,
-    locate: Callable[[str], str],
+    list_neighbours: _ListNeighbours,
 ) -> Iterator[Misplaced]:
     """Yield the files that are named after another image in the folder of their own image."""
     by_folder: dict[str, list[Sequence[str]]] = {}
@@ -82,7 +91,7 @@ def _compare_frames(
                 for image, file in files.items()
                 if owners.get(image, image) != image
             ]
-            if misplaced and not _has_own_numbering(files, locate):
+            if misplaced and not _has_own_numbering(files, list_neighbours):
                 yield from misplaced
 
 
@@ -112,7 +121,7 @@ def _list_own_files(paths: Sequence[str], column: Column, kind: str) -> dict[str
     return files
 
 
-def _has_own_numbering(files: Mapping[str, str], locate: Callable[[str], str]) -> bool:
+def _has_own_numbering(files: Mapping[str, str], list_neighbours: _ListNeighbours) -> bool:
     """Return whether the files of a sequence count in another way than its images.
 
     Masks may count from 1 or in other steps, and flow may be named after the second frame of its
@@ -129,7 +138,7 @@ def _has_own_numbering(files: Mapping[str, str], locate: Callable[[str], str]) -
     steps = {second - first for first, second in pairwise(file_numbers)}
     if len(offsets) > 1 and (len(steps) > 1 or min(steps) < 1):
         return False
-    all_images, all_files = (_list_neighbours(locate(path)) for path in (first_image, first_file))
+    all_images, all_files = list_neighbours(first_image), list_neighbours(first_file)
     matches = frame_pairing.match_names(all_images, all_files)
     return not all_images or bool(matches.shift) or set(matches.frames.values()) != set(all_images)
 
@@ -141,11 +150,12 @@ def _list_numbers(paths: Collection[str]) -> list[int]:
     return [numbers[stem] for stem in stems if stem in numbers]
 
 
-def _list_neighbours(file: str) -> list[str]:
-    """Return the stems of all images on the disk that are in the sequence of `file`."""
-    folder, prefix = _get_sequence(file)
-    stems = (path.stem for path in folders.list_images(Path(folder)))
-    return [stem for stem in stems if flat.strip_number(stem) == prefix]
+def _index_folder(folder: str) -> dict[str, list[str]]:
+    """Return the stems of the images in a folder on the disk, by their prefix."""
+    stems: dict[str, list[str]] = {}
+    for path in folders.list_images(Path(folder)):
+        stems.setdefault(flat.strip_number(path.stem), []).append(path.stem)
+    return stems
 
 
 def _compare_videos(

@@ -238,6 +238,9 @@ def test_flow_mirrors_the_folders_of_classes_and_is_imported(vsodpipe, tmp_path:
             save_image(tmp_path / f"Y/JPEGImages/{video}/{number}.jpg", frame.astype(np.uint8))
         save_image(tmp_path / f"Y/Annotations/{video}/0.png", np.eye(32, 48, dtype=np.uint8) * 255)
     assert vsodpipe("flow", tmp_path / "Y/JPEGImages", "--engine", "dis")[0] == 0
+    glob = tmp_path / "Y/JPEGImages/*/*"
+    assert vsodpipe("flow", glob, "--engine", "dis", "--out", tmp_path / "out")[0] == 0
+    assert files_below(tmp_path / "out") == files_below(tmp_path / "Y/JPEGFlows")
     assert vsodpipe("import", "ytobj", tmp_path / "Y", "--data", tmp_path / "data")[0] == 0
     for name, root in (("YouTube-Objects_test", tmp_path / "data"), ("Y", tmp_path)):
         flows = {v.name: v.frames[1].flow.resolve() for v in catalogue.find(name, root).videos}

@@ -8,6 +8,7 @@ import cv2
 import numpy as np
 import pytest
 
+import vsodpipe as vp
 from helpers.h264_fields import get_level, write_with_fields
 from vsodpipe.io import video
 from vsodpipe.io.video import alpha, recording, video_colour, video_index
@@ -254,6 +255,15 @@ def test_the_short_side_keeps_the_shape_that_a_player_shows(vsodpipe, tapes, com
     assert "up to date" in "".join(vsodpipe(*command.split())[1:])
     assert vsodpipe("pack", "s.zarr", "--remove", "plain")[0] == 0
     assert read_stored_sizes("s.zarr") == {name: tapes[name] for name in ("tape", "upright")}
+
+
+@pytest.mark.parametrize(
+    "command", ["pack clips --out datasets/mine.zarr", "import --own mine clips"]
+)
+def test_samples_keep_the_shape_that_a_player_shows(vsodpipe, tapes, command):
+    assert vsodpipe(*command.split())[0] == 0
+    samples = vp.VideoDataset("mine", size="short:16")
+    assert {tuple(sample["img"].shape[-2:]) for sample in samples} == set(tapes.values())
 
 
 def test_an_update_gives_squeezed_videos_their_shape(vsodpipe, tapes, monkeypatch, tmp_path):
