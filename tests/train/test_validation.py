@@ -99,7 +99,7 @@ def test_metrics_are_means_over_videos_then_datasets_of_all_ranks(source, tmp_pa
 
     others = [("TINY_train", score(0, 1)), ("TINY_test", score(0.25)), ("TINY_test", score())]
     ranks = SimpleNamespace(rank=1, world=2, gather=lambda own: [others, own])
-    monkeypatch.setattr(validate, "_evaluate_video", lambda _, files, video, keys: score(video))
+    monkeypatch.setattr(validate, "_evaluate_video", lambda _, files, video, *rest: score(video))
     job = replace(small_job.job(source, tmp_path), ranks=ranks)
     both = list_datasets(source, ["TINY_train", "TINY_test"])
     state = make_state()
