@@ -53,3 +53,13 @@ def test_a_job_overwrites_only_its_own_file_unasked(tmp_path, kind, subject, opt
     api.post("/api/jobs/1/cancel")
     assert submit("theirs", name).status_code == 412
     assert submit("theirs", name, replace=True).status_code == 201
+
+
+def test_a_comparison_is_replaced_only_by_its_own_client(tmp_path):
+    settings = settings_of(tmp_path)
+
+    def submit(sender_id, network):
+        job = {"kind": "run", "arguments": {"name": "LAB", "network": [network]}}
+        return connect(settings, **{"x-sender-id": sender_id}).post("/api/jobs", json=job)
+
+    assert [submit(*job).status_code for job in ("ax", "by", "az")] == [201, 412, 201]

@@ -3,10 +3,9 @@
 Runs, saliency maps, flow and stores need no such check, as their commands refuse other results.
 """
 
-import json
 import os
 from contextlib import suppress
-from pathlib import Path
+from typing import Any
 
 from vsodpipe.errors import UsageError
 from vsodpipe.service.jobs.job_record import JobRecord
@@ -16,18 +15,17 @@ from vsodpipe.service.jobs.requests import Request
 from vsodpipe.service.replacing import refuse_replacing
 from vsodpipe.service.server.settings import Settings
 
-_MAX_JOBS = 500
-"""The number of jobs that are searched for a name."""
-
 
 def check_output_names(request: Request, queue: Queue, settings: Settings) -> None:
-    """Raise `refuse_replacing` if an output exists or is queued, unless of the same command."""
-    for option in request.values.keys() & set(KINDS[request.kind].overwrites):
-        file = request.values[option]
-        jobs = queue.list_jobs(None, _MAX_JOBS, None, json.dumps(Path(file).name)[1:-1])
-        writers = (job for job in jobs if _writes(job, file, settings))
+    """Raise `refuse_replacing` if an output exists or is queued.
+
+    The same command may write it again. So may the same `--server` client, which cannot confirm.
+    """
+    for file in _list_outputs(request.kind, request.arguments, settings):
+        jobs = queue.list_latest([kind for kind in KINDS if KINDS[kind].overwrites])
+        writers = (j for j in jobs if file in _list_outputs(j["kind"], j["arguments"], settings))
         writer = next((job for job in writers if job["state"] in (*OPEN, "done")), None)
-        if writer and (writer["kind"], writer["arguments"]) == (request.kind, request.arguments):
+        if writer and _is_own(writer, request, queue):
             continue
         if writer and writer["state"] in OPEN:
             raise refuse_replacing(f"{file}: job {writer['id']} is going to write this file.")
@@ -35,8 +33,16 @@ def check_output_names(request: Request, queue: Queue, settings: Settings) -> No
             raise refuse_replacing(f"{file}: already exists.")
 
 
-def _writes(job: JobRecord, file: str, settings: Settings) -> bool:
-    names = [job["arguments"].get(option) for option in KINDS[job["kind"]].overwrites]
+def _is_own(job: JobRecord, request: Request, queue: Queue) -> bool:
+    is_same_client = bool(request.sender.id) and queue.get_sender(job["id"])[0] == request.sender
+    return is_same_client or (job["kind"], job["arguments"]) == (request.kind, request.arguments)
+
+
+def _list_outputs(kind: str, arguments: dict[str, Any], settings: Settings) -> list[str]:
+    names = [arguments[option] for option in KINDS[kind].overwrites if option in arguments]
+    if kind == "run":  # its table and its report are those of the latest comparison
+        folder = names[0] if names else settings.runs / arguments["name"].lower()
+        names = [f"{folder}/report.html"]
     with suppress(UsageError):  # a job of a server with other folders
-        return file in confine_value(names, Rule.RUN, settings)
-    return False
+        return list(confine_value(names, Rule.RUN, settings))
+    return []

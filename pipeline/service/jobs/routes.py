@@ -99,7 +99,8 @@ async def submit_job(
     runner = _get_runner(request)
     if not asked.replace:
         checked = requests.validate_request(asked.kind, asked.arguments, runner.settings)
-        check_manifest_names(replace(checked, sender=sender), runner.queue, runner.settings)
+        checked = replace(checked, sender=sender)
+        check_manifest_names(checked, runner.queue, runner.settings)
         check_output_names(checked, runner.queue, runner.settings)
     job, is_new = runner.submit_or_reuse(
         asked.kind, asked.arguments, asked.after, sender=sender, is_new=asked.is_new

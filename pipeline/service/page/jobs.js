@@ -6,6 +6,7 @@ import { cancelJob, complain, isOpen, listJobs, loadJobs, on, state } from "./st
 
 const MAX_CARDS = 8; // further open jobs are folded away
 const MAX_LOG_LINES = 5000;
+const SENT_COPIES = "/+inputs/"; // only their sender's shell can repeat a job that reads them
 const shownCommands = new Set(); // the numbers of the jobs whose command is unfolded
 let isUnfolded = false;
 let loggedJob = null;
@@ -36,7 +37,7 @@ export const describeProgress = (job) => {
   return [`${now.label}: ${count(now.done)} of ${count(now.total)} ${now.unit}s`, rate, left, now.note].filter(Boolean).join(", ");
 };
 
-export const createWarnings = (job) => job.page_warnings.map((warning) => h("p", { class: "warning words" }, `warning: ${warning}`));
+export const createWarnings = (...jobs) => [...new Set(jobs.flatMap((job) => job.page_warnings))].map((warning) => h("p", { class: "warning words" }, `warning: ${warning}`));
 
 // A job with its command, and its progress or last words. `title` says what it is for.
 export const createJobCard = (job, title = job.title) => {
@@ -83,8 +84,8 @@ export const drawJobs = () => {
     ["ended", (job) => when(job.ended)],
     ["took", (job) => (job.started ? duration(job.ended - job.started) : "-")],
     ["message", (job) => [h("span", { class: job.state === "failed" ? "words fault" : "words" }, job.page_message ?? "-"), ...createWarnings(job)]],
-    ["", (job) => [job.kind === "predict" && job.state === "done" && h("a", { class: "button", href: `#job-${job.id}` }, "Result"), createLogButton(job),
-      createButton("Again", `again-${job.id}`, () => openCommandForm(job.kind, job.arguments), { "aria-label": `fill in the form like job ${job.id}` })]],
+    ["", (job) => [job.kind === "predict" && job.state === "done" && createButton("Result", `result-${job.id}`, () => (location.hash = `#job-${job.id}`)), createLogButton(job),
+      !JSON.stringify(job.arguments).includes(SENT_COPIES) && createButton("Again", `again-${job.id}`, () => openCommandForm(job.kind, job.arguments), { "aria-label": `fill in the form like job ${job.id}` })]],
   ];
   const ended = jobs.filter((job) => !isOpen(job));
   redraw(at("past"), ended.length && table("Ended jobs", columns, ended),

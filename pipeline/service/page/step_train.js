@@ -2,7 +2,7 @@
 import { createChart } from "./chart.js";
 import { ask, at, attempt, bytes, createButton, createFault, getFileName, h, name, redraw, setChoices, table, when } from "./dom.js";
 import { findUnsavedExpression } from "./filter.js";
-import { createJobCard } from "./jobs.js";
+import { createJobCard, createWarnings } from "./jobs.js";
 import { chooseManifest, describeManifest, findExpression, findManifests } from "./manifests.js";
 import { complain, emit, isOpen, on, readAddress, refresh, state, submitJobs } from "./state.js";
 
@@ -95,7 +95,7 @@ const drawRun = (run) => {
   const createAction = (label, task, isMain) =>
     createButton(label, `${label}-${run.name}`, () => attempt(fault, () => task().then(refresh)), { class: isMain && "main" });
   // Jobs that wait behind another one of the run, or were cancelled with it, add nothing.
-  const isShown = (job, i) => (job.state === "done" ? job.warnings.length > 0 : job.started || i === 0 || jobs[i - 1].state === "done" || jobs[i - 1].kind === "train");
+  const isShown = (job, i) => job.state !== "done" && (job.started || i === 0 || jobs[i - 1].state === "done" || jobs[i - 1].kind === "train");
   redraw(at("run"),
     h("div", { class: "line run-head" }, h("h2", {}, name(run.name), " ", createStateTag(run)),
       !isBusy && h("span", { class: "buttons" },
@@ -105,7 +105,8 @@ const drawRun = (run) => {
     run.weights.length > 0 && !isBusy && h("p", { class: "note weights" }, `${bytes(run.bytes)} on the server. Weights:`,
       run.weights.map((url) => [" ", h("a", { href: url, download: true }, getFileName(url))])),
     fault, ...formatScores(run),
-    ...jobs.filter(isShown).map((job) => createJobCard(job.state === "done" ? { ...job, page_message: null } : job, TITLES[job.kind])),
+    ...createWarnings(...jobs.filter((job) => job.state === "done")),
+    ...jobs.filter(isShown).map((job) => createJobCard(job, TITLES[job.kind])),
     h("div", { class: "charts", id: "curves" }, createCharts()));
 };
 
