@@ -27,7 +27,7 @@ from vsodpipe.flows.foreign.vector_files import read_vectors
 from vsodpipe.flows.output import shared_folder
 from vsodpipe.flows.records import record as flow_record
 from vsodpipe.flows.records.record import FlowMetadata
-from vsodpipe.io import images
+from vsodpipe.io import derived, images
 from vsodpipe.io.text import make_name_key
 from vsodpipe.runtime.progress import Counter, Reporter
 
@@ -193,7 +193,13 @@ def _attach_flow(
     aligned_files = {name: dict(flow.flows) for name, flow in video_flows.items()}
     aligned_files |= alignment.align_flow_files(dataset.name, to_align, reporter)
     aligned_flows = [replace(flow, flows=aligned_files[name]) for name, flow in video_flows.items()]
-    vector_check.check_vectors(dataset.name, alignment.sample_pairs(aligned_flows), reporter)
+    is_stored = all(
+        _is_converted(video, aligned_files[video.name])
+        for video in dataset.videos
+        if video.name in video_flows
+    )
+    pairs = alignment.sample_pairs(aligned_flows)
+    vector_check.check_vectors(dataset.name, pairs, reporter, is_stored=is_stored)
     size_changes = {conversion.choose_change(flow) for flow in video_flows.values()} - {None}
     needs_fitting = bool(size_changes)  # some flow must be cropped or resized
     conversion.report_changes(dataset.name, size_changes, reporter)
@@ -217,6 +223,12 @@ def _attach_flow(
                 video = replace(video, frames=tuple(frames))
             videos.append(video)
     return FoundFlow(replace(dataset, videos=tuple(videos)), records, repeated_count)
+
+
+def _is_converted(video: VideoFiles, flows: Mapping[str, Path]) -> bool:
+    """Return whether an earlier command has made flow images of these very files."""
+    record = derived.read_record(video.flow_beside(CONVERTED_SUFFIX) / record_files.FLOW)
+    return record is not None and record.inputs == conversion.hash_flow_files(flows)
 
 
 def fill_end_frame(names: Sequence[str], flows: Mapping[str, T]) -> dict[str, T]:

@@ -7,6 +7,7 @@
 
 from collections.abc import Callable, Collection, Mapping
 from contextlib import suppress
+from functools import partial
 from pathlib import Path
 
 from vsodpipe import record_files
@@ -74,6 +75,12 @@ def fit_flow_images(
     return fitted_files
 
 
+def hash_flow_files(flows: Mapping[str, Path]) -> dict[str, str]:
+    """Return the name of each file -> the hash of its content."""
+    names = (file.name for file in flows.values())
+    return dict(zip(names, compute_digests([*flows.values()]), strict=True))
+
+
 def convert_flow(
     flows: Mapping[str, Path],
     size: Size,
@@ -104,10 +111,7 @@ def convert_flow(
         settings["colour"] = "frame"
     settings["format"] = FLOW_FORMATS[suffix].description
 
-    def hash_sources() -> dict[str, str]:
-        names = (file.name for file in flows.values())
-        return dict(zip(names, compute_digests([*flows.values()]), strict=True))
-
+    hash_sources = partial(hash_flow_files, flows)
     metadata: FlowMetadata = {
         **settings,
         "fingerprint": flow_record.hash_settings(settings),

@@ -5,7 +5,7 @@ tries other axes, signs and scales on a few pairs, and refuses vectors that one 
 """
 
 from collections import Counter
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from typing import Any
 
 import cv2
@@ -77,18 +77,23 @@ class FramePair:
 
     def describe_misfit(self) -> str:
         """Return what would explain the frames; empty if the flow does."""
+        readings = self.find_readings()
+        return "" if readings is None else _describe_readings(readings)
+
+    def find_readings(self) -> list[str] | None:
+        """Return the other readings of the flow that explain the frames; None if it needs none."""
         error = self.measure_error(self.flow)
         if error <= GOOD_ERROR:
-            return ""
+            return None
         errors = {text: self.measure_error(flow) for text, flow in self._list_readings()}
         errors[_REVERSED] = self.measure_error(self.flow, is_reversed=True)
         best = min(errors.values())
         if best >= ERROR_RATIO * min(error, 1):
-            return _NOTHING if error >= USELESS_ERROR else ""
+            return [] if error >= USELESS_ERROR else None
         first, second, *_ = sorted(errors, key=errors.__getitem__)
         # Under a pan, the other sign and the other direction look the same.
         is_tied = _REVERSED in (first, second) and ERROR_RATIO * errors[second] <= best
-        return f"they would {first}, or {second}" if is_tied else f"they would {first}"
+        return [first, second] if is_tied else [first]
 
     def _list_readings(self) -> Iterator[tuple[str, NDArray[Any]]]:
         flow = self.flow
@@ -105,22 +110,36 @@ class FramePair:
         yield "at another scale, times half of width and height", flow * self._native_sides / 2
 
 
-def check_vectors(
-    name: str, pairs: Iterable[FramePair], reporter: Reporter, key: str = "flow"
-) -> None:
-    """Raise DataError if most `pairs` prove that the vectors `key` follow another convention.
+def _describe_readings(readings: Sequence[str]) -> str:
+    return f"they would {', or '.join(readings)}" if readings else _NOTHING
 
-    If nothing explains the frames, the flow may just be poor or simulated, which gets a warning.
+
+def check_vectors(
+    name: str,
+    pairs: Iterable[FramePair],
+    reporter: Reporter,
+    key: str = "flow",
+    *,
+    is_stored: bool = False,
+) -> None:
+    """Raise DataError if most `pairs` agree that the vectors `key` follow another convention.
+
+    If no one reading explains the frames, the flow may be poor or simulated, which gets a warning.
+    So do vectors that an earlier command has accepted (`is_stored`), whose dataset has to open.
     """
-    verdicts = [pair.describe_misfit() for pair in pairs if pair.shows_motion]
-    misfits = list(filter(None, verdicts))
-    proofs = Counter(misfit for misfit in misfits if misfit != _NOTHING)
-    problem = f"{name}: the vectors of {key} do not explain the motion of the frames"
+    verdicts = [pair.find_readings() for pair in pairs if pair.shows_motion]
+    misfits = [readings for readings in verdicts if readings is not None]
+    if 2 * len(misfits) <= len(verdicts):
+        return
+    votes = Counter(reading for readings in misfits for reading in readings)
+    proven = [reading for reading, count in votes.most_common() if 2 * count > len(verdicts)]
     neighbour = "next" if key == "flow" else "previous"
-    expected = f"Expected (u, v) in pixels, to the right and down, towards the {neighbour} frame"
-    if 2 * proofs.total() > len(verdicts):
-        finding = max(proofs, key=proofs.__getitem__)
-        raise DataError(f"{problem}; {finding}. {expected}. Convert them, and run again.")
-    if 2 * len(misfits) > len(verdicts):
-        finding = max(proofs, key=proofs.__getitem__, default=_NOTHING)
-        reporter.warn(f"{problem}; {finding}. {expected}. Check that they belong to these frames.")
+    finding = f"; {_describe_readings(proven)}" if proven else ""
+    problem = (
+        f"{name}: the vectors of {key} do not explain the motion of the frames{finding}. Expected "
+        f"(u, v) in pixels, to the right and down, towards the {neighbour} frame."
+    )
+    remedy = "Convert them, and run again." if proven else "Check that they belong to these frames."
+    if proven and not is_stored:
+        raise DataError(f"{problem} {remedy}")
+    reporter.warn(f"{problem} {remedy}")

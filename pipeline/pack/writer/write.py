@@ -18,6 +18,7 @@ from vsodpipe.datasets.attributes import kept_tables
 from vsodpipe.datasets.removal import Removal
 from vsodpipe.errors import DataError, VsodpipeError, counted, few
 from vsodpipe.flows.compute.engine_errors import EngineError
+from vsodpipe.flows.records.record import is_given
 from vsodpipe.flows.still_frames import StillFrames
 from vsodpipe.io import derived
 from vsodpipe.io.output import OutputFolder
@@ -33,6 +34,7 @@ from vsodpipe.pack.transaction.destination import Destination
 from vsodpipe.pack.transaction.journal import PackJournal
 from vsodpipe.pack.writer import copy_notice, review
 from vsodpipe.pack.writer.attribute_update import AttributeUpdate, Turnover, plan_attributes
+from vsodpipe.pack.writer.given_vectors import GivenVectors
 from vsodpipe.pack.writer.layout import ShardChange, ShardLayout, StoredState, describe_stored
 from vsodpipe.pack.writer.outgoing import copy_aside, list_outgoing, release_edited_files
 from vsodpipe.pack.writer.outgoing_labels import list_dropped_labels, release_labels, report_labels
@@ -155,6 +157,8 @@ def _update_store(
         if not request.is_disposable:
             dropped_labels = list_dropped_labels(sources, stored_videos, layout, outgoing)
         provenance = update.describe_source(listing, stored)
+        if _has_unchecked_vectors(request, provenance):
+            GivenVectors(update.source, layout, stored).check(name, reporter)
         with update.commit_afterwards(layout, provenance, stored, changes, table) as journal:
             update.write_shards(journal, layout, stored, changes)
             write_copy = partial(pack_store, cluster=cluster, reporter=reporter)
@@ -182,6 +186,14 @@ def _update_store(
         update.still_frames,
         {array for change in changes for array in change.arrays},
     )
+
+
+def _has_unchecked_vectors(request: PackRequest[V], provenance: Provenance) -> bool:
+    """Return whether a user gives vectors to this store, and not to a dataset or store before."""
+    record = provenance.vectors or {}
+    is_from_files = "made_from" in record or "store" in record
+    is_copied = store_record.COPY_OF in provenance.record.made and not request.maps
+    return is_given(record) and not (is_from_files or is_copied)
 
 
 class _StoreUpdate(Generic[V]):

@@ -10,7 +10,7 @@ import pytest
 import vsodpipe as vp
 from helpers.moving_discs import save_image
 from vsodpipe.errors import DataError
-from vsodpipe.pack.sources import pixels
+from vsodpipe.flows.foreign import vector_check
 from vsodpipe.store.reader import Store
 
 URL = "memory://bucket/s.zarr"
@@ -101,15 +101,20 @@ def test_given_flow_is_completed_at_its_own_end_and_checked_with_its_own_frames(
         write_flow(f"{folder}/ant", {0: 0})
         write_flow(f"{folder}/bee", speeds)
     maps = ["flow=forward", "flow_backward=backward"]
+    checked = {}
+
+    def note_pairs(name, pairs, reporter, key):
+        checked[key] = list(pairs)
+
+    monkeypatch.setattr(vector_check, "FramePair", lambda *arrays: arrays)
+    monkeypatch.setattr(vector_check, "check_vectors", note_pairs)
     pack(map=maps, flow="both", size=(12, 9))
-    monkeypatch.setattr(pixels.vector_check, "FramePair", lambda *arrays: arrays)
     for key, stored, pairs in [
         ("flow", [1, 2, 2], {(10, 11, 2), (11, 12, 4)}),
         ("flow_backward", [-3, -3, -4], {(11, 10, -6), (12, 11, -8)}),
     ]:
         assert read_levels(key)["bee"] == [64 * speed for speed in stored]
-        sample = pixels._sample_pairs(Store(URL), key)
-        assert {tuple(array.item(0) for array in pair) for pair in sample} == pairs
+        assert {tuple(array.item(0) for array in pair) for pair in checked[key]} == pairs
     Path("datasets/lab/bee/RGB/1.png").unlink()
     write_flow("forward/bee", {2: 5})
     with pytest.raises(DataError, match="frames that are left out"):
