@@ -1,6 +1,7 @@
 """Flow that is known for only some pixels, such as the ground truth of KITTI.
 
 Unknown vectors are zero everywhere in vsodpipe. So resizing must leave them out of its averages.
+Only flow files say which vectors are unknown. Later, `is_sparse` recognises such flow by its zeros.
 """
 
 from collections.abc import Sequence
@@ -23,9 +24,29 @@ SAMPLED_FILES = 5
 """Files of a dataset or store from which the share of unknown vectors is estimated."""
 MIN_KNOWN_WEIGHT = 1e-3
 """Share of a resized pixel that known vectors must cover; less is the rounding of OpenCV."""
+MIN_ZERO_SHARE = 0.05
+"""Share of a frame that is unknown in sparse flow, at least."""
+MIN_BORDER_SHARE = 0.3
+"""Share of the moving pixels of sparse flow that touch an unknown one, at least."""
+MIN_BORDER_PIXELS = 100
+"""Number of such pixels, so that a tiny object on a still background does not count."""
+MIN_MOTION = 0.5
+"""Motion (px) below which a neighbouring zero may be rounded flow."""
 
 Known = NDArray[np.bool_] | None
 """Where flow is known, (H, W); None if it is known everywhere."""
+
+
+def is_sparse(flow: Flow) -> bool:
+    """Return whether exact zeros are scattered among the moving pixels of flow (H, W, 2)."""
+    if flow[::7, ::7].any(axis=2).mean() > 1 - MIN_ZERO_SHARE:
+        return False
+    u, v = np.abs(flow[..., 0]), np.abs(flow[..., 1])
+    motion = np.maximum(u, v)
+    is_near_zero = cv2.dilate((motion == 0).astype(np.uint8), np.ones((3, 3), np.uint8)) > 0
+    is_moving = motion >= MIN_MOTION
+    border_count = np.count_nonzero(is_moving & is_near_zero)
+    return bool(border_count >= max(MIN_BORDER_PIXELS, MIN_BORDER_SHARE * is_moving.sum()))
 
 
 def resize_known(flow: Flow, known: Known, size: Sequence[int]) -> Flow:
@@ -35,6 +56,8 @@ def resize_known(flow: Flow, known: Known, size: Sequence[int]) -> Flow:
     is_smaller = size[0] <= flow.shape[0] and size[1] <= flow.shape[1]
     interpolation = cv2.INTER_AREA if is_smaller else cv2.INTER_LINEAR
     resized = np.asarray(cv2.resize(flow, size[::-1], interpolation=interpolation), np.float32)
+    if known is None and is_sparse(flow):
+        known = np.asarray(flow.any(axis=2))
     if known is None:
         return resized
     weights = cv2.resize(known.astype(np.float32), size[::-1], interpolation=interpolation)
@@ -66,6 +89,5 @@ def note_unknown_vectors(name: str, files: Sequence[Path], reporter: Reporter) -
         share = f"{np.mean(shares):.0%}" if np.mean(shares) >= 0.01 else "under 1%"
         reporter.say(
             f"note: {name}: the flow is sparse: {share} of its vectors are unknown, and samples "
-            "show them as zero. pack resizes only the known ones, so pack at the size of your "
-            "samples: a later resize would average them with the zeros."
+            "show them as zero."
         )

@@ -18,6 +18,7 @@ from vsodpipe.arrays import SOFT_MASKS, VECTOR_ARRAYS, get_array, sort_names
 from vsodpipe.errors import DataError
 from vsodpipe.flows import Image
 from vsodpipe.flows.files import STEPS
+from vsodpipe.flows.foreign.sparse_flow import resize_known
 from vsodpipe.flows.records.record import FlowAtCuts
 from vsodpipe.flows.shot_ends import ClassifiedFlow
 from vsodpipe.manifest.schema import Video
@@ -258,4 +259,6 @@ class CopiedRows(RowReader):
             return resize_frame(pixels[0], size, get_array(array).role.is_discrete)
         # fixed-point (2, H, W) -> pixels (H, W, 2)
         flow = np.stack(pixels[0], axis=-1) / np.float32(STEPS)
-        return scale_flow(resize_frame(flow.astype(np.float32), size), store.stored_size(index))
+        return scale_flow(
+            resize_known(flow.astype(np.float32), None, size), store.stored_size(index)
+        )

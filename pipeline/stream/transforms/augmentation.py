@@ -31,6 +31,7 @@ from vsodpipe.stream.transforms.clip_tensors import (
     has_exact_values,
     is_binary,
     is_vectors,
+    resample_vectors,
 )
 from vsodpipe.stream.transforms.kernels import Image
 
@@ -84,8 +85,14 @@ def augment(
 
 def _augment_vectors(flow: torch.Tensor, change: AugmentParams, stretch: float) -> torch.Tensor:
     """Flip and rotate flow: first move its pixels, then turn its vectors."""
-    planes = [_flip_and_rotate(plane, change, stretch) for plane in flow.flatten(0, 1).numpy()]
-    vectors = torch.from_numpy(np.stack(planes)).view(flow.shape)
+
+    def move_pixels(fields: Tensor) -> Tensor:
+        planes = [
+            _flip_and_rotate(plane, change, stretch) for plane in fields.flatten(0, 1).numpy()
+        ]
+        return torch.from_numpy(np.stack(planes)).view(fields.shape)
+
+    vectors = resample_vectors(flow, move_pixels) if change.angle else move_pixels(flow)
     return rotate_vectors(vectors, mirrored=change.flip, angle=change.angle, stretch=stretch)
 
 

@@ -6,7 +6,8 @@
 - `sample_change` samples the parameters of an augmentation, which `augmentation.py` applies.
 """
 
-from functools import lru_cache
+from collections.abc import Callable
+from functools import lru_cache, partial
 from typing import Any, NamedTuple
 
 import cv2
@@ -18,6 +19,7 @@ from PIL import Image
 from torch import Tensor
 
 from vsodpipe import arrays
+from vsodpipe.flows.foreign import sparse_flow
 from vsodpipe.models.recipe import FLOW_KEYS, Augment, Data
 
 ClipTensors = dict[str, Tensor]
@@ -135,12 +137,29 @@ def _resize_tensor(key: str, value: Tensor, size: tuple[int, int], rule: str, so
         return F.interpolate(value, size, mode="nearest-exact")
     if rule == "bicubic" and value.shape[-3] == 3 and value.dtype == torch.uint8:
         return torch.stack([_resize_bicubic(image, size) for image in value])
-    if is_vectors(value):  # three times as fast as with x and y side by side in memory
-        value = value.contiguous()
-    resized = F.interpolate(value, size, mode="bilinear", antialias=True)
-    if is_vectors(value):  # in pixels of the new size
-        resized *= torch.tensor((size[1] / width, size[0] / height)).view(2, 1, 1)
+    interpolate = partial(F.interpolate, size=size, mode="bilinear", antialias=True)
+    if not is_vectors(value):
+        return interpolate(value)
+    # contiguous is three times as fast as with x and y side by side in memory
+    resized = resample_vectors(value.contiguous(), interpolate)
+    resized *= torch.tensor((size[1] / width, size[0] / height)).view(2, 1, 1)  # in new pixels
     return resized
+
+
+def resample_vectors(flow: Tensor, resample: Callable[[Tensor], Tensor]) -> Tensor:
+    """Return `resample(flow)` for vectors (..., 2, H, W), without averaging unknown ones in.
+
+    These are the zeros of sparse flow, such as the ground truth of KITTI.
+    """
+    resampled = resample(flow)
+    if not flow.numel() or flow.is_meta:
+        return resampled
+    first_field = flow.detach()[(0,) * (flow.ndim - 3)].float().cpu().numpy()
+    if not sparse_flow.is_sparse(first_field.transpose(1, 2, 0)):
+        return resampled
+    weights = resample(flow.ne(0).any(-3, keepdim=True).expand_as(flow).to(flow.dtype))
+    is_known = weights > sparse_flow.MIN_KNOWN_WEIGHT
+    return resampled * is_known / weights.clamp_min(sparse_flow.MIN_KNOWN_WEIGHT)
 
 
 def _resize_bicubic(image: Tensor, size: tuple[int, int]) -> Tensor:

@@ -11,6 +11,7 @@ read the dataset's settings from `current_state`, which is None outside of a dat
 
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
+from functools import partial
 from inspect import signature
 from typing import Any, Self
 
@@ -25,7 +26,7 @@ from vsodpipe.errors import UsageError
 from vsodpipe.models.recipe import FLOW_KEYS
 from vsodpipe.stream.arguments import VECTOR_KEYS
 from vsodpipe.stream.transforms import augmentation, fast_types
-from vsodpipe.stream.transforms.clip_tensors import is_vectors
+from vsodpipe.stream.transforms.clip_tensors import is_vectors, resample_vectors
 from vsodpipe.stream.transforms.state import FlowColours, TransformState, current_state
 
 _COPYING_METHODS = ("clone", "contiguous", "detach")
@@ -323,6 +324,9 @@ def _register_kernel(name: str, adapt: Adapt) -> None:
             # Crops pad with black, but flow needs white: invert, crop, and invert again.
             white = original.new_tensor(_choose_fill(original, is_flow)).view(3, 1, 1)
             after = white - fast_types.run_functional(name, white - original, arguments)
+        elif is_flow and is_vectors(original) and "interpolation" in parameters:
+            resample = partial(fast_types.run_functional, name, arguments=arguments)
+            after = resample_vectors(original, resample)
         else:
             after = fast_types.run_functional(name, original, arguments)
         return tv_tensors.wrap(adapt(original, after, arguments) if is_flow else after, like=value)

@@ -7,6 +7,7 @@ from pathlib import Path
 import cv2
 import numpy as np
 import pytest
+from torchvision.transforms import v2
 
 import vsodpipe as vp
 from helpers.slow import slow_except
@@ -121,10 +122,51 @@ def test_vectors_of_another_convention_are_refused_until_they_are_converted():
         with pytest.raises(DataError, match="would with swapped axes.*Convert them"):
             step()
     assert not Path(DATASET, "a/FLOW_COLOUR").exists() and not Path("datasets/own/a").exists()
+    assert not Path("s.zarr/zarr.json").exists()
     supply(lambda flow: flow)
     for step in steps:
         step()
     assert read_u("s.zarr") == [-2, -3, -4, -4]
+
+
+@pytest.mark.parametrize("convert", [list, iter])
+@pytest.mark.parametrize("compression", ["raw", "jpeg"])
+def test_a_store_refuses_such_vectors_and_stays_as_it_is(convert, compression):
+    def write(name, factor):
+        flows = [factor * move(frame, frame + 1) for frame in range(3)]
+        video = {"img": convert([render(frame) for frame in range(4)]), "flow": convert(flows)}
+        vp.write_store("s.zarr", {name: video}, size="48x32", compression=compression, quiet=True)
+
+    write("a", 1)
+    with pytest.raises(DataError, match="divided by about 20"):
+        write("b", 20)
+    assert Store("s.zarr").videos == ["a"]
+    write("b", 1)
+    assert read_u("s.zarr", "b") == [-1, -1.5, -2, -2]
+
+
+def test_a_dataset_whose_vectors_were_once_accepted_still_opens(monkeypatch, capsys):
+    for frame in range(3):
+        save(f"{DATASET}/a/FLOW/{frame}.flo", 20 * move(frame, frame + 1))
+    with monkeypatch.context() as patch:
+        patch.setattr(FramePair, "find_readings", lambda self: None)
+        commands.manifest("pan_train")
+    commands.manifest("pan_train")
+    assert "divided by about 20" in capsys.readouterr().err
+
+
+def test_no_later_resize_averages_sparse_flow_with_its_zeros():
+    is_known = np.random.default_rng(0).random((*SIZE, 1)) < 0.2
+    video = {"img": [render(0), render(1)], "flow": [move(0, 1) * is_known]}
+    vp.write_store("s.zarr", {"a": video}, size="native", quiet=True)
+    commands.pack("s.zarr", size="24x32", flow="vectors", out="copy.zarr")
+    for source, options in [
+        ("s.zarr", {"size": (24, 32)}),
+        ("s.zarr", {"transform": v2.Resize((24, 32))}),
+        ("copy.zarr", {}),
+    ]:
+        u = vp.VideoDataset(source, flow="vectors", **options)[0]["flow"][0]
+        assert u.any() and np.allclose(u[u != 0], -1, atol=0.02)
 
 
 def test_numbers_without_padding_keep_each_flow_with_its_frames():
