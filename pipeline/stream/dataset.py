@@ -246,7 +246,9 @@ class VideoDataset(Dataset[Any]):
         self._reader = VisitReader(spec, self._table)
         maps = find_sparse_maps(spec.readers, (*data.inputs, *data.aux_inputs), data.aux_inputs)
         if isinstance(source, DatasetSpec):
-            self._colours = flow_colours.choose_recipe_colours(spec.readers, spec.stage)
+            self._colours = flow_colours.choose_recipe_colours(
+                spec.readers, spec.stage, spec.is_resumed
+            )
         else:
             self._colours = flow_colours.choose_colours(spec.readers, spec.stage, turn_flow)
         self._runner = TransformRunner(
@@ -262,7 +264,11 @@ class VideoDataset(Dataset[Any]):
         self._training_transform = None
         if spec.sample_transform is not None:
             self._training_transform = TrainingTransform(
-                spec.sample_transform, spec.stage, maps, self._colours
+                spec.sample_transform,
+                spec.stage,
+                maps,
+                self._colours,
+                is_checked=not spec.is_resumed,
             )
         if spec.clip_sampler is not None:
             anchor = self._table.describe_anchor(self._table.find_central_anchor(), epoch=0)

@@ -29,11 +29,13 @@ def choose_colours(readers: Sequence[Reader], stage: Stage, turn_flow: bool | No
     return FlowColours.TURN
 
 
-def choose_recipe_colours(readers: Sequence[Reader], stage: Stage) -> FlowColours:
+def choose_recipe_colours(readers: Sequence[Reader], stage: Stage, is_resumed: bool) -> FlowColours:
     """Return the rule of a recipe. Raises DataError if its augmentation would turn wrongly."""
     augment = stage.augment
     if not augment.turn_flow:
         return FlowColours.KEEP
+    if is_resumed:
+        return FlowColours.TURN
     for reader in readers:
         rule = _examine_images(reader, stage)
         if rule is FlowColours.TURN:

@@ -66,6 +66,7 @@ class Clips(VideoDataset):
         has_lanes: False keeps the sample order of earlier versions; see `shuffle_in_lanes`.
         may_pin: False keeps the batches of `loader` out of pinned memory.
         hooks: The clip sampler and the transform of the network.
+        is_resumed: Whether the training has begun, so that no check of its augmentation stops it.
     """
 
     def __init__(
@@ -80,11 +81,12 @@ class Clips(VideoDataset):
         has_lanes: bool = True,
         may_pin: bool = True,
         hooks: DataHooks = NO_HOOKS,
+        is_resumed: bool = False,
     ) -> None:
         dataset_readers = [sources.wrap_store(reader) for reader in readers]
         _check_flow_vectors(dataset_readers, stage)
         spec = specify_stage(dataset_readers, stage, weights, held_out, hooks)
-        super().__init__(replace(spec, warns_of_unused_videos=False))
+        super().__init__(replace(spec, warns_of_unused_videos=False, is_resumed=is_resumed))
         self.may_pin = may_pin
         valid_batch = spell_options(set=f"batch={math.ceil(stage.batch / world) * world}")
         ranks = Ranks(rank, world, batch_name="recipe key batch", remedy=f"Use {valid_batch}.")

@@ -71,6 +71,8 @@ class DatasetSpec:
     attribute_readers: Sequence[Reader] = ()
     """The datasets as the user has named them, which own the attributes; by default `readers`."""
     warns_of_unused_videos: bool = True
+    is_resumed: bool = False
+    """Whether a training continues, which gets the samples that it began with, unchecked."""
 
     @property
     def has_times(self) -> bool:

@@ -12,8 +12,12 @@ from torch.utils.data import ConcatDataset, DataLoader
 from torchvision.transforms import v2
 
 import vsodpipe as vp
+from vsodpipe import models
 from vsodpipe.errors import DataError, UsageError
-from vsodpipe.flows.colour import flow_to_picture
+from vsodpipe.flows.colour import flow_to_picture, turned
+from vsodpipe.models.recipe import override
+from vsodpipe.stream.loader import Clips
+from vsodpipe.stream.reading import sources
 from vsodpipe.stream.transforms import augmentation, special_cases
 
 FLIP = v2.RandomHorizontalFlip(1)
@@ -90,6 +94,15 @@ def test_a_store_and_a_recipe_do_not_turn_them_either(supply):
     settings = ["augment.turn_flow=false"]
     assert vp.VideoDataset.from_recipe("dbsnet", "swapped.zarr", stage="debug", settings=settings)
     assert vp.VideoDataset.from_recipe("dbsnet", supply("standard"), stage="debug")
+
+
+def test_a_training_that_has_begun_resumes_with_the_samples_that_it_had(supply):
+    readers = sources.open_readers(supply("swapped"))
+    stage = override(models.stages("dbsnet")["debug"], ["augment.flip=1"])
+    with pytest.raises(DataError, match="red and blue swapped"):
+        Clips(readers, stage)
+    expected = turned(STYLES["swapped"].copy(), mirrored=True)
+    assert_shows(Clips(readers, stage, is_resumed=True)[0]["flow"], expected)
 
 
 def test_without_motion_only_the_user_can_vouch_for_the_wheel(supply):

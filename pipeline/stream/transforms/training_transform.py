@@ -36,10 +36,17 @@ class TrainingTransform:
         stage: The stage of the recipe, which gives the normalisation.
         maps: The descriptions of the optional arrays in a sample, such as `object_ids`, by key.
         colours: What flips and rotations do to the colours of flow images.
+        is_checked: Whether to refuse a transform that misaligns keys or changes their range.
     """
 
     def __init__(
-        self, transform: Transform, stage: Stage, maps: Mapping[str, Array], colours: FlowColours
+        self,
+        transform: Transform,
+        stage: Stage,
+        maps: Mapping[str, Array],
+        colours: FlowColours,
+        *,
+        is_checked: bool,
     ) -> None:
         self._transform = transform
         self._data = stage.data
@@ -50,10 +57,12 @@ class TrainingTransform:
             flips_vectors=stage.augment.turn_flow,
             maps=maps,
         )
-        self._runner.start_checks(
-            "sample_transform: {problem} If this is intended, do it in augment_batch, which is not "
-            "checked."
-        )
+        self._is_checked = is_checked
+        if is_checked:
+            self._runner.start_checks(
+                "sample_transform: {problem} If this is intended, do it in augment_batch, which is "
+                "not checked."
+            )
 
     def apply(self, batch: Batch, seeds: Sequence[Sequence[int]] | None) -> Batch:
         """Return the transformed and normalised batch; `seeds` has a seed for each sample."""
@@ -86,7 +95,8 @@ class TrainingTransform:
         (result,) = self._runner.run_all(self._transform, [batch | images], torch.float32, seeds)
         for key, original in images.items():
             _check_result(key, result.get(key), original)
-        _check_range(result["img"][0])
+        if self._is_checked:
+            _check_range(result["img"][0])
         for key, original in images.items():
             if original.dtype != torch.int64:  # labels, such as object IDs, stay integers
                 result[key] = clip_tensors.normalise(key, result[key].float(), self._data)
