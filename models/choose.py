@@ -14,7 +14,6 @@ from vsodpipe.io.text import read_toml
 from vsodpipe.models import recipe, scaling, variants
 from vsodpipe.models.recipe import Stage
 from vsodpipe.models.variants import choose_stage_names as choose_stage_names
-from vsodpipe.models.variants import name_variant as name_variant
 from vsodpipe.score.metrics.table import get_metric
 
 _FORMER_DEFAULTS = {

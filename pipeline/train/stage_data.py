@@ -111,6 +111,7 @@ def open_clips(
         has_lanes=saved is None or bool(saved.provenance.get("has_lanes")),
         may_pin=torch.device(job.device).type == "cuda",
         hooks=hooks,
+        is_resumed=saved is not None,
     )
 
 

@@ -168,8 +168,8 @@ def test_maps_of_earlier_weights_are_predicted_again():
     succeed(f"{TRAINING} {MANIFEST} --run other --set optim.lr=0.01")
     shutil.copytree("other/checkpoints", "runs/a/checkpoints", dirs_exist_ok=True)
     assert "run vsodpipe test again" in str(succeed("trace runs/a/maps").value)
-    assert "Run vsodpipe test again" in succeed(f"eval runs/a/maps {MANIFEST}").text
-    succeed(f"test {TRAIN[1]} --checkpoint runs/a {MANIFEST}")
+    assert "Run vsodpipe test with --force" in refuse(f"eval runs/a/maps {MANIFEST}").error
+    succeed(f"test {TRAIN[1]} --checkpoint runs/a {MANIFEST} --force")
     assert "again" not in succeed(f"eval runs/a/maps {MANIFEST}").text
     assert "again" not in str(succeed("trace runs/a/maps").value)
 
@@ -177,10 +177,10 @@ def test_maps_of_earlier_weights_are_predicted_again():
 @pytest.mark.slow
 def test_leaks_among_too_many_frames_are_searched_later(monkeypatch):
     monkeypatch.setattr("vsodpipe.train.leaks.MAX_FRAMES", 1)
-    files.add_video("datasets/A_val", "copy", Video(1))
+    files.add_video("datasets/A_val", "other", Video(20))
     succeed("flow A_train A_val --engine dis"), succeed("manifest")
     (check,) = re.findall("Run: vsodpipe (.*)", succeed(f"{TRAINING} {MANIFEST}").text)
-    assert "leak: A_val/copy" in refuse(check).text
+    assert check.startswith("manifest --check") and "leak:" not in succeed(check).text
 
 
 def test_a_copied_manifest_leads_to_one_with_the_new_video():

@@ -133,7 +133,7 @@ CHANGES = {
     "augment.flip": ("0",),
     "augment.rotate": ("20",),
     "augment.rotate_probability": ("1", "augment.rotate=20"),
-    "augment.turn_flow": ("true",),
+    "augment.turn_flow": ("false",),
     "augment.brightness": ("[0.2,0.5]",),
     "augment.contrast": ("[0.2,0.5]",),
     "augment.saturation": ("[0.2,0.5]",),
