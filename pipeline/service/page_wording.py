@@ -9,6 +9,7 @@ from collections.abc import Mapping
 from typing import Any
 
 from vsodpipe import record_files
+from vsodpipe.service.jobs.kinds import KINDS
 from vsodpipe.service.server.settings import MASKS, VIDEOS
 
 REPLACE_REMEDY = 'To replace, repeat the request with "replace": true.'
@@ -22,10 +23,15 @@ _SERVER_FOLDERS = re.compile(
 )
 """The folders before the name of a dataset, a manifest, or a mask that was drawn from labels."""
 _CHANGED_SOURCES = re.compile(r"\S+: its sources have changed since packing:")
-_SENTENCE_END = re.compile(r"(?<=[.?]) (?=[A-Z])")
+_SENTENCE_END = re.compile(r"(?<=[.?]) (?=[A-Z]|vsodpipe )")
 _OPTION = re.compile(r"(?<![^\s(])--([a-z][a-z-]*)(=)?")
-_COMMAND = re.compile(r"(?:(?<=: )|(?<=&& )|(?<=with )|(?<=[Rr]un )|(?<=[Uu]se ))vsodpipe ([a-z]+)")
-_PROGRAM = re.compile(r"\b(?:ffmpeg -|pip install |torchrun |export [A-Z_]+=)|: (?:cp|mv|rm) ")
+_SERVER_OPTION = re.compile(r" --(?:data[ =]\S*[^\s.,]|out[ =]manifests\b(?!/))")
+"""What the server adds to a command by itself."""
+_COMMAND = re.compile(rf"\bvsodpipe ({'|'.join(KINDS)})\b")
+_PROGRAM = re.compile(
+    r"\b(?:ffmpeg -|pip install |torchrun |export [A-Z_]+=)"
+    rf"|: (?:cp |mv |rm |vsodpipe (?!(?:{'|'.join(KINDS)})\b))"
+)
 """What only a shell on the server could run."""
 
 _REMOVE_MASKS = "In the step Videos, remove these masks and drop the right ones."
@@ -45,7 +51,7 @@ _UPLOAD_REMEDIES = {
 }
 """What a remedy for the shell matches -> the sentence that replaces it; the first match counts."""
 _FORM_HINT = "These commands and options are under “Run a command”."
-_SHELL_HINT = "Whoever runs the server can mend this in a shell."
+_SHELL_HINT = "Whoever runs the server can help with this."
 
 
 def reword_message(text: str, *, is_about_uploads: bool = False) -> str:
@@ -67,7 +73,7 @@ def reword_message(text: str, *, is_about_uploads: bool = False) -> str:
         elif not is_about_uploads:
             sentences.append(_SHELL_HINT)
     shown = " ".join(dict.fromkeys(sentences))
-    if _COMMAND.search(shown) or any(map(_OPTION.search, sentences[1:])):
+    if _COMMAND.search(shown) or _OPTION.search(shown, 1):  # a leading option names a field
         shown = f"{shown.removesuffix('.')}. {_FORM_HINT}"
     shown = _COMMAND.sub(r"“\1”", shown).replace(" && ", ", then ")
     return _OPTION.sub(_name_field, shown)
@@ -83,6 +89,7 @@ def reword_job(job: Mapping[str, Any]) -> dict[str, Any]:
 
 def _shorten_paths(text: str) -> str:
     """Name uploads as the user has dropped them, and datasets and manifests as the page does."""
+    text = _SERVER_OPTION.sub("", text)
     text = _UPLOADS.sub(lambda folder: "" if folder[2] else f"the uploaded {folder[1]}", text)
     return _SERVER_FOLDERS.sub("", text)
 

@@ -37,7 +37,16 @@ UPLOADS = "datasets/.sources/clips"
         ),
         (
             "crf is not installed: pip install pydensecrf",
-            "crf is not installed. Whoever runs the server can mend this in a shell.",
+            "crf is not installed. Whoever runs the server can help with this.",
+        ),
+        (
+            "a: the share is far off. vsodpipe manifest a --seed 1 --out manifests comes closer.",
+            "a: the share is far off. “manifest” a “seed” 1 comes closer. These commands and "
+            "options are under “Run a command”.",
+        ),
+        (
+            "a.zarr: was not checked. To check all, run: vsodpipe trace datasets/a.zarr",
+            "a.zarr: was not checked. Whoever runs the server can help with this.",
         ),
         ("wrote manifests/a.json, runs/b--c/d.html", "wrote a.json, runs/b--c/d.html"),
     ],

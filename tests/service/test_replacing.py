@@ -11,7 +11,7 @@ from helpers.routed import connect, settings_of
 from helpers.serving import format_coco
 from helpers.uploading import make_masks, make_video, make_zip, run_job, send
 from vsodpipe.io.files import write_bytes
-from vsodpipe.service.data import sorting, upload
+from vsodpipe.service.data import sorting, upload, watch
 
 MASKS = Path("datasets/.sources/toy/masks")
 
@@ -110,6 +110,12 @@ def test_an_import_replaces_no_archive_and_no_uploads(client, settings):
     add_videos(client, "cat")
     assert send(client, "videos.zip", archive, dataset="toy", replace=True).status_code == 400
     assert [each["name"] for each in client.get("/api/sources").json()["sources"]] == ["toy"]
+
+
+@pytest.mark.parametrize("taken", ["datasets/a.zarr", "datasets/.sources/a", "manifests/a.json"])
+def test_a_watched_video_takes_no_name_that_is_in_use(settings, taken):
+    write_bytes(Path(taken), b"")
+    assert watch._choose_dataset_name("a.mp4", {}, settings) == "a-2"
 
 
 @pytest.fixture

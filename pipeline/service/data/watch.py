@@ -58,9 +58,7 @@ async def watch_folder(
                 is_new = drop.get("mark") != mark and drop.get("state") != "running"
                 if is_new and time.monotonic() >= seen[name][1] + settled:
                     # a video with a known name keeps its dataset
-                    dataset = drop.get("dataset") or _choose_dataset_name(
-                        name, drops, settings.data
-                    )
+                    dataset = drop.get("dataset") or _choose_dataset_name(name, drops, settings)
                     new = {"step": 0, "job": None, "state": "running"}
                     drops[name] = {"mark": mark, "dataset": dataset, **new}
             for name, drop in drops.items():
@@ -106,13 +104,24 @@ def _submit_next_step(name: str, drop: dict[str, Any], settings: Settings, jobs:
         LOG.warning("watch", extra={"drop": name, "problem": str(error)})
 
 
-def _choose_dataset_name(name: str, drops: Drops, root: Path) -> str:
+def _choose_dataset_name(name: str, drops: Drops, settings: Settings) -> str:
     """Return an unused dataset name, valid for folders and jobs."""
     stem = Path(name).stem if Path(name).suffix.lower() in images.VIDEO_SUFFIXES else name
     plain = re.sub(r"[^A-Za-z0-9_-]+", "_", stem).strip("_-")[:100] or "drop"
     used = {drop["dataset"] for drop in drops.values()}
     numbered = (plain if n == 1 else f"{plain}-{n}" for n in count(1))
-    return next(n for n in numbered if n not in used and not (root / n).exists())
+    return next(n for n in numbered if n not in used and not _is_taken(n, settings))
+
+
+def _is_taken(dataset: str, settings: Settings) -> bool:
+    """Return whether the jobs of a new `dataset` would write over another's files."""
+    places = (
+        settings.data / dataset,
+        settings.data / f"{dataset}.zarr",
+        settings.sources / dataset,
+        settings.manifests / f"{dataset.lower()}.json",
+    )
+    return any(place.exists() for place in places)
 
 
 def _scan_videos(folder: Path) -> dict[str, str]:

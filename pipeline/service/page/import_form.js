@@ -1,7 +1,7 @@
 // The form that uploads an archive to be imported, and shows what becomes of the latest one.
-import { ask, at, attempt, h, redraw } from "./dom.js";
+import { ask, at, attempt, counted, h, redraw } from "./dom.js";
 import { createJobCard } from "./jobs.js";
-import { linkStep, listJobs, noteJob, on } from "./state.js";
+import { findProject, linkStep, listJobs, noteJob, on } from "./state.js";
 import { sendFile } from "./upload.js";
 
 let sentJob = null; // the form keeps its values until this job is done
@@ -24,8 +24,9 @@ const drawImport = () => {
     at("import").reset();
     sentJob = null;
   }
-  redraw(at("import-job"), job && createJobCard(job),
-    isDone && job.arguments.own && h("a", { class: "button", href: linkStep("dataset", job.arguments.name), "data-key": "imported" }, `Open ${job.arguments.name}`));
+  const dataset = isDone && findProject(job.arguments.name).dataset;
+  redraw(at("import-job"), job && createJobCard(isDone ? { ...job, page_message: "" } : job),
+    dataset && h("a", { class: "button", href: linkStep("dataset", dataset.name), "data-key": "imported" }, `Open ${dataset.name}: ${counted(dataset.frames, "frame")}`));
 };
 
 const importArchive = async (event) => {

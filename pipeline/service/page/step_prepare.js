@@ -95,7 +95,6 @@ const describeProposal = ({ name }, proposal) => {
 // Return the estimate for the current choices, and ask for it if it is new.
 const describeEstimate = (project) => {
   const values = buildPackArguments(project);
-  clearTimeout(estimateTimer);
   if (!values) return [project.dataset ? "The store is complete. Only its manifest is written." : "There are no videos yet."];
   if (project.dataset?.stores.length) return ["Only new videos and masks are added to the store."];
   const key = JSON.stringify([values, project.sources]);
@@ -157,11 +156,12 @@ export const drawPrepare = (project) => {
   offerShares(at("hold-out"), name, { videos, labelled: sources && findPairing(sources).labelled, saved: split?.hold_out });
   const isUploading = drawUploads(project);
   at("prepare").querySelector("button.main").disabled = isRunning || isUploading || !(sources?.videos.length || dataset);
-  if (isUploading) clearTimeout(estimateTimer);
-  if (!isRunning) redraw(at("estimate"), ...(isUploading ? ["The estimate follows the upload."] : describeEstimate(project)));
+  clearTimeout(estimateTimer);
+  const remark = isRunning ? "The jobs go on if you close this page." : isUploading && "The estimate follows the upload.";
+  redraw(at("estimate"), ...(remark ? [remark] : describeEstimate(project)));
   const isDone = project.dataset && jobs.length > 0 && jobs.every((job) => job.state === "done" || job.kind === "stats");
   redraw(at("preparation"), ...jobs.map((job) => createJobCard({ ...job, page_message: describeResult(job) }, isRemoving ? REMOVAL_TITLE : TITLES[job.kind])),
-    !isRunning && findUnfinished(jobs) && h("p", { class: "warning" }, "The preparation is not finished. Prepare goes on where it has stopped."),
+    !isRunning && findUnfinished(jobs) && h("p", { class: "warning" }, "The preparation is not finished. Press Prepare to continue it."),
     isDone && h("a", { class: "button main", href: linkStep("dataset", project.name), "data-key": "next" }, "Next: look at the dataset"),
     !jobs.length && h("dl", { class: "explanation" },
       h("dt", {}, "Flow"), h("dd", {}, "The motion of every pixel from each frame to the next. Shot boundaries are detected on the way."),
