@@ -29,8 +29,9 @@ _SERVER_OPTION = re.compile(r" --(?:data[ =]\S*[^\s.,]|out[ =]manifests\b(?!/))"
 """What the server adds to a command by itself."""
 _COMMAND = re.compile(rf"\bvsodpipe ({'|'.join(KINDS)})\b")
 _PROGRAM = re.compile(
-    r"\b(?:ffmpeg -|pip install |torchrun |export [A-Z_]+=)"
-    rf"|: (?:cp |mv |rm |vsodpipe (?!(?:{'|'.join(KINDS)})\b))"
+    r"\b(?:ffmpeg -|pip install |torchrun |export [A-Z_]+=|environment variable)"
+    r"|: (?:cp|mv|rm) "
+    rf"|(?:: |\b(?:[Rr]un|[Uu]se|with) )vsodpipe (?!(?:{'|'.join(KINDS)})\b)"
 )
 """What only a shell on the server could run."""
 

@@ -48,6 +48,10 @@ UPLOADS = "datasets/.sources/clips"
             "a.zarr: was not checked. To check all, run: vsodpipe trace datasets/a.zarr",
             "a.zarr: was not checked. Whoever runs the server can help with this.",
         ),
+        (
+            "no network. To work offline, run vsodpipe download --out FOLDER elsewhere.",
+            "no network. Whoever runs the server can help with this.",
+        ),
         ("wrote manifests/a.json, runs/b--c/d.html", "wrote a.json, runs/b--c/d.html"),
     ],
 )

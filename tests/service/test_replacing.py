@@ -107,6 +107,9 @@ def test_an_import_replaces_no_archive_and_no_uploads(client, settings):
     assert send(client, "day.zip", archive, dataset="lab").status_code == 412
     assert send(client, "night.zip", archive, dataset="lab").json()["job"]
     assert send(client, "day.zip", archive, dataset="lab", replace=True).json()["job"]
+    write_bytes(settings.data / "lab/surf/GT/00000.png", b"mask")
+    assert "has surf" in send(client, "dusk.zip", archive, dataset="lab").json()["error"]
+    assert send(client, "dusk.zip", archive, dataset="lab", replace=True).json()["job"]
     add_videos(client, "cat")
     assert send(client, "videos.zip", archive, dataset="toy", replace=True).status_code == 400
     assert [each["name"] for each in client.get("/api/sources").json()["sources"]] == ["toy"]

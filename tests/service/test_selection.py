@@ -16,7 +16,7 @@ import vsodpipe as vp
 from vsodpipe import models
 from vsodpipe.io import images
 from vsodpipe.manifest.source import read_manifest
-from vsodpipe.models.choose import choose_stage_names
+from vsodpipe.models.variants import choose_stage_names
 from vsodpipe.resolve import names
 from vsodpipe.service.data import state
 from vsodpipe.service.jobs.requests import validate_request

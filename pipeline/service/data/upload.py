@@ -19,7 +19,7 @@ import sys
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
-from pathlib import Path
+from pathlib import Path, PurePosixPath
 from typing import Annotated, Any, NamedTuple
 
 from fastapi import APIRouter, Header
@@ -32,7 +32,8 @@ from starlette.responses import Response
 
 from vsodpipe import record_files
 from vsodpipe.datasets import card
-from vsodpipe.errors import DataError, UsageError
+from vsodpipe.datasets.naming import folders
+from vsodpipe.errors import DataError, UsageError, few
 from vsodpipe.io import archive, images
 from vsodpipe.io.disk_space import measure_free_bytes
 from vsodpipe.io.files import read_json, remove, write_bytes
@@ -302,7 +303,7 @@ class Uploads:
             os.replace(part, whole)  # the check needs the suffix
         try:
             await run_in_threadpool(_check_content, whole, about, self._settings)
-        except DataError:
+        except (DataError, HTTPException):
             await run_in_threadpool(remove, folder)
             raise
         if about.get("sources") or about.get("inputs"):
@@ -421,6 +422,20 @@ def _check_content(file: Path, about: dict[str, Any], settings: Settings) -> Non
         )
     if not about.get("inputs") and file.suffix.lower() not in sorting.EXPORT_SUFFIXES:
         _probe_file(file, settings)
+    is_first_import = about.get("dataset") and about["job"] is None
+    if is_first_import and not _is_video(file.name) and not about.get("replace"):
+        _check_imported_names(file, settings.data / about["dataset"])
+
+
+def _check_imported_names(file: Path, dataset: Path) -> None:
+    """Refuse an archive that names videos of the `dataset`, whose masks `import` would replace."""
+    videos = {path.name for path in folders.list_entries(dataset) if path.is_dir()}
+    paths = (PurePosixPath(member.name) for member in archive.list_members(file))
+    names = {name for path in paths for name in (*path.parts[:-1], path.stem)}
+    if shared := sorted(videos & names):
+        raise refuse_replacing(
+            f"{file.name}: has {few(shared)}, whose masks in {dataset.name} it would replace."
+        )
 
 
 def _probe_file(file: Path, settings: Settings) -> None:
