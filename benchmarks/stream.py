@@ -59,7 +59,7 @@ from vsodpipe.stream.video_loader import VideoLoader
 PLAIN = Augment()
 AUGMENTS = {
     "none": PLAIN,
-    "flips, as A2S-v2": Augment(flip=0.5),
+    "flips, as A2S-v2": Augment(flip=0.5, turn_flow=False),
     "all, as DBSNet": models.load("dbsnet").STAGES[0].augment,
 }
 MEAN = (0.485, 0.456, 0.406)

@@ -227,7 +227,7 @@ def test_a_clip_is_augmented_as_a_whole() -> None:
             assert torch.equal(value[0], value[1]) and torch.equal(value[0], value[2])
         assert out["img"].shape[-2:] == out["flow"].shape[-2:] == out["gt"].shape[-2:]
         assert set(out["gt"].unique().tolist()) <= {0, 1}
-    change = sample_change(Augment(flip=1.0), 0)
+    change = sample_change(Augment(flip=1.0, turn_flow=False), 0)
     assert change.flip
     flip = augmentation.augment(clip, change, (40, 50))
     assert all(torch.equal(flip[key], clip[key].flip(-1)) for key in clip)
