@@ -33,7 +33,7 @@ DISCRETE = ("gt", "parts")
 def store(tmp_path_factory):
     path = tmp_path_factory.mktemp("maps") / "s.zarr"
     video = {key + ROLES.get(key, ""): [value] * 2 for key, value in ARRAYS.items()}
-    vp.write_store(path, {"a": video}, size="native")
+    vp.write_store(path, {"a": video}, size="native", manifest=False)
     return Store(str(path))
 
 
