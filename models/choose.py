@@ -13,7 +13,6 @@ from vsodpipe.errors import DataError, UsageError, few, shell, unknown
 from vsodpipe.io.text import read_toml
 from vsodpipe.models import recipe, scaling, variants
 from vsodpipe.models.recipe import Stage
-from vsodpipe.models.variants import choose_stage_names as choose_stage_names
 from vsodpipe.score.metrics.table import get_metric
 
 _FORMER_DEFAULTS = {
