@@ -8,7 +8,7 @@ import { complain, emit, isOpen, on, readAddress, refresh, state, submitJobs } f
 
 const CURVES_MS = 1500; // between two updates of the curves of a running training
 const TITLES = { train: "Train", test: "Predict saliency maps", eval: "Compute the metrics", report: "Write the report" };
-const STAGES = { "": "default for this machine", cpu: "cpu: minutes on a CPU", debug: "debug: a trial" };
+const STAGES = { "": "suits this machine", cpu: "minutes on a CPU", debug: "a trial" };
 const NETWORKS = { // in the order of the list
   dbsnet: "clips with flow; a good start",
   ianet: "one frame with flow",
@@ -144,13 +144,12 @@ const findObstacles = () => {
 // Offer networks and recipes; return why the chosen one cannot train, if so.
 const offerRecipes = (byNetwork) => {
   const { networks } = state.machine;
-  const mark = (text, isHindered) => (isHindered ? `${text} (not on this data)` : text);
+  const label = (key, description, isHindered) => (isHindered ? `${key}: not on this data` : description ? `${key}: ${description}` : key);
   const names = new Set([...Object.keys(NETWORKS).filter((network) => network in networks), ...Object.keys(networks)]);
-  const describeNetwork = (network) => mark(network in NETWORKS ? `${network}: ${NETWORKS[network]}` : network,
-    ["", ...networks[network]].every((stage) => byNetwork[network]?.[stage]));
+  const describeNetwork = (network) => label(network, NETWORKS[network], ["", ...networks[network]].every((stage) => byNetwork[network]?.[stage]));
   setChoices(at("network"), [...names].map((network) => [network, describeNetwork(network)]), at("network").value || state.machine.network);
   const byStage = byNetwork[at("network").value] ?? {};
-  setChoices(at("stage"), ["", ...networks[at("network").value]].map((stage) => [stage, mark(STAGES[stage] ?? stage, byStage[stage])]));
+  setChoices(at("stage"), ["", ...networks[at("network").value]].map((stage) => [stage, label(stage || "default", STAGES[stage], byStage[stage])]));
   return byStage[at("stage").value];
 };
 
