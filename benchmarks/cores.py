@@ -33,7 +33,7 @@ import vsodpipe as vp
 from vsodpipe.io import images
 from vsodpipe.runtime import allocator
 
-DATASET = "D_test"
+DATASET = "D"
 SIZE = "384x640"
 SAMPLE_SECONDS = 0.004
 SERIAL_THREAD = "read-ahead"

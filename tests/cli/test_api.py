@@ -120,7 +120,7 @@ CALLS: dict[str, tuple[Callable[[Source, Any], object], tuple[Any, ...]]] = {
     "batch_size": (lambda s, bad: vp.Predictor(_Net(), batch_size=bad), NUMBERS),
     "crf": (lambda s, bad: vp.Predictor(_Net(), crf=bad), NAMES),
     "frames": (lambda s, bad: next(vp.Predictor(_Net(), size=(16, 24))(bad)), (*PATHS, [], [None])),
-    "protocol": (lambda s, bad: vp.Scores(bad), (None, 3, "none", [2])),
+    "protocol": (lambda s, bad: vp.Scores(bad), (3, "none", [2])),
     "preds": (lambda s, bad: vp.Scores().update(bad, MAPS), (None, 3, "a", [], {})),
     "target": (lambda s, bad: vp.Scores().update(MAPS, bad), (None, 3, "a", [], {})),
     "names": (lambda s, bad: vp.Scores().update(MAPS, MAPS, bad), NAMES),

@@ -244,7 +244,12 @@ def check_dataset(dataset, expected: Expected, sampling: Sampling) -> None:
             )
             check_valid(place, sample["valid"], shot, clip)
             check_flags(place, sample, shot, clip, sampling)
-            check_flow_valid(place, sample, shot, clip, sampling, expected.knows_ends)
+            has_images = "vectors" not in sampling.inputs.values()
+            step = clip[1] - clip[0] if len(clip) > 1 else sampling.gap
+            if has_images and sampling.step > 1 and step != sampling.gap:
+                require(not sample["flow_valid"].any(), "other flow_valid", f"{place}")
+            else:
+                check_flow_valid(place, sample, shot, clip, sampling, expected.knows_ends)
             if "time" in dataset.keys:
                 check_times(place, sample["time"], shot, clip)
 

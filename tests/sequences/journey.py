@@ -672,6 +672,7 @@ class Journey:
             ),
             "data.features": choices.features,
             "augment.flip": float(choices.flip),
+            "augment.turn_flow": False,
             **{f"data.frame_steps.{name}": [sampling.step] for name in names},
             **SETTINGS.get(choices.inference, {}),
         }
@@ -746,7 +747,8 @@ class Journey:
         takes_vectors = choices.flow != "images"
         tail = "repeat" if takes_vectors and not self.engine else tail
         frames = reference.record_video(video, ("img",))
-        stops_at_cuts = takes_vectors and self.engine and choices.way == "pack --engine"
+        is_by_shot = takes_vectors or "flow_backward" not in self.sampling.inputs
+        stops_at_cuts = is_by_shot and self.engine and choices.way == "pack --engine"
         shots = reference.split_into_shots(frames) if stops_at_cuts else [frames]
         frames = sum((reference.add_flow(video, own, choices.gap or 1, tail) for own in shots), [])
         frames = reference.add_flow_images(frames, choices.colour or "frame")
