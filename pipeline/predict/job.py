@@ -96,7 +96,8 @@ def _keep_flow(
     reporter: Reporter,
 ) -> None:
     """Write the flow as `vsodpipe flow` does; the networks then read it."""
-    flows = {predictor.flow for predictor in predictors if predictor.flow}
+    # The files are the same, whether or not a network takes their flow across cuts.
+    flows = {replace(p.flow, stops_at_cuts=False) for p in predictors if p.flow}
     if not flows:
         raise UsageError("--keep-flow: none of these networks uses flow. Remove it.")
     if len(flows) > 1:
