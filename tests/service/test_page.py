@@ -150,7 +150,7 @@ def test_datasets_and_runs_are_listed(page: Any) -> None:
     expect(page.locator("#epochs")).to_have_attribute("placeholder", "choose a recipe first")
     run, model, stages, _, size, scores, report = cells(page, "runs", 0)
     assert re.fullmatch(r"[1-9][\d.]* k?B", size)
-    assert (run, model, stages, report) == ("mine", HOSTILE, "debug", "report.html")
+    assert (run, model, stages, report) == ("mine unfinished", HOSTILE, "debug", "report.html")
     assert scores.split()[:3] == ["TINY_test", "J&F", "0.812"]
     assert "cannot be checked: maps or manifest are gone" in scores
 

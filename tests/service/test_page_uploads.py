@@ -90,9 +90,9 @@ def prepare(page):
 
 
 def test_a_dropped_folder(page, tmp_path):
-    for seed, name in enumerate(("cat", "dog")):
+    for seed, name in enumerate(("cat", "motocross-jump")):
         write_clip(tmp_path / f"shoot/{name}.mp4", seed, masks=tmp_path / "shoot/masks" / name)
-    (tmp_path / "shoot/masks/dog/00007.png").unlink()
+    (tmp_path / "shoot/masks/motocross-jump/00007.png").unlink()
     page.get_by_label("Name of the new dataset").fill("folder")
     box = page.locator("#source-drop").bounding_box()
     # Only a drag of the browser itself gives the page the entries of a folder.
@@ -101,11 +101,13 @@ def test_a_dropped_folder(page, tmp_path):
     for kind in ("dragEnter", "dragOver", "drop"):
         event = {"type": kind, "x": box["x"] + 20, "y": box["y"] + 20, "data": data}
         session.send("Input.dispatchDragEvent", event)
-    expect_rows(page, ("cat.mp4", "8", "8"), ("dog.mp4", "8", "7"))
+    expect_rows(page, ("cat.mp4", "8", "8"), ("motocross-jump.mp4", "8", "7"))
     prepare(page)
     open_step(page, "Dataset")
     expect(page.locator(".facts")).to_contain_text("2 videos, 16 frames, 15 with a mask")
     expect(page.locator(".stats-side")).to_have_count(2)
+    page.get_by_label("Keep the frames where").fill("frame > 1")
+    expect(page.locator("#statistics")).to_contain_text("6 of 8")
     table = page.locator("#statistics .stats-scroll")
     assert table.evaluate("table => table.scrollWidth <= table.clientWidth")
 

@@ -92,6 +92,15 @@ def test_exports_of_one_name_are_kept_and_a_correction_finds_its_own(client):
     assert read_masks() == dict(zip(names, [exports[0], correction, exports[2]], strict=True))
 
 
+def test_a_numbered_export_is_not_overwritten_or_doubled(client):
+    cat, dog, emu = (format_coco(name).encode() for name in ("cat", "dog", "emu"))
+    send(client, "a.json", cat)
+    send(client, "two.zip", make_zip({"a.json": dog, "a-2.json": emu}))
+    assert read_masks() == {"a.json": cat, "a-2.json": emu, "a-3.json": dog}
+    client.delete("/api/sources/toy/masks/a.json")
+    assert send(client, "a.json", dog.replace(b"40", b"44")).status_code == 412
+
+
 def test_a_corrected_export_is_not_merged_because_it_comes_with_a_video(client):
     add_videos(client, "cat")
     send(client, "labels.json", format_coco("cat").encode())

@@ -63,8 +63,10 @@ def add_file(file: Path, folder: Path, *, may_replace: bool = False) -> list[str
         targets |= {mask: target / mask.relative_to(outer) for mask in mask_images}
     if labels := [path for path in masks if not _is_image(path)]:
         outer = _find_outer_folder(labels, root, video_names)
+        places = {label: folder / MASKS / label.relative_to(outer) for label in labels}
+        planned = set(places.values())
         for label in labels:
-            place = _place_export(label, folder / MASKS / label.relative_to(outer))
+            place = _place_export(label, places[label], planned)
             if _would_replace(label, place) and _is_of_new_videos(label, known, videos):
                 first_new = min(videos.keys() - known.keys())
                 place = folder / MASKS / f"with_{first_new}" / label.relative_to(root)
@@ -190,19 +192,24 @@ def _choose_owner(file: Path, folder: Path, known: Collection[str], sent: Collec
     )
 
 
-def _place_export(file: Path, target: Path) -> Path:
+def _place_export(file: Path, target: Path, planned: Container[Path]) -> Path:
     """Return `target`, or a numbered name if an export of other frames has that name.
 
     Labelling tools give all their exports one name. A correction gets the name of the export that
-    it corrects.
+    it corrects. `planned` are the places of the other files of its upload.
     """
-    frames = _list_labelled_frames(file) if _would_replace(file, target) else None
-    if not frames:
+    is_export = file.suffix.lower() in annotation_masks.LABEL_SUFFIXES
+    if not is_export or target.stem.isdecimal():  # which is the name of one frame
         return target
+    pattern = f"{glob.escape(target.stem)}-[0-9]*{target.suffix}"
+    namesakes = [path for path in sorted(target.parent.glob(pattern)) if path not in planned]
+    earlier = [path for path in (target, *namesakes) if path.exists()]
+    if not earlier or not (frames := _list_labelled_frames(file)):
+        return target
+    overlapping = (path for path in earlier if not frames.isdisjoint(_list_labelled_frames(path)))
     numbered = (target.with_stem(f"{target.stem}-{number}") for number in count(2))
-    others = sorted(target.parent.glob(f"{glob.escape(target.stem)}-[0-9]*{target.suffix}"))
-    overlapping = (p for p in (target, *others) if not frames.isdisjoint(_list_labelled_frames(p)))
-    return next(overlapping, None) or next(path for path in numbered if not path.exists())
+    free = (path for path in numbered if not path.exists() and path not in planned)
+    return next(overlapping, None) or (next(free) if target.exists() else target)
 
 
 def _list_labelled_frames(file: Path) -> set[str]:
