@@ -194,7 +194,8 @@ def manifest(
             a list.
         void: Unlabelled pixels: a number or R,G,B in mask images, or none; or a list.
         cuts: With where: none says that the videos have no cuts (default: auto).
-        by: With hold_out: videos with the same value, as of a patient, stay in one split.
+        by: With hold_out: videos with the same value, as of a patient, stay in one split (default:
+            as in the existing manifest; none takes that back).
         quiet: Print warnings and errors only.
 
     Returns what `vsodpipe manifest --json` prints. Raises VsodpipeError.
@@ -225,8 +226,8 @@ def train(
     quiet: bool = False,
 ) -> dict[str, Any]:
     """Train a network with its built-in recipe or your own. Multi-GPU (DDP) with torchrun. On a
-    CPU, it trains a small variant of a built-in network. There, --set, --init and --backbone-
-    weights select the full network, which takes weeks, unless you add --stage cpu.
+    CPU, it trains a small variant of a built-in network. Only --stage selects the full network
+    there. With --init, it trains the variant of those weights.
 
     Args:
         model: Network, such as dbsnet, or your own: FILE.py. a2s-v2 runs both stages of A2S-v2.
@@ -302,7 +303,7 @@ def eval(
         "davis17-unsupervised",
     ]
     | None = None,
-    frames: Literal["trim", "all", "non-empty"] | None = None,
+    frames: Literal["trim", "inner", "all", "non-empty"] | None = None,
     resize: bool = False,
     skip_void: bool = False,
     partial: bool = False,
@@ -329,7 +330,7 @@ def eval(
         protocol: Evaluation protocol (default: that of the dataset).
         frames: Frames to evaluate (default: as the protocol says).
         resize: Resize saliency maps to the size of the ground truth.
-        skip_void: Leave void pixels out; by default, they are background.
+        skip_void: Leave void pixels out, even if the protocol counts them.
         partial: Evaluate even if some saliency maps are missing.
         masks_as: What counts as foreground in the masks (default: detected).
         workers: Number of processes (default: one per core).
@@ -364,7 +365,7 @@ def report(
         "davis17-unsupervised",
     ]
     | None = None,
-    frames: Literal["trim", "all", "non-empty"] | None = None,
+    frames: Literal["trim", "inner", "all", "non-empty"] | None = None,
     resize: bool = False,
     skip_void: bool = False,
     partial: bool = False,
@@ -381,7 +382,7 @@ def report(
         protocol: Evaluation protocol (default: that of the dataset).
         frames: Frames to evaluate (default: as the protocol says).
         resize: Resize saliency maps to the size of the ground truth.
-        skip_void: Leave void pixels out; by default, they are background.
+        skip_void: Leave void pixels out, even if the protocol counts them.
         partial: Evaluate even if some saliency maps are missing.
         workers: Number of processes (default: one per core).
         quoted: CSV file of published results to show beside yours; see docs/formats.md.
