@@ -38,12 +38,16 @@ _PROGRAM = re.compile(
 _REMOVE_MASKS = "In the step Videos, remove these masks and drop the right ones."
 _UPLOAD_REMEDIES = {
     "Get the file again": "In the step Videos, remove this video and drop an intact file.",
-    "Rename or remove these masks": _REMOVE_MASKS,
+    "(Rename|Correct) or remove it": _REMOVE_MASKS,
     "Name one of them with --masks": _REMOVE_MASKS,
     "--masks none": _REMOVE_MASKS,
-    "If the files count from|Or say what the names mean|If the other number is the frame": (
-        "Masks are numbered like their frames, from 0. If these are not, remove them in the step "
-        "Videos and drop them with other names."
+    "Say which, with --masks|a command of its own, with --masks": (
+        "Masks are numbered like their frames, from 0. In the step Videos, add the mask of a first "
+        "frame, as cat/00000.png, or remove the masks and drop them with such names."
+    ),
+    "--masks-as|--class|--void": (
+        "All masks need the same colours, such as white objects on black. In the step Videos, "
+        "remove the others and drop them converted."
     ),
     "--masks": "Each video needs a folder of masks with its name, as cat/00000.png for cat.mp4.",
     "--skip-bad": "The step Videos can remove a video or its masks.",

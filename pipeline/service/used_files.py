@@ -414,7 +414,7 @@ class _FileSearch:
 
     def _add_maps(self, maps: Sequence[str], videos: Sequence[FoundVideo]) -> None:
         footage = Footage(videos)
-        aliases = {video.name: footage.aliases[video.url] for video in videos}
+        aliases = {video.name: footage.qualified_aliases[video.url] for video in videos}
         frames = {video.name: [frame.name for frame in video.frames] for video in videos}
         unused_names = {video.name for video in videos if video.url in self._unused_urls}
         given_maps = {os.path.abspath(t.partition("=")[2]) for t in self._arguments.get("map", ())}

@@ -242,7 +242,7 @@ def test_a_stride_sets_flow_and_painted_masks_aside():
 
 
 def test_remove_takes_only_what_vsodpipe_wrote():
-    record("a", 0, is_converted=True), record("b", 1)
+    record("a", 0, is_converted=True), record("b", 1, is_converted=True)
     succeed(IMPORT), succeed(FLOW)
     save(GT / "00002.png", draw(7))
     for folder in ("", "RGB", "FLOW"):

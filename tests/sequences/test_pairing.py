@@ -503,6 +503,8 @@ def test_a_path_that_another_video_has_had_is_never_free_again():
             paint(name, frame, 2 * number, level=1)
     succeed(IMPORT)
     move("a", "c"), record("a", 3)
+    for frame in range(3):
+        paint("a", frame, 6, level=1)
     succeed(IMPORT)
     Path("clips/a.mp4").unlink(), shutil.rmtree("masks/c")
     succeed(IMPORT)

@@ -116,7 +116,7 @@ def test_a_store_has_no_command_that_would_give_objects_other_ids(value):
 
 def test_a_restored_mask_leaves_no_file_that_seems_edited():
     for frame in range(3):
-        paint("dog", frame, 4, level=1)
+        paint("cat", frame, 2, level=1), paint("dog", frame, 4, level=1)
     succeed(IMPORT)
     paint("dog", 1, 9, level=1)
     (command,) = re.findall("To restore them: (.*)", succeed(IMPORT).text)
@@ -252,13 +252,15 @@ def test_the_mask_of_deleted_linked_frames_is_named_by_its_label_file():
     export = {"images": images, "annotations": shapes, "categories": [{"id": 1, "name": "a"}]}
     Path("coco.json").write_text(json.dumps(export))
     Path("clips/cat/00001.png").unlink()
-    assert "(first: 00001 in coco.json)" in refuse("import --own lab clips --masks coco.json").error
+    assert (
+        "00001 in coco.json: matches no" in refuse("import --own lab clips --masks coco.json").error
+    )
 
 
 @pytest.mark.parametrize("is_overwritten", [False, True])
 def test_no_mask_is_restored_onto_other_linked_frames_after_one_was_deleted(is_overwritten):
     for frame in range(3):
-        paint("dog", frame, 4, level=1)
+        paint("cat", frame, 2, level=1), paint("dog", frame, 4, level=1)
     Path("masks/dog/00001.png").unlink()
     succeed(IMPORT), succeed(FLOW)
     if is_overwritten:

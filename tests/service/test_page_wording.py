@@ -18,11 +18,10 @@ UPLOADS = "datasets/.sources/clips"
             "video and drop an intact file.",
         ),
         (
-            f"{UPLOADS}/videos/cat.mp4: 1 mask matches no frame by number (first: {UPLOADS}/masks/"
-            "cat/00010.png). Rename or remove these masks. To go on without bad videos: "
-            "--skip-bad.",
-            "cat.mp4: 1 mask matches no frame by number (first: cat/00010.png). In the step "
-            "Videos, remove these masks and drop the right ones.",
+            f"{UPLOADS}/masks/cat/00010.png: matches no frame of cat. Rename or remove it. To go "
+            "on without bad videos: --skip-bad.",
+            "cat/00010.png: matches no frame of cat. In the step Videos, remove these masks and "
+            "drop the right ones.",
         ),
         (
             f"{UPLOADS}/masks/cat/0.png: is 8x8. To go on without bad videos: --skip-bad.",

@@ -109,7 +109,7 @@ def test_a_surplus_mask_is_shown_and_can_be_removed(client, settings, remove):
     vp.commands.manifest("toy", where="video == 'cat'", name="good")
     send(client, "cat.zip", make_masks("", range(1, 5), left=30), replace=True)
     cat = read_table(client)["videos"][0]
-    assert cat["masks"] is None and cat["problem"].startswith("cat.mp4: 1 mask matches no frame")
+    assert cat["masks"] is None and cat["problem"].startswith("cat/00004.png: matches no frame")
     assert "In the step Videos" in cat["problem"] and "--" not in cat["problem"]
     assert remove("cat", only_masks=True)["manifests"] == []
     send(client, "cat.zip", make_masks(""))

@@ -46,6 +46,11 @@ class Footage:
         return found.add_old_aliases(aliases, {v.url: v.old_paths for v in self.videos})
 
     @cached_property
+    def qualified_aliases(self) -> dict[str, list[str]]:
+        """The `aliases`, and for videos of the same name one such as `day1/cat`."""
+        return found.qualify_aliases(self.aliases, {v.url: v.path for v in self.videos})
+
+    @cached_property
     def by_alias(self) -> dict[str, list[FoundVideo]]:
         """Each of the `aliases` -> the videos that have it."""
         videos_by_alias: dict[str, list[FoundVideo]] = {}

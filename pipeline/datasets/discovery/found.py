@@ -11,16 +11,19 @@ import zlib
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from pathlib import Path
+from pathlib import Path, PurePath
 
 from vsodpipe.datasets.discovery import locations, mask_folders
 from vsodpipe.datasets.discovery.patterns import PatternFile
 from vsodpipe.datasets.file_model import FrameFiles, VideoFiles
+from vsodpipe.datasets.masks.mask_options import MaskReading
 from vsodpipe.datasets.naming import folders
 from vsodpipe.errors import DataError, UsageError
 from vsodpipe.io import conversion_loss
 from vsodpipe.io.text import make_name_key
 from vsodpipe.runtime.progress import Reporter
+
+_SHAPE_SUFFIXES = (".json", ".xml", ".txt")
 
 
 @dataclass(frozen=True, slots=True)
@@ -53,6 +56,12 @@ class FileSet:
     """Whether the labels name their classes, so that their conversion has applied `--class`."""
     listing: bytes = field(default=b"", compare=False, repr=False)
     """The stamps of remote files from the listing that has found them; see `add_stamps`."""
+
+    @property
+    def is_drawn(self) -> bool:
+        """Whether vsodpipe has drawn the masks from shapes, so that their background is 0."""
+        is_label_file = (file.lower().endswith(_SHAPE_SUFFIXES) for file in self.origins.values())
+        return self.has_class_names or any(is_label_file)
 
     def add_stamps(self, stamps: Mapping[str, str | None]) -> "FileSet":
         """Return the set with the result of `read_stamps`, which then sends no request.
@@ -89,6 +98,23 @@ class FileSet:
 
 
 @dataclass(frozen=True, slots=True)
+class Convention:
+    """The one way in which a source of masks or maps is read. `infer` settles it."""
+
+    source: str = ""
+    """Its absolute path, URL or pattern. One beside each video has {video} for that name."""
+    names: str = ""
+    """The pattern of its file names without their suffix, such as `mask_{frame+1}`.
+
+    It is empty if the user's pattern, a known layout or a labelling tool tells the frames.
+    """
+    encoding: str = ""
+    """The `MaskEncoding` as text; empty for maps, and if the masks show none."""
+    options: MaskReading | None = None
+    """The user's options, under which the encoding holds."""
+
+
+@dataclass(frozen=True, slots=True)
 class FoundVideo:
     """A video file, or the image files of a video."""
 
@@ -109,6 +135,8 @@ class FoundVideo:
     """Whether the folder of its frames may also have frames of other videos."""
     old_paths: tuple[str, ...] = ()
     """Where an earlier command has found it, and where no other video is now; the latest first."""
+    convention: Convention = Convention()
+    """How its masks are read, once `infer.settle_masks` has run."""
 
     @property
     def path(self) -> Path:
@@ -178,6 +206,27 @@ def add_old_aliases(
         key: [*names, *(n for n in old_names.get(key, ()) if n not in taken and counts[n] == 1)]
         for key, names in aliases.items()
     }
+
+
+def qualify_aliases(
+    aliases: Mapping[str, Sequence[str]], paths: Mapping[str, PurePath]
+) -> dict[str, list[str]]:
+    """Give videos that share a name that name with the folders that differ, such as `day1/cat`.
+
+    Both arguments have an entry for a key of each video; a video without a path gets no such name.
+    """
+    namesakes: dict[str, list[str]] = {}
+    for key in aliases.keys() & paths.keys():
+        for name in dict.fromkeys(map(make_name_key, aliases[key])):
+            namesakes.setdefault(name, []).append(key)
+    qualified = {key: list(names) for key, names in aliases.items()}
+    for name, keys in sorted(namesakes.items()):
+        if len(keys) > 1:
+            shared = set.intersection(*(set(paths[key].parent.parts) for key in keys))
+            for key in keys:
+                if parts := [part for part in paths[key].parent.parts if part not in shared]:
+                    qualified[key].append(make_name_key("/".join([*parts, name])))
+    return qualified
 
 
 def make_found_video(url: str, stamp: str | None = None) -> FoundVideo:

@@ -5,7 +5,7 @@ A map is a further per-pixel array with a file for each frame, such as depth or 
 """
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from functools import cached_property
+from functools import cache, cached_property, partial
 from pathlib import Path, PurePosixPath
 
 from vsodpipe.arrays import VECTOR_ARRAYS, Array
@@ -94,18 +94,17 @@ class MapFolder:
     def _group_files(self) -> dict[str, dict[PurePosixPath, list[Path]]]:
         """Return video -> folder -> the video's files in that folder."""
         tree = self._scan_folders()
-        videos_by_alias = patterns.index_aliases(self._aliases)
-        video_by_unique_alias = {
-            alias: videos[0] for alias, videos in videos_by_alias.items() if len(videos) == 1
-        }
+        look_up = cache(partial(patterns.look_up_videos, patterns.index_aliases(self._aliases)))
         groups: dict[str, dict[PurePosixPath, list[Path]]] = {}
         for folder, files in tree.items():
+            location = str(self.root / folder)
             for file in files:
                 prefix = frame_names.parse_video_name(file.stem)
                 # Try the folders from the innermost outwards, and then the file name.
                 for name in (*reversed(folder.parts), prefix, file.stem):
-                    if video := video_by_unique_alias.get(make_name_key(name)):
-                        groups.setdefault(video, {}).setdefault(folder, []).append(file)
+                    videos = look_up(make_name_key(name), location)
+                    if len(videos) == 1:
+                        groups.setdefault(videos[0], {}).setdefault(folder, []).append(file)
                         break
         if groups or len(self._aliases) != 1:
             return groups

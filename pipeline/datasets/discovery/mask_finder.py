@@ -173,9 +173,10 @@ class MaskFinder:
     def _choose_for_only_video(self, video: FoundVideo, source: MaskSource) -> PurePosixPath | None:
         """Return the mask folder for the only video when no folder has its name; None if unsafe."""
         is_nearby = self._request.source is None
-        if is_nearby and self._may_be_part and source.index.names:
+        if is_nearby and source.index.names:
             footage = self._footage
-            has_neighbour = any(map(footage.is_other_video, footage.neighbours))
+            neighbours = footage.neighbours if self._may_be_part else ()
+            has_neighbour = any(map(footage.is_other_video, neighbours))
             has_named_folders = any(source.index.names.values())
             if has_neighbour or has_named_folders:  # the masks may be those of another video
                 self._unused_sources.add(Path(source.source))
@@ -197,11 +198,6 @@ class MaskFinder:
         message = f"{video.name}: taking the masks in {redact(origin)}"
         if has_other_name and "://" in video.url:  # the videos beside it are unknown
             self._reporter.warn(f"{message}, although that folder has another name.")
-        elif has_other_name and self._request.source is None:
-            self._reporter.warn(
-                f"{message}, although that folder has another name. If they belong to another "
-                "video, move that video's masks elsewhere, and run again with --force."
-            )
         elif has_other_name or is_found_above:
             self._reporter.say(f"note: {message}")
 

@@ -78,7 +78,7 @@ def assign_to_footage(pattern: PathPattern, footage: Footage) -> Assignment:
     """Return the files of a pattern by the URL of their video."""
     by_url = {video.url: video for video in footage.videos}
     return pattern.assign_to_videos(
-        footage.aliases,
+        footage.qualified_aliases,
         lambda url: [frame.name for frame in by_url[url].frames],
         footage.neighbours,
     )

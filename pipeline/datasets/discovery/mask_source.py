@@ -10,7 +10,7 @@ import uuid
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import cached_property
-from itertools import chain
+from itertools import chain, combinations
 from pathlib import Path, PurePosixPath
 
 from vsodpipe.datasets.discovery import locations, roboflow
@@ -168,34 +168,35 @@ class MaskSource:
         aliases = self._footage.aliases[video.url]
         # An old name counts only together with the old folder, as `day1/cat`.
         present_names = map(make_name_key, list_aliases(video.name, video.path, not video.frames))
-        named_folders = next(filter(None, map(self.index.list_named, present_names)), [])
-        own_folders = self._drop_namesakes(video.path, aliases, named_folders)
+        name = next(filter(self.index.list_named, present_names), "")
+        own_folders = self._drop_namesakes(video.path, aliases, name)
         for path, name in zip(video.old_paths, old_names, strict=True):
-            candidates = self.index.list_named(name)
-            if name not in aliases:  # a video has this name now, so only its folder can tell
-                parent = locations.to_path(path).parent.name
-                candidates = [f for f in candidates if parent in self.index.names[f]]
-            if not own_folders:
-                own_folders = self._drop_namesakes(Path(path), [name], candidates)
+            # If a video has this name now, only the old folder can tell.
+            parent = "" if name in aliases else locations.to_path(path).parent.name
+            own_folders = own_folders or self._drop_namesakes(Path(path), [name], name, parent)
         return own_folders
 
     def _drop_namesakes(
-        self, path: Path, aliases: Sequence[str], candidates: list[PurePosixPath]
+        self, path: Path, aliases: Sequence[str], name: str, parent: str = ""
     ) -> list[PurePosixPath]:
-        """Return the mask folders in `candidates`, except those of another video of that name.
+        """Return the mask folders with a `name`, except those of another video of that name.
 
-        For the video at the `path` cats/a.mp4, this drops `dogs/a`.
+        For the video at the `path` cats/a.mp4, this drops `dogs/a`. With a `parent`, a folder has
+        to have that name in its path too.
         """
-        if len(candidates) == 1 and len(self.index.names[candidates[0]]) == 1:
+        candidates = self.index.list_named(name)
+        if len(candidates) == 1 and len(self.index.names[candidates[0]]) == 1 and not parent:
             return candidates
         names = {*path.parent.parts, *aliases}
+        candidates = self._list_below(name, names)
+        candidates = [f for f in candidates if not parent or parent in self.index.names[f]]
 
         def is_other_parent(name: str) -> bool:
             """Return whether `name` is the folder of another video, as `dogs` above."""
             namesake = path.parent.parent / name / path.name
             is_video = os.path.exists(namesake) and not namesake.is_relative_to(self._root)
             is_beside_own = self.index.are_siblings(name, path.parent.name)
-            return is_video or is_beside_own or name in self._footage.parent_names
+            return is_video or is_beside_own
 
         extra_names = {folder: self.index.names[folder] - names for folder in candidates}
         plausible_folders = [
@@ -203,6 +204,29 @@ class MaskSource:
         ]
         exact_folders = [folder for folder in plausible_folders if not extra_names[folder]]
         return exact_folders or plausible_folders
+
+    def _list_below(self, name: str, parents: set[str]) -> list[PurePosixPath]:
+        """Return the folders with a `name` whose paths name no folders of videos but `parents`.
+
+        They are looked up, since thousands of videos may have one name.
+        """
+        own = sorted(
+            parent
+            for parent in parents & self._footage.parent_names
+            if self.index.list_named(parent)
+        )
+        subsets = (frozenset(c) for count in range(len(own) + 1) for c in combinations(own, count))
+        return [f for subset in subsets for f in self._by_parents.get((name, subset), ())]
+
+    @cached_property
+    def _by_parents(self) -> dict[tuple[str, frozenset[str]], list[PurePosixPath]]:
+        """(A name in its path, the names there that folders above videos have) -> mask folders."""
+        by_parents: dict[tuple[str, frozenset[str]], list[PurePosixPath]] = {}
+        for folder, names in self.index.names.items():
+            for name in names:
+                key = (name, frozenset(names & self._footage.parent_names))
+                by_parents.setdefault(key, []).append(folder)
+        return by_parents
 
     def has_files_of_neighbour(self, video: FoundVideo, folder: PurePosixPath) -> bool:
         """Return whether files in a `folder` are named after another video, as `bee_0001.png`."""

@@ -12,7 +12,7 @@ import glob
 import os
 import re
 from collections.abc import Callable, Container, Iterable, Iterator, Mapping, Sequence
-from functools import cache, cached_property, lru_cache
+from functools import cache, cached_property, lru_cache, partial
 from itertools import combinations, islice
 from pathlib import Path
 from typing import NamedTuple
@@ -239,9 +239,11 @@ class PathPattern:
         # Without {video}, every file has the empty video name, and belongs to the only video.
         keys_by_name = index_aliases(aliases) if self.has("video") else {"": list(aliases)}
         get_frames = cache(lambda key: set(list_frames(key)))
+        look_up = cache(partial(look_up_videos, keys_by_name))
 
         def has_frame(entry: PatternFile) -> bool:
-            return any(entry.frame in get_frames(key) for key in keys_by_name.get(entry.video, ()))
+            keys = look_up(entry.video, locations.get_folder(entry.file))
+            return any(entry.frame in get_frames(key) for key in keys)
 
         def is_video_name(name: str) -> bool:
             return name in keys_by_name or name in neighbours
@@ -257,7 +259,7 @@ class PathPattern:
                 object_names |= texts if len(texts) == 1 else set()
                 continue
             object_names.add(entry.object)
-            keys = keys_by_name.get(entry.video, [])  # empty for a neighbour
+            keys = look_up(entry.video, locations.get_folder(file))  # none for a neighbour
             if len(keys) > 1:
                 raise DataError(
                     f"{self}: {shorten_location(file)} fits {few(keys)}, which have the same name. "
@@ -372,6 +374,34 @@ def _compile_template(
     )
 
 
+def set_offset(text: str, offset: int) -> str:
+    """Return a pattern with {frame+N} for this `offset`."""
+    return _FRAME.sub(f"{{frame{offset:+}}}" if offset else "{frame}", text)
+
+
+def parse_name(names: str, stem: str) -> Iterator[tuple[str, str]]:
+    """Yield each (frame, object) that a file's `stem` may have under the pattern `names`.
+
+    Those with numbers come first, and ambiguous ones are left out. The offset of the pattern is not
+    applied. The video is known already, so {video} matches any text.
+    """
+    for regexes in _compile_names(names):
+        matches = filter(None, (regex.fullmatch(f"{stem}.png") for regex in regexes))
+        parses = {(match["frame"], match.groupdict().get("object", "")) for match in matches}
+        if len(parses) == 1:
+            yield parses.pop()
+
+
+@lru_cache(maxsize=256)
+def _compile_names(names: str) -> list[list[re.Pattern[str]]]:
+    """Return the greedy and the lazy regex for each choice of placeholders that are numbers."""
+    template = f"{set_offset(names, 0).replace('{video}', '*')}.png"
+    return [
+        [_compile_template(template, numeric, is_lazy, "") for is_lazy in (False, True)]
+        for numeric in (("frame", "object"), ("frame",), ())
+    ]
+
+
 def index_aliases(aliases: Mapping[str, Sequence[str]]) -> dict[str, list[str]]:
     """Invert a dict from video key to names, giving a dict from name to video keys.
 
@@ -384,6 +414,20 @@ def index_aliases(aliases: Mapping[str, Sequence[str]]) -> dict[str, list[str]]:
         for alias in further_names:
             by_alias.setdefault(make_name_key(alias), []).append(key)
     return by_alias | by_name
+
+
+def look_up_videos(index: Mapping[str, list[str]], name: str, folder: str) -> list[str]:
+    """Return the videos to which a file in `folder` may belong, if it has this video `name`.
+
+    `index` is from `index_aliases`. An alias such as `day1/cat` decides between namesakes.
+    """
+    parts = make_name_key(use_slashes(folder)).split("/")
+    spans = combinations(range(len(parts) + 1), 2)
+    # The longest run of folders counts, and of equally long ones the innermost.
+    for start, stop in sorted(spans, key=lambda span: (span[0] - span[1], -span[1])):
+        if keys := index.get("/".join([*parts[start:stop], name])):
+            return keys
+    return index.get(name, [])
 
 
 def is_media(file: str) -> bool:

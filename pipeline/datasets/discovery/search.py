@@ -138,7 +138,7 @@ class Discovery:
     def find_map(self, name: MapName, source: Path) -> MapFolder:
         """Return the files of a `--map` for each video. Raises DataError if there are none."""
         by_name = {video.name: video for video in self.videos}
-        aliases = {video.name: self._footage.aliases[video.url] for video in self.videos}
+        aliases = {video.name: self._footage.qualified_aliases[video.url] for video in self.videos}
         folder = MapFolder(name, source, aliases, lambda v: [f.name for f in by_name[v].frames])
         folder.require_files(self.reporter)
         return folder
@@ -154,7 +154,7 @@ class Discovery:
             labelled = [video for video in self.videos if video.url in masks]
             for video in (video for video in labelled if "://" not in video.url):
                 frames = [frame.name for frame in video.frames] or video_files.length(video.path)
-                matching.Matcher(video.name, video.url, masks[video.url]).match(frames)
+                matching.Matcher(video.name, video.url, masks[video.url], frames).match("{frame}")
             for video in labelled[:1]:
                 files = masks[video.url].list_files()
                 mask_survey.survey_masks(files, official=True, sample_size=3)  # refuses photos

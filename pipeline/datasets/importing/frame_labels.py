@@ -11,8 +11,8 @@ from pathlib import Path
 
 from vsodpipe.arrays import get_file_array
 from vsodpipe.datasets import given_flow, user_maps
-from vsodpipe.datasets.discovery import matching
-from vsodpipe.datasets.discovery.found import FileSet, FoundVideo
+from vsodpipe.datasets.discovery import infer, matching
+from vsodpipe.datasets.discovery.found import Convention, FoundVideo
 from vsodpipe.datasets.discovery.map_folders import MapFolder
 from vsodpipe.datasets.importing.import_types import ImportFrame
 from vsodpipe.datasets.left_out import ArrayCount
@@ -27,8 +27,8 @@ class FrameLabeller:
     The methods raise DataError for files that match no frame.
     """
 
-    def __init__(self, map_folders: Sequence[MapFolder], unlabelled: str | None) -> None:
-        self._map_folders = map_folders
+    def __init__(self, map_folders: Mapping[MapFolder, Convention], unlabelled: str | None) -> None:
+        self.map_folders = map_folders
         self._unlabelled = unlabelled
         self._notes: list[str] = []
         self._warnings_by_option: dict[str, list[str]] = {}
@@ -80,7 +80,8 @@ class FrameLabeller:
         """
         given = Counter(kind for frame in video.frames for kind in frame.files() if kind != "img")
         if video.masks is not None:
-            match = self._match(video, video.masks, all_frames, "--masks ", video.name)
+            matcher = infer.make_matcher(video)
+            match = self._match(video, matcher, all_frames, video.convention.names, video.name)
             given["gt"] = len(match.files)
             self.object_names[video.name] = match.object_names
             frames = [_attach_masks(frame, match) for frame in frames]
@@ -88,12 +89,13 @@ class FrameLabeller:
                 self._omitted_count += sum(not frame.masks for frame in frames)
         if self._unlabelled == "empty" and any(frame.masks for frame in frames):
             frames = [replace(frame, is_empty=not frame.masks) for frame in frames]
-        for folder in self._map_folders:
+        for folder, convention in self.map_folders.items():
             if video.name not in folder.files:
                 continue
             option = f"--map {folder.name.key}"
             title = f"{option}, {video.name}"
-            match = self._match(video, folder.files[video.name], all_frames, f"{option}=", title)
+            matcher = infer.make_matcher(video, folder.files[video.name], f"{option}=")
+            match = self._match(video, matcher, all_frames, convention.names, title)
             file_of = match.require_one_per_frame()
             given[folder.array.kind] = len(file_of)
             for position, frame in enumerate(frames):
@@ -110,7 +112,7 @@ class FrameLabeller:
 
     def _check_given_flow(self, video: FoundVideo, frames: Sequence[ImportFrame]) -> None:
         """Raise DataError if frames lack flow, which unlike a map has to be complete."""
-        for key in (folder.name.key for folder in self._map_folders):
+        for key in (folder.name.key for folder in self.map_folders):
             if key in given_flow.KEYS:
                 files = {frame.stem: frame.maps[key] for frame in frames if key in frame.maps}
                 given_flow.complete_files(key, video.name, [f.stem for f in frames], files)
@@ -118,23 +120,23 @@ class FrameLabeller:
     def _match(
         self,
         video: FoundVideo,
-        files: FileSet,
+        matcher: matching.Matcher,
         all_frames: Sequence[str] | int,
-        option: str,
+        names: str,
         title: str,
     ) -> matching.FrameMatch:
         """Match files to frames, and keep the notes, warnings and one example for later.
 
         Args:
             video: The video.
-            files: Its masks, or the files of one map.
+            matcher: That of its masks, or of the files of one map.
             all_frames: The names of all frames, or the length of a video file.
-            option: The text before a suggested pattern, such as `--masks ` or `--map depth=`.
+            names: The pattern of the file names in their source.
             title: The prefix of the notes.
         """
-        matcher = matching.Matcher(video.name, str(video.path), files, option, video.pattern)
+        files, option = matcher.file_set, matcher.option
         dropped = read_dropped_frames(video.path) if isinstance(all_frames, int) else 0
-        match = matcher.match(all_frames, dropped=dropped)
+        match = infer.match_files(replace(matcher, frames=all_frames, dropped=dropped), names)
         if match.notes:
             self._notes.append(f"{title}: {'; '.join(match.notes)}")
         self._warnings_by_option.setdefault(option, []).append(match.doubt)
@@ -146,7 +148,7 @@ class FrameLabeller:
         return match
 
     def report(self, reporter: Reporter) -> None:
-        """Print an example of a frame and its file for each option, and warn of ambiguous names."""
+        """Print an example of a frame and its file for each option, and warn of uneven videos."""
         for pair in self._example_pairs.values():
             reporter.say(pair)
         for doubts in self._warnings_by_option.values():
@@ -155,7 +157,7 @@ class FrameLabeller:
     def list_notes(self) -> list[str]:
         """Return how many frames have each map or lack labels, and what was assumed."""
         notes = [matching.describe_unlabelled(self._omitted_count)] if self._omitted_count else []
-        for folder in self._map_folders:
+        for folder in self.map_folders:
             count = self._map_counts[folder.array.kind]
             is_detected = folder.name.role is None
             notes.append(

@@ -17,6 +17,7 @@ from vsodpipe import record_files
 from vsodpipe.datasets import given_flow
 from vsodpipe.datasets.attributes.kept_tables import KeptTable
 from vsodpipe.datasets.discovery import patterns
+from vsodpipe.datasets.discovery.found import Convention
 from vsodpipe.datasets.frame_selection import FrameSelection
 from vsodpipe.datasets.importing import source_record
 from vsodpipe.datasets.importing.import_types import ImportSettings
@@ -33,6 +34,7 @@ STILLS_READING = "mask_options"
 """The key of the user's options among the details of that record."""
 _REMOVED_KEY = "removed_contents"
 _TABLES_KEY = "attribute_tables"
+_CONVENTIONS_KEY = "conventions"
 _FORMER_KEY = "former_paths"
 _COPIED_KEY = "copied_paths"
 _PATH_KEYS = (_FORMER_KEY, _COPIED_KEY)
@@ -212,6 +214,52 @@ def read_object_names(folder: Path) -> dict[str, dict[str, int]]:
     return {}
 
 
+@dataclass(frozen=True)
+class _SharedConvention:
+    """The convention by which some videos have got their masks or one of their maps."""
+
+    key: str
+    convention: Convention
+    videos: list[str]
+
+
+_CONVENTIONS = TypeAdapter(list[_SharedConvention])
+
+
+def read_conventions(folder: Path) -> dict[str, dict[str, Convention]]:
+    """Return `gt` or the key of a map -> video -> how its files were read, as far as recorded."""
+    conventions: dict[str, dict[str, Convention]] = {}
+    with suppress(DataError, OSError, KeyError, TypeError, ValueError):
+        entries = read_json(folder / record_files.IMPORT, "")[_CONVENTIONS_KEY]
+        for entry in _CONVENTIONS.validate_python(entries):
+            present = (video for video in entry.videos if (folder / video).is_dir())
+            source = entry.convention.source
+            source = source if "://" in source else os.path.realpath(folder / source)
+            convention = replace(entry.convention, source=source)
+            conventions.setdefault(entry.key, {}).update(dict.fromkeys(present, convention))
+    return conventions
+
+
+def _dump_conventions(
+    folder: Path, conventions: Mapping[str, Mapping[str, Convention]]
+) -> dict[str, object]:
+    """Return the record of the earlier conventions of a dataset, updated with `conventions`."""
+    earlier = read_conventions(folder)
+    shared: dict[tuple[str, Convention], list[str]] = {}
+    for key in sorted({*earlier, *conventions}):
+        by_video = {**earlier.get(key, {}), **conventions.get(key, {})}
+        for video in sorted(by_video):
+            shared.setdefault((key, by_video[video]), []).append(video)
+    entries = [
+        _SharedConvention(
+            key, replace(convention, source=_name_file(convention.source, folder)), videos
+        )
+        for (key, convention), videos in shared.items()
+    ]
+    values = _CONVENTIONS.dump_python(entries, mode="json", exclude_defaults=True)
+    return {_CONVENTIONS_KEY: values} if values else {}
+
+
 def read_removed_contents(folder: Path) -> dict[str, RemovedContent]:
     """Return the contents of removed videos by name. Earlier versions recorded none."""
     with suppress(DataError, OSError, KeyError, TypeError, ValueError):
@@ -319,6 +367,7 @@ def write_record(
     files: Iterable[Path] = (),
     object_names: Mapping[str, dict[str, int]] = {},
     drops_flow: bool = False,
+    conventions: Mapping[str, Mapping[str, Convention]] = {},
 ) -> None:
     """Record an import and the state of its sources in the dataset's folder.
 
@@ -331,6 +380,7 @@ def write_record(
             sources that were found near the user's videos.
         object_names: For each video that got masks, the ID for each text of {object}.
         drops_flow: Whether the videos of `call` have lost the given flow of earlier calls.
+        conventions: How the files of these videos were read; see `read_conventions`.
     """
     calls = []
     videos = call.videos or ()
@@ -360,7 +410,7 @@ def write_record(
     contents = read_removed_contents(folder)
     if still_removed := {name: asdict(contents[name]) for name in contents if name not in videos}:
         record[_REMOVED_KEY] = still_removed
-    record |= _dump_tables(folder, read_tables(folder))
+    record |= _dump_tables(folder, read_tables(folder)) | _dump_conventions(folder, conventions)
     for key in _PATH_KEYS:
         record |= _dump_paths(folder, key, _read_paths(folder, key))
     _write_calls(folder, record, [*calls, replace(call, videos=videos or None)])
@@ -377,7 +427,7 @@ def copy_without_calls(folder: Path, copy: Path) -> None:
     """Give a `copy` of imported videos their stride and object names, but no sources."""
     if is_imported(folder):
         record = read_json(folder / record_files.IMPORT, "Delete it.")
-        for key in (_TABLES_KEY, *_PATH_KEYS):
+        for key in (_TABLES_KEY, _CONVENTIONS_KEY, *_PATH_KEYS):
             record.pop(key, None)
         _write_calls(copy, record, [])
 

@@ -14,18 +14,19 @@ from typing import Any
 
 from vsodpipe.arrays import VECTOR_ARRAYS, Array, get_array
 from vsodpipe.datasets import array_files, given_flow, keeping, owners, user_maps
-from vsodpipe.datasets.discovery import locations, matching, patterns, recognition
+from vsodpipe.datasets.discovery import infer, locations, matching, patterns, recognition
 from vsodpipe.datasets.discovery.found import (
     FileSet,
     add_old_aliases,
     derive_video_name,
     list_aliases,
+    qualify_aliases,
 )
 from vsodpipe.datasets.discovery.map_folders import MapFolder
 from vsodpipe.datasets.importing import source_record
 from vsodpipe.datasets.left_out import ArrayCount, report_losses
 from vsodpipe.datasets.masks.mask_decoding import WHITE_ON_BLACK
-from vsodpipe.datasets.naming import frame_names, frame_pairing
+from vsodpipe.datasets.naming import frame_names
 from vsodpipe.datasets.owners import VideoPlace
 from vsodpipe.datasets.user_maps import MapName
 from vsodpipe.errors import DataError
@@ -100,6 +101,7 @@ class MappedSource:
         self._source = source
         self._given_maps = given
         self._stored_maps = stored
+        self._relocator = relocator
         self._reporter = reporter
         self._paths_by_map = _collect_search_paths(given, stored, relocator)
         self._new_record: dict[str, StoredMap] = {}
@@ -160,7 +162,8 @@ class MappedSource:
                 for path in paths
                 if path in given_paths or source_record.has_match(path)
             ]
-            array, video_maps = self._match_all_videos(name, folders, listing.videos, stored)
+            names_of = {folder: self._settle_names(folder, by_name, context) for folder in folders}
+            array, video_maps = self._match_all_videos(name, names_of, listing.videos, stored)
             pairs = list(zip(listing.videos, video_maps, strict=True))
             if name.key in given_flow.KEYS:
                 mapped_flow.require_all_videos(
@@ -185,12 +188,50 @@ class MappedSource:
                 videos=hashes,
                 files=self._fingerprint_map(array, paths, folders),
                 aliases={video: aliases[video] for video in owners if aliases[video] != [video]},
+                names=self._recall_names(name.key)
+                | {str(f.root): n for f, n in names_of.items() if n},
             )
             self._new_record |= dict.fromkeys(names, entry)
         keys = {name.key for name in self._paths_by_map}
         videos = [MappedVideo(video, maps_by_video[video.name], keys) for video in listing.videos]
         is_stored = listing.is_stored and self._new_record == self._stored_maps
         return Listing(videos, listing.skipped, is_stored, listing.unlisted_count, listing.removed)
+
+    def _settle_names(
+        self, folder: MapFolder, videos: Mapping[str, PackVideo], context: ListContext[MappedVideo]
+    ) -> str:
+        """Return the pattern of the file names in a `folder`, and print it if it is new."""
+        key = folder.name.key
+        known = self._recall_names(key).get(str(folder.root), "")
+        matchers = [self._make_matcher(key, videos[v], files) for v, files in folder.files.items()]
+        if not any(matcher.needs_names for matcher in matchers):
+            return ""
+        names = infer.settle_names(matchers, known, is_forced=context.is_rebuilt)
+        if names != known and folder.name in self._given_maps:
+            self._reporter.say(infer.describe_map(matchers, names))
+        return names
+
+    def _recall_names(self, key: str) -> dict[str, str]:
+        """Return the `StoredMap.names` of a map, with the present paths of its folders."""
+        entries = (entry for name, entry in self._stored_maps.items() if get_array(name).key == key)
+        names = next((entry.names for entry in entries), {})
+        return {self._relocator.locate_argument(folder): names[folder] for folder in names}
+
+    def _make_matcher(self, key: str, video: PackVideo, files: FileSet) -> matching.Matcher:
+        """Return the matcher of a video's files. A selection tells only its stored frames."""
+        frames = self._source.list_whole_video(video)
+        is_partial = frames is None or (not isinstance(frames, int) and _has_gaps(frames))
+        scanned = video if isinstance(video, ScannedVideo) else None
+        return matching.Matcher(
+            _name_owner(video),
+            scanned.url if scanned else video.name,
+            files,
+            video.list_names() if frames is None else frames,
+            f"--map {key}=",
+            scanned.pattern if scanned and scanned.frames.files else "",
+            scanned.frames.dropped if scanned else 0,
+            is_partial,
+        )
 
     def _list_outdated_videos(
         self,
@@ -221,15 +262,18 @@ class MappedSource:
     def _match_all_videos(
         self,
         name: MapName,
-        folders: Sequence[MapFolder],
+        names_of: Mapping[MapFolder, str],
         videos: Sequence[PackVideo],
         stored: Mapping[str, MappedVideo],
     ) -> tuple[Array | None, list[VideoMap | None]]:
         """Match the files of one map to all videos. Raises DataError if they do not fit.
 
+        `names_of` has the folders of the map, each with the pattern of its file names.
+
         Returns:
             The array that holds the map, and the map of each video, None for a video without it.
         """
+        folders = list(names_of)
         is_given = any(given_name.key == name.key for given_name in self._given_maps)
         if is_given:
             folders[0].require_files(self._reporter)  # this command's folder comes first
@@ -245,12 +289,12 @@ class MappedSource:
         video_maps: list[VideoMap | None] = []
         for video in videos:
             owner = _name_owner(video)
-            files = next((f.files[owner] for f in folders if owner in f.files), None)
+            folder = next((folder for folder in folders if owner in folder.files), None)
             stored_video = stored.get(video.name)
-            if files is not None:
+            if folder is not None:
                 stored_map = stored_video.maps.get(array.name) if stored_video and array else None
                 video_maps.append(
-                    self._match_video_or_keep_stored(name.key, video, files, stored_map)
+                    self._match_video_or_keep_stored(video, folder, names_of[folder], stored_map)
                 )
             elif (
                 array
@@ -272,15 +316,16 @@ class MappedSource:
         return len(hashes) == 1 and old.list_names() == new.list_names()
 
     def _match_video_or_keep_stored(
-        self, key: str, video: PackVideo, files: FileSet, stored_map: VideoMap | None
+        self, video: PackVideo, folder: MapFolder, pattern: str, stored_map: VideoMap | None
     ) -> VideoMap | None:
         """Match map files to a video, like `_match_video`.
 
         If that fails and the source video was edited after packing, the files may belong to the
         edited video. Then `stored_map` is kept, with a note.
         """
+        key = folder.name.key
         try:
-            return self._match_video(key, video, files)
+            return self._match_video(key, video, folder.files[_name_owner(video)], pattern)
         except DataError:
             is_outdated = isinstance(video, ScannedVideo) and VideoSources(video).has_other_frames()
             if stored_map is None or not is_outdated:
@@ -291,38 +336,24 @@ class MappedSource:
         )
         return stored_map
 
-    def _match_video(self, key: str, video: PackVideo, files: FileSet) -> VideoMap | None:
-        """Match the files of the map `key` to the frames of a video; None if no frame gets one."""
+    def _match_video(
+        self, key: str, video: PackVideo, files: FileSet, pattern: str
+    ) -> VideoMap | None:
+        """Match the files of the map `key`, named by `pattern`, to a video; None if none fits."""
         message_prefix = f"--map {key}, {_name_owner(video)}"
         scanned = video if isinstance(video, ScannedVideo) else None
         recording = scanned.url if scanned and scanned.segment else None
-        all_frames = self._source.list_whole_video(video)
-        pattern, images = "", {}
-        if isinstance(video, ScannedVideo) and video.frames.files:
-            pattern, images = video.pattern, dict(decompress(video.frames.files))
+        images = dict(decompress(scanned.frames.files)) if scanned and scanned.frames.files else {}
         if recording and (key, recording) in self._recording_matches:
             match = replace(self._recording_matches[key, recording], notes=[])
-        elif isinstance(all_frames, int) or (all_frames is not None and not _has_gaps(all_frames)):
-            # The whole video is known, by its length or its frame names: match as for masks.
-            matcher = matching.Matcher(
-                _name_owner(video), message_prefix, files, f"--map {key}=", pattern
-            )
-            match = matcher.match(all_frames, dropped=scanned.frames.dropped if scanned else 0)
-            if recording:
+        else:
+            matcher = self._make_matcher(key, video, files)
+            match = infer.match_files(matcher, pattern)
+            if recording and not matcher.is_partial:
                 self._recording_matches[key, recording] = match
-            else:
+            elif not matcher.is_partial:
                 stored_count = len(match.files.keys() & set(video.list_names()))
                 self._counts.append(ArrayCount(video.name, key, len(match.files), stored_count))
-        elif files.placed:
-            # A pattern tells the frame of each file. Files of frames that are not stored stay over.
-            match, _ = matching.assign_pattern_files(files.placed, video.list_names())
-        else:  # a folder of files for a video with gaps: compare the names
-            frame_of = matching.undo_offset(video.list_names(), pattern)
-            by_name = frame_pairing.match_files([*frame_of], map(Path, files.files))
-            by_name.check_numbers("map")
-            match = matching.FrameMatch(
-                {frame_of[n]: tuple(map(str, f)) for n, f in by_name.files.items()}
-            )
         if recording:
             names = video.list_names()
             if key in given_flow.KEYS and len(names) > 1:  # its end would lead out of the segment
@@ -386,7 +417,9 @@ class MappedSource:
         details = {key: value for key, value in provenance.record.made.items() if key != RECORD_KEY}
         if self._new_record:
             details[RECORD_KEY] = {
-                name: entry.model_dump(exclude=set() if entry.aliases else {"aliases"})
+                name: entry.model_dump(
+                    exclude={k for k in ("aliases", "names") if not getattr(entry, k)}
+                )
                 for name, entry in self._new_record.items()
             }
         return replace(provenance, record=replace(provenance.record, made=details))
@@ -440,16 +473,17 @@ def _list_aliases(videos: Mapping[str, PackVideo]) -> dict[str, list[str]]:
     """Return the names by which map files may refer to each of the `videos`, by its own name."""
     aliases = {name: [name] for name in videos}
     old_paths = {}
+    paths = {}
     for name, video in videos.items():
         if isinstance(video, ScannedVideo):
             old_paths[name] = owners.list_free_paths(VideoPlace(name, video.url, video.former_urls))
             is_renamed = video.former_urls and owners.is_renamed(name, video.url)
             own_name = derive_video_name(video.url) if is_renamed else name
-            path = Path(locations.to_path(video.url))
+            paths[name] = path = Path(locations.to_path(video.url))
             aliases[name] = list_aliases(own_name, path, is_file=not video.frames.files)
             if recognition.undo_vacating(video.url) != video.url:
                 aliases[name] = [path.parent.name]  # which no map has
-    return add_old_aliases(aliases, old_paths)
+    return qualify_aliases(add_old_aliases(aliases, old_paths), paths)
 
 
 def _has_gaps(names: Sequence[str]) -> bool:

@@ -99,6 +99,9 @@ class Relocator:
         url = self.locate(video.url)
         if labels.pattern:
             labels = replace(labels, pattern=self.locate_argument(labels.pattern))
+        if labels.convention:
+            source = self.locate_argument(labels.convention.source)
+            labels = replace(labels, convention=replace(labels.convention, source=source))
         pattern = self.locate_argument(video.pattern) if video.pattern else ""
         video = replace(video, url=url, frames=frames, labels=labels, pattern=pattern)
         return replace(video, former_urls=tuple(map(self.locate, video.former_urls)))

@@ -20,6 +20,7 @@ from typing import Any
 from pydantic import TypeAdapter
 
 from vsodpipe.arrays import get_array
+from vsodpipe.datasets.discovery.found import Convention
 from vsodpipe.datasets.masks.class_values import recall_reading
 from vsodpipe.datasets.masks.mask_options import MaskReading
 from vsodpipe.datasets.owners import VideoPlace
@@ -169,9 +170,8 @@ class Labels:
     """If masks are skipped: the stored frames that have the video's first or last mask."""
     doubtful_levels: tuple[int, ...] = ()
     """Grey levels that were read as objects, but may mark unlabelled pixels."""
-    odd_file: str = ""
     shares: tuple[tuple[str, float], ...] = ()
-    """Both are those of the `mask_survey.Survey`."""
+    """Those of the `mask_survey.Survey`."""
     pattern: str = ""
     """The value of `--masks` if it is a pattern, without passwords; else empty."""
     object_ids: str = ""
@@ -183,13 +183,15 @@ class Labels:
     has_overlap: bool = False
     """Whether the files of different objects overlap."""
     doubt: str = ""
-    """A warning, if the names of the masks can be read in two ways."""
+    """A warning, if the numbers of the frames depend on the decoder."""
     options: MaskReading | None = None
     """The options that have chosen `reading`; None without any, and in earlier versions."""
     void_frames: str = ""
     """The positions of the stored frames whose masks are all void, compressed."""
     filling_values: tuple[str, ...] = ()
     """Those of the `mask_survey.Survey`."""
+    convention: Convention | None = None
+    """How the source of the masks is read; None in earlier versions."""
 
     @property
     def chosen_reading(self) -> MaskReading:

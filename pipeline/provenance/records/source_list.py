@@ -2,15 +2,13 @@
 
 `encode_videos` gives the content of the file, and `load_videos` parses all of it. The check for
 changed sources has a time limit, so `SourceList` extracts only the URL and the stamp of each video
-with a regular expression, and parses single entries on demand. `find_origin` looks a video up by
-its source path.
+with a regular expression, and parses single entries on demand.
 """
 
 import json
 import re
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
-from dataclasses import dataclass
 
 import numpy as np
 
@@ -35,9 +33,10 @@ _FORMER_URLS = re.compile(rb'"former_urls": ')
 _FILE_END = b"]}}"
 """What follows the last entry in the output of `encode_videos`."""
 _RARE_KEYS = {
-    *("pattern", "object_ids", "is_filled", "has_overlap", "doubt", "odd_file", "shares"),
+    *("pattern", "object_ids", "is_filled", "has_overlap", "doubt", "shares"),
     *("options", "void_frames", "filling_values", "segment", "span", "dropped", "first_image"),
     *("has_nearest_bounds", "distortion", "times", "former_urls", "samples", "pixel_ratio"),
+    "convention",
 }
 """Fields that are written only if they are set, since every check reads the whole list."""
 
@@ -139,32 +138,7 @@ def _raise_as_corrupt(url: str) -> Iterator[None]:
         ) from error
 
 
-@dataclass(frozen=True)
-class VideoOrigin:
-    """A video of a store, and the paths or URLs of the masks that it was packed with."""
-
-    name: str
-    masks: list[str]
-
-
 def is_from_videos(store: Store) -> bool:
     """Return whether a store was packed from decoded videos, and so has a source list."""
     settings = parse_settings(store.metadata, store.url)
     return isinstance(settings, DecodeSettings) and not store.is_from_arrays
-
-
-def find_origin(store: Store, is_wanted: Callable[[str], bool]) -> VideoOrigin | None:
-    """Return the first video of a store whose source path or URL satisfies `is_wanted`.
-
-    Returns None if no video does, or if the store was not packed from decoded videos. Raises
-    DataError if the store is corrupt.
-    """
-    if not is_from_videos(store):
-        return None
-    for video in load_videos(store.url):
-        if is_wanted(video.url):
-            masks: list[str] = []
-            for entry in filter(None, video.labels.list_files().get("gt", ())):
-                masks += [entry] if isinstance(entry, str) else entry
-            return VideoOrigin(video.name, masks)
-    return None

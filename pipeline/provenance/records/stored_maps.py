@@ -38,6 +38,8 @@ class StoredMap(BaseModel):
     """
     aliases: dict[str, list[str]] = {}
     """Video name -> the names that its files may use, as `a` for the renamed video `cat-a`."""
+    names: dict[str, str] = {}
+    """Each of the `folders` that is no pattern -> the pattern of its file names."""
 
 
 def read_stored_maps(metadata: Mapping[str, Any]) -> dict[str, StoredMap]:

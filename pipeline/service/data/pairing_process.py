@@ -5,11 +5,14 @@ python -m vsodpipe.service.data.pairing_process    reads a `PairingRequest`, pri
 
 import sys
 import tempfile
+from collections.abc import Sequence
+from contextlib import suppress
+from dataclasses import replace
 from pathlib import Path
 
 from pydantic import BaseModel
 
-from vsodpipe.datasets.discovery import locations
+from vsodpipe.datasets.discovery import infer, locations
 from vsodpipe.datasets.discovery.found import FileSet, FoundVideo
 from vsodpipe.datasets.discovery.mask_source import MaskRequest
 from vsodpipe.datasets.discovery.matching import Matcher
@@ -83,23 +86,44 @@ def pair_uploads(request: PairingRequest) -> Pairing:
                 videos = discovery.find_masks(masks)
         except VsodpipeError as error:
             pairing.problem = str(error)
-        pairing.videos = [_pair_video(video, pairing) for video in videos]
+        names = _settle_names(videos, pairing)
+        pairing.videos = [_pair_video(video, names, pairing) for video in videos]
     return pairing
 
 
-def _pair_video(video: FoundVideo, pairing: Pairing) -> PairedVideo:
-    """Return one video, and add its length and its warning to the `pairing`."""
+def _settle_names(videos: Sequence[FoundVideo], pairing: Pairing) -> str | None:
+    """Return the pattern of the names of all masks; None after adding a problem to `pairing`."""
+    matchers = []
+    for video in (video for video in videos if video.masks is not None):
+        with suppress(DataError):  # `_pair_video` reports it
+            matchers.append(_make_matcher(video, pairing))
+    try:
+        return infer.settle_names(matchers)
+    except DataError as error:
+        pairing.problem = str(error)
+        return None
+
+
+def _make_matcher(video: FoundVideo, pairing: Pairing) -> Matcher:
+    matcher = infer.make_matcher(video)
+    if video.frames:
+        return matcher
+    length = _measure_length(video.url, pairing.lengths)
+    return replace(matcher, frames=length.frames, dropped=length.dropped)
+
+
+def _pair_video(video: FoundVideo, names: str | None, pairing: Pairing) -> PairedVideo:
+    """Return one video, and add its length and its warning to the `pairing`.
+
+    `names` is the result of `_settle_names`.
+    """
     paired = PairedVideo(path=video.path)
     try:
         if video.masks is not None:
             paired.files, paired.masks = _list_uploaded_files(video.masks), None
-        names = [frame.name for frame in video.frames]
-        length = None if names else _measure_length(video.url, pairing.lengths)
-        paired.frames = length.frames if length else len(names)
-        if video.masks is not None:
-            matcher = Matcher(video.name, video.url, video.masks)
-            dropped = length.dropped if length else 0
-            match = matcher.match(names or paired.frames, assume_zero=True, dropped=dropped)
+        paired.frames = len(video.frames) or _measure_length(video.url, pairing.lengths).frames
+        if video.masks is not None and names is not None:
+            match = infer.match_files(_make_matcher(video, pairing), names)
             paired.masks = len(match.files)
             pairing.warnings += filter(None, [match.doubt])
     except DataError as error:

@@ -124,19 +124,21 @@ class TestReleasedDifferences:
         run(f"{PACK} clips --masks sam --skip-bad")
         assert list(read_store()) == ["dog"]
 
-    def test_only_pack_assumes_that_sparse_masks_count_from_0(self, run):
+    def test_sparse_masks_belong_to_the_frames_of_their_numbers(self, run):
         write_videos(FILES)
         write_masks("sam/{v}/{n}.png", [1, 3])
-        for command, code in ((IMPORT, 2), (PACK, 0)):
-            said = run(f"{command} clips --masks sam", code)
-            assert "'sam/{video}/{frame}.png'" in said and "'sam/{video}/{frame+1}.png'" in said
-        assert list_labelled(PACK) == [[1, 3]] * 2
+        for command in IMPORT, PACK:
+            assert "sam/{video}/{frame}.png" in run(f"{command} clips --masks sam")
+            assert list_labelled(command) == [[1, 3]] * 2
 
-    def test_only_import_gives_one_video_nearby_masks_of_another_name(self, run):
+    def test_nearby_masks_of_another_name_are_not_taken(self, run):
         write_videos(FILES, ["cat"])
         write_masks("masks/take/{n}.png", [0], ["cat"])
-        assert "taking the masks" in run(f"{IMPORT} clips") and list_labelled(IMPORT) == [[0]]
-        assert "masks is not used" in run(f"{PACK} clips") and list_labelled(PACK) == [[]]
+        for command in IMPORT, PACK:
+            assert "masks is not used" in run(f"{command} clips")
+            assert list_labelled(command) == [[]]
+            run(f"{command} clips --masks masks")
+            assert list_labelled(command) == [[0]]
 
 
 @pytest.mark.slow
@@ -172,9 +174,9 @@ class TestAdvice:
         write_videos(FOLDERS)
         for number in (1, 2, 3):
             write_masks(f"sam/{{v}}/frame_{{n}}_obj_{number}.png", [0, 2])
-        options = re.findall(r"--masks '\S+'", run(f"{command} clips --masks sam"))
-        assert options[0] == "--masks 'sam/{video}/frame_{object}_obj_{frame}.png'"
-        run(f"{command} clips {options[1]}")
+        options = re.findall(r"--masks '\S+'", run(f"{command} clips --masks sam", code=2))
+        assert options[1] == "--masks 'sam/{video}/frame_{object}_obj_{frame}.png'"
+        run(f"{command} clips {options[0]}")
         assert list_labelled(command) == [[0, 2]] * 2
 
     def test_a_clip_that_is_dealt_out_can_be_joined(self, run, command):

@@ -140,5 +140,5 @@ def test_import_repeats_neither_its_tip_nor_an_encoding(run, monkeypatch):
         ids = render_mask(0, 0) * (np.arange(W) // 8 % count + 1)
         save_image(Path(f"masks/{video}/0.png"), ids.astype(np.uint8))
     said = run(f"{IMPORT} clips")
-    assert "the tip" in said and said.count("objects by") == 1 and "up to 3 objects" in said
+    assert "the tip" in said and said.count("% foreground") == 1 and "up to 3 objects" in said
     assert "the tip" not in run("import --own second clips")

@@ -1,14 +1,13 @@
 """Which video, frame and object a file belongs to, and when its name leaves a doubt."""
 
 import os
-import re
 from pathlib import Path
 
 import fsspec
 import pytest
 
 from helpers.moving_discs import KeptLines
-from vsodpipe.datasets.discovery import matching, video_patterns
+from vsodpipe.datasets.discovery import infer, matching, video_patterns
 from vsodpipe.datasets.discovery.found import FileSet
 from vsodpipe.datasets.discovery.patterns import PathPattern
 from vsodpipe.errors import DataError
@@ -17,38 +16,55 @@ from vsodpipe.io.files import write_bytes
 FRAMES = [f"{number:05d}" for number in range(12)]
 
 
-def match(stems, frames, label_suffix="", pattern="", **options):
-    """Return frame number -> the stem of its first file, and the patterns that a doubt offers."""
+def match(stems, frames, label_suffix="", pattern="", option="--masks "):
+    """Return frame number -> the stem of its first file, for a source with one video."""
     files = tuple(os.path.abspath(f"gt/{stem}.png") for stem in stems.split())
     origins = {file: file.replace(".png", label_suffix) for file in files if label_suffix}
     masks = FileSet(files=files, source=os.path.abspath("gt"), is_named=True, origins=origins)
-    result = matching.Matcher("cat", "cat", masks, frame_pattern=pattern).match(frames, **options)
-    pairs = {int(frame): Path(paths[0]).stem for frame, paths in result.files.items()}
-    return pairs, re.findall(r"'gt/(\S+)\.\w+'", result.doubt)
+    video = matching.Matcher("cat", "cat", masks, frames, option, pattern)
+    result = infer.match_files(video, infer.settle_names([video]))
+    names = [f"{n:05d}" for n in range(frames)] if isinstance(frames, int) else frames
+    return {names.index(frame): Path(paths[0]).stem for frame, paths in result.files.items()}
 
 
 @pytest.mark.parametrize(
-    ("stems", "expected", "is_doubtful"),
+    ("stems", "frames", "expected"),
     [
-        ("0 11", {0: "0", 11: "11"}, False),
-        ("1 12", {0: "1", 11: "12"}, False),
-        ("12 5", {4: "5", 11: "12"}, False),
-        ("2 11", {2: "2", 11: "11"}, True),
-        ("1 11", {1: "1", 11: "11"}, True),
-        ("position-000001", {1: "position-000001"}, False),
+        ("0 11", 12, {0: "0", 11: "11"}),
+        ("1 12", 12, {0: "1", 11: "12"}),
+        ("12 5", 12, {4: "5", 11: "12"}),
+        ("2 11", 12, {2: "2", 11: "11"}),
+        ("1 11", 12, {1: "1", 11: "11"}),
+        ("1 2", FRAMES, {1: "1", 2: "2"}),
+        ("1 2 3", FRAMES[:3], {0: "1", 1: "2", 2: "3"}),
+        ("position-000001", 12, {1: "position-000001"}),
+        ("cat", FRAMES, {0: "cat"}),
+        ("cam3_0007 cam3_0008", FRAMES, {7: "cam3_0007", 8: "cam3_0008"}),
+        ("00000_1 00000_3", FRAMES, {0: "00000_1"}),
+        ("f70_o1 f70_o2", FRAMES, {1: "f70_o1", 2: "f70_o2"}),
+        ("seg_9.25 seg_9.5", ["rgb_9.0", "rgb_9.25", "rgb_9.5"], {1: "seg_9.25", 2: "seg_9.5"}),
+        ("2_ab1f 5_77c 6_e0", FRAMES, {2: "2_ab1f", 5: "5_77c", 6: "6_e0"}),
     ],
 )
-def test_only_a_mask_of_the_last_frame_proves_a_count_from_1(stems, expected, is_doubtful):
-    assert match(stems, 12, assume_zero=True) == (expected, ["{frame}", "{frame+1}"] * is_doubtful)
+def test_a_mask_belongs_to_the_frame_of_its_number_unless_proven(stems, frames, expected):
+    assert match(stems, frames) == expected
 
 
 @pytest.mark.parametrize(
     ("stems", "frames", "remedy"),
     [
-        ("1 5", 12, r"from 0, use .*{frame}.* from 1, .*{frame\+1}"),
-        ("3 12", FRAMES, r"from 1, use .*{frame\+1}"),
-        ("a1_02 a2_01", FRAMES, "a{frame}_{object}.* or .*a{object}_{frame}"),
-        ("0 12", 12, r"00000 to 00011\. Rename or remove these masks\.$"),
+        ("1 2 5", 12, r"frame 1 or 0 .*'gt/{frame}.png' or --masks 'gt/{frame\+1}.png'$"),
+        ("1", 12, r"'gt/{frame}.png' or --masks 'gt/{frame\+1}.png'$"),
+        ("3 12", FRAMES, r"with --masks 'gt/{frame\+1}.png'$"),
+        (
+            "f7_o1 f7_o2",
+            FRAMES,
+            "f{frame}_o{object}.* or .*f7_o{frame}|f7_o{frame}.* or .*f{frame}",
+        ),
+        ("0 12", 12, r"00000 to 00011\. .* Rename or remove it\.$"),
+        ("0 1 preview", 12, r"preview.png: matches no frame"),
+        ("0 4 old_3", FRAMES, r"old_3.png: matches no frame"),
+        ("0 4 4_old", FRAMES, r"4_old.png: "),
     ],
 )
 def test_a_refusal_offers_only_patterns_that_fit(stems, frames, remedy):
@@ -56,42 +72,11 @@ def test_a_refusal_offers_only_patterns_that_fit(stems, frames, remedy):
         match(stems, frames)
 
 
-@pytest.mark.parametrize(
-    ("stems", "frames", "expected"),
-    [
-        ("0 12", FRAMES, "1 file matches no frame .* remove these files"),
-        ("1 2 3", FRAMES[:3], "the files are numbered from 1"),
-        ("1 12", 12, "files are numbered from 1"),
-        ("cat", FRAMES, "its first frame's file"),
-        ("0_1 0_2", list("012345"), r"Name files like their frames\."),
-        ("0_1 0_2 1_1 1_2", FRAMES[:2], "^$"),  # the caller refuses two files of a frame
-        ("0 1", FRAMES, "^$"),
-    ],
-)
-def test_messages_do_not_call_the_files_of_a_map_masks(stems, frames, expected):
-    files = tuple(f"/edges/{stem}.png" for stem in stems.split())
-    edges = FileSet(files=files, source="/edges", is_named=True)
-    try:
-        message = " ".join(matching.Matcher("cat", "cat", edges, "--map edge=").match(frames).notes)
-    except DataError as error:
-        message = str(error)
-    assert re.search(expected, message) and "mask" not in message
-
-
-@pytest.mark.parametrize(
-    ("stems", "is_doubtful"),
-    [
-        ("f7_o1 f7_o2", True),
-        ("f7_o1 f7_o3", False),
-        ("f7_o1 f7_o3 f8_o5", True),
-        ("f70_o1 f70_o2", False),
-        (" ".join(f"f7_o{number}" for number in range(12)), False),
-    ],
-)
-def test_a_number_that_may_count_objects_is_doubted(stems, is_doubtful):
-    pairs, patterns = match(stems, FRAMES)
-    assert pairs == {int(stem.partition("o")[2]): stem for stem in stems.split()}
-    assert [text.endswith("o{frame}") for text in patterns] == [True, False] * is_doubtful
+@pytest.mark.parametrize(("stems", "frames"), [("0 12", FRAMES), ("1 2", 12), ("3 12", FRAMES)])
+def test_messages_do_not_call_the_files_of_a_map_masks(stems, frames):
+    with pytest.raises(DataError) as error:
+        match(stems, frames, option="--map edge=")
+    assert "mask" not in str(error.value)
 
 
 @pytest.mark.parametrize(
@@ -105,12 +90,17 @@ def test_a_number_that_may_count_objects_is_doubted(stems, is_doubtful):
     ],
 )
 def test_labels_of_ultralytics_may_be_off_by_one(stems, suffix, frames, is_doubtful):
-    assert len(match(stems, frames, suffix)[1]) == 2 * is_doubtful
+    if is_doubtful:
+        with pytest.raises(DataError, match=r"{video}_{frame}\.txt' or .*{frame\+1}"):
+            match(stems, frames, suffix)
+    else:
+        pairs = match(stems, frames, suffix)
+        assert [int(frames[n]) for n in pairs] == [int(stem[4:]) for stem in stems.split()]
 
 
 def test_masks_follow_the_offset_of_their_frames_if_they_can():
-    assert match("3 10", FRAMES, pattern="{frame+3}.png")[0] == {0: "3", 7: "10"}
-    assert match("2 10", FRAMES, pattern="{frame+3}.png")[0] == {2: "2", 10: "10"}
+    assert match("3 10", FRAMES, pattern="{frame+3}.png") == {0: "3", 7: "10"}
+    assert match("2 10", FRAMES, pattern="{frame+3}.png") == {2: "2", 10: "10"}
 
 
 def create_files(names):

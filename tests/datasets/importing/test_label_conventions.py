@@ -28,7 +28,6 @@ from helpers.moving_discs import KeptLines, render_discs, save_image
 from vsodpipe import commands
 from vsodpipe.curate import job as manifest_job
 from vsodpipe.datasets import catalogue
-from vsodpipe.datasets.discovery import name_rules
 from vsodpipe.datasets.importing.import_types import ImportSettings
 from vsodpipe.datasets.importing.user_videos import import_own
 from vsodpipe.datasets.naming import frame_pairing
@@ -128,8 +127,6 @@ def test_numbers_of_objects_are_not_those_of_frames() -> None:
     assert set(match(padded, "00000_1", "00000_2").values()) == {"00000"}
     assert len(match(padded, "00000_1", "00000_2", "00004_1")) == 3
     assert list(match(padded, *(f"00001_{n}" for n in range(6))).values()) == padded
-    with pytest.raises(DataError, match="0_1.png: is ambiguous"):
-        name_rules.match_to_frames("clip", list("012345"), [Path("0_1.png"), Path("0_2.png")])
 
 
 @pytest.mark.parametrize(("layers", "prefix"), [([FIRST], ""), ([[FIRST], [SECOND]], "mask_")])

@@ -230,17 +230,13 @@ def test_only_some_videos_have_masks(tmp_path: Path, place: str) -> None:
     assert own(tmp_path / "one", tmp_path / "frames/dog").notes == ("0 of 2 frames have a mask",)
 
 
-@pytest.mark.parametrize(
-    ("video", "masks"), [("surf.avi", "masks/take 2"), ("in/surf.avi", "masks")]
-)
-def test_masks_that_may_be_of_another_video_are_named(
-    tmp_path: Path, capsys: pytest.CaptureFixture[str], video: str, masks: str
+def test_masks_above_the_only_video_are_named(
+    tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    write_masks(tmp_path / masks, write_file(tmp_path / video, 1, 2), [0, 1])
-    import_own("mine", [str(tmp_path / video)], tmp_path / "data", Reporter())
+    write_masks(tmp_path / "masks", write_file(tmp_path / "in/surf.avi", 1, 2), [0, 1])
+    import_own("mine", [str(tmp_path / "in/surf.avi")], tmp_path / "data", Reporter())
     said = " ".join(capsys.readouterr().err.split())
-    level = "note" if masks == "masks" else "warning"  # for a folder with another name
-    assert f"{level}: surf: taking the masks in {tmp_path / masks}" in said
+    assert f"note: surf: taking the masks in {tmp_path / 'masks'}" in said
 
 
 @pytest.mark.parametrize(
@@ -253,8 +249,9 @@ def test_masks_of_known_layouts_are_matched_as_any_others(
     for t, image in enumerate(clip.img):
         write_bytes(tmp_path / "in" / frames / f"{t:03d}.jpg", images.encode_jpeg(image))
         write_bytes(tmp_path / "in" / masks / f"{t + 1:03d}.png", images.encode_png(clip.gt[t]))
-    note = own(tmp_path / "data", tmp_path / "in").notes[1]
-    assert note == "dog: the masks are numbered from 1 and the frames from 0: paired in order"
+    own(tmp_path / "data", tmp_path / "in")
+    (video,) = catalogue.find("mine", tmp_path / "data").videos
+    assert [frame.gt.resolve().stem for frame in video.frames] == ["001", "002", "003"]
 
 
 def test_masks_in_the_folder_of_the_frames(tmp_path: Path) -> None:
@@ -300,7 +297,7 @@ def test_errors_name_the_file_and_leave_nothing(tmp_path: Path) -> None:
     write_masks(tmp_path / "m/a", clip, [0, 2])
     (tmp_path / "m/a/002.png").rename(tmp_path / "m/a/003.png")
     file = tmp_path / "in/a.avi"
-    with pytest.raises(DataError, match=r"1 mask matches no frame .*003\.png.* 00000 to 00002"):
+    with pytest.raises(DataError, match=r"003\.png: matches no frame .* 00000 to 00002"):
         own(root, file, masks=tmp_path / "m")
     write_bytes(tmp_path / "m/a/003.png", b"x")
     (tmp_path / "m/a/003.png").rename(tmp_path / "m/a/001.png")
@@ -521,14 +518,14 @@ def test_masks_numbered_from_one(tmp_path: Path) -> None:
             gt = clip.gt[number - first].astype(np.uint8) * 255
             write_bytes(mask / f"{number:03d}.png", images.encode_png(gt))
         done = own(tmp_path / mask.name / "data", tmp_path / "a.avi", masks=mask)
-        assert f"a: masks are numbered {words}" in done.notes[-1]
+        assert done.notes == (f"{len(numbers)} of 4 frames have a mask",)
         (video,) = catalogue.find("mine", tmp_path / mask.name / "data").videos
         for t, frame in enumerate(video.frames):
             assert (
                 frame.gt is None or (masks.read_mask(frame.gt, WHITE_ON_BLACK) == clip.gt[t]).all()
             )
     done = own(tmp_path / "data", tmp_path / "b", masks=tmp_path / "m4")
-    assert done.notes[-1].startswith("b: the masks are numbered from 1 and the frames from 0")
+    assert done.notes == ("4 of 4 frames have a mask",)
     frames = catalogue.find("mine", tmp_path / "data").videos[0].frames
     assert all(
         (masks.read_mask(f.gt, WHITE_ON_BLACK) == clip.gt[t]).all()
@@ -536,7 +533,7 @@ def test_masks_numbered_from_one(tmp_path: Path) -> None:
         if f.gt
     )
     (tmp_path / "m4/004.png").unlink()
-    with pytest.raises(DataError, match="may belong to the first or the second frame"):
+    with pytest.raises(DataError, match="may belong to frame 1 or 0"):
         own(tmp_path / "other", tmp_path / "a.avi", masks=tmp_path / "m4")
 
 
@@ -563,9 +560,9 @@ def test_a_failed_import_is_marked_as_unfinished(tmp_path: Path) -> None:
     write_video(tmp_path / "in/a", 1, 2)
     clip = write_file(tmp_path / "in/b.avi", 2, 3)
     write_masks(tmp_path / "m/b", clip, [0])
-    (tmp_path / "m/b/000.png").rename(tmp_path / "m/b/009.png")
+    (tmp_path / "m/b/000.png").write_bytes(images.encode_png(np.zeros((5, 5), np.uint8)))
     sources = (tmp_path / "in/a", tmp_path / "in/b.avi")
-    with pytest.raises(DataError, match="1 mask matches no frame by number"):
+    with pytest.raises(DataError, match="mask of 5x5"):
         own(root, *sources, masks=tmp_path / "m")
     with pytest.raises(DataError, match="the import did not finish"):
         catalogue.find("mine", root)

@@ -9,8 +9,9 @@ from pathlib import Path
 import numpy as np
 import pytest
 
-from helpers.moving_discs import save_image
-from vsodpipe.datasets.discovery.found import FileSet, FoundVideo
+from helpers.moving_discs import KeptLines, save_image
+from vsodpipe.datasets.discovery import infer
+from vsodpipe.datasets.discovery.found import Convention, FileSet, FoundVideo
 from vsodpipe.datasets.discovery.patterns import PathPattern
 from vsodpipe.datasets.file_model import FrameFiles
 from vsodpipe.datasets.masks.mask_decoding import MaskEncoding, read_mask
@@ -58,6 +59,9 @@ def scan(masks=None, stored=None, stride=1, layout=(), **options):
     numbers = range(0, LENGTH, stride)
     frames = Frames("", SIZE, len(numbers), LENGTH, compress_numbers(numbers), ())
     source = FoundVideo("cat.mp4", "cat", frames=layout, masks=masks)
+    records = infer.MaskRecords()
+    reading = MaskSettings(**options).reading
+    (source,) = infer.settle_masks([source], records, lambda _: reading, KeptLines())
     settings = MaskSettings(
         for_new_masks=MaskSettings(**options).reading or MaskReading(), **options
     )
@@ -108,9 +112,11 @@ def test_a_kept_mask_follows_its_renamed_file():
     assert list_masks(updated) == [(0, "b/0", 0), (3, "a/03", 0)]
 
 
-def test_what_was_assumed_about_the_numbers_is_recorded():
-    assert "numbered from 1" in scan(write_masks("a", 2, LENGTH)).labels.note
-    assert "is taken as frame 1" in scan(write_masks("b", 1)).labels.doubt
+def test_the_convention_of_the_masks_is_recorded():
+    convention = scan(write_masks("a", "m0", "m2")).labels.convention
+    assert convention == Convention(
+        os.path.realpath("a"), "m{frame}", "grey background=0 foreground=255"
+    )
 
 
 def test_masks_that_only_lie_nearby_displace_no_others():

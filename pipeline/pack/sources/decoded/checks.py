@@ -299,7 +299,6 @@ def report_masks(dataset: str, videos: Sequence[ScannedVideo], reporter: Reporte
             file_count=1,
             is_complete=False,
             doubtful_levels=labels.doubtful_levels,
-            odd_file=labels.odd_file,
             shares=labels.shares,
             filling_values=labels.filling_values,
         )

@@ -43,8 +43,8 @@ from vsodpipe.pack.source import (
 )
 from vsodpipe.pack.sources.dataset.file_rows import plan_file_rows
 from vsodpipe.pack.sources.decoded import (
-    blank_videos,
     checks,
+    conventions,
     cut_rule,
     decode,
     label_arrays,
@@ -166,7 +166,6 @@ class DecodedSource:
             for v in videos
         ]
         videos = cut_rule.apply_cut_rule(videos, self.settings, self._by_url, context.reporter)
-        videos = blank_videos.adopt_store_encodings(videos, context.stored, context.reporter)
         videos = naming.give_up_paths(label_arrays.complete_arrays(videos))
 
         if not self.videos and not self.unreadable:  # `pack STORE --remove` keeps the old list
@@ -306,6 +305,7 @@ class DecodedSource:
         if not videos:
             return [], []
         journal = context.journal
+        videos = conventions.settle_masks(videos, self.masks, context)
         reused_scans, requests = self._plan_scans(videos, context)
         results: dict[str, ScannedVideo | BadVideo] = {**reused_scans}
         scanner = scan.Scanner(journal, self.settings, self.masks, skip_bad)

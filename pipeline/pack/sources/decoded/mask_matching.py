@@ -20,17 +20,15 @@ from itertools import pairwise
 from typing import Any
 
 from vsodpipe.arrays import sort_names
-from vsodpipe.datasets.discovery import locations, patterns
-from vsodpipe.datasets.discovery.found import FileSet, FoundVideo, derive_video_name
+from vsodpipe.datasets.discovery import infer, locations, patterns
+from vsodpipe.datasets.discovery.found import Convention, FileSet, FoundVideo, derive_video_name
 from vsodpipe.datasets.discovery.locations import get_folder
 from vsodpipe.datasets.discovery.matching import FrameMatch, Matcher
 from vsodpipe.datasets.frame_selection import ANY_FRAME_FLAG
 from vsodpipe.datasets.importing.mask_rules import LOSSLESS
-from vsodpipe.datasets.masks import blank_masks, class_values, mask_survey
-from vsodpipe.datasets.masks.mask_decoding import MaskEncoding
+from vsodpipe.datasets.masks import class_values, mask_survey, source_encoding
 from vsodpipe.datasets.masks.mask_options import MaskReading, are_values
 from vsodpipe.errors import DataError, counted, shell
-from vsodpipe.pack.sources.decoded import blank_videos
 from vsodpipe.pack.sources.decoded.label_arrays import assign_object_ids, to_file_list
 from vsodpipe.pack.sources.decoded.label_reading import (
     MaskSettings,
@@ -65,7 +63,7 @@ def scan_labels(
             deleted so that the store would lose them.
     """
     stored_labels = stored_video.labels if stored_video else Labels()
-    options, value_options = _choose_reading(source, settings, stored_labels)
+    options, value_options = choose_reading(source, settings, stored_labels)
     settings = replace(settings, **vars(value_options))
     # whether frames without a mask get an empty one
     is_filled = settings.unlabelled == "empty" if settings.unlabelled else stored_labels.is_filled
@@ -112,7 +110,10 @@ def scan_labels(
     )
     is_unchanged, settings = _compare_with_stored(inputs, stored_labels, settings)
     stamp = inputs.compute_stamp(settings)
-    reusable = [cached_labels] if cached_labels.stamp == stamp else []
+    has_found_masks = bool(source.masks == new_masks or files["gt"])
+    convention = source.convention if has_found_masks else stored_labels.convention
+    is_cached = cached_labels.stamp == stamp and cached_labels.convention == convention
+    reusable = [cached_labels] if is_cached else []
     if is_unchanged:
         is_recorded = options.reads_like(stored_labels.chosen_reading)
         reusable = [stored_labels if is_recorded else replace(stored_labels, options=options)]
@@ -122,6 +123,7 @@ def scan_labels(
     # 3. Match the masks to the frames, and decode them to check them.
     if not new_masks.placed:  # a plain folder: pass its files, so that it is not listed again
         new_masks = replace(new_masks, folder=None, files=tuple(new_stamps))
+    settings = _apply_convention(settings, convention, new_masks)
     match = _merge_new_and_earlier_masks(source, frames, new_masks, earlier_masks, earlier_listings)
     files["gt"] |= {name: list(urls) for name, urls in match.files.items()}
     if reusable and _has_files(reusable[0], files, frames):
@@ -139,7 +141,17 @@ def scan_labels(
         pattern=pattern,
         object_names=object_names,
         options=options if options.reading_arguments else None,
+        convention=convention if "gt" in labels.arrays else None,
     )
+
+
+def _apply_convention(
+    settings: MaskSettings, convention: Convention | None, masks: FileSet
+) -> MaskSettings:
+    """Return `settings` with the encoding of a `convention`, unless they have other options."""
+    holds = convention is not None and convention.options == settings.reading
+    encoding = convention.encoding if convention and holds else ""
+    return replace(settings, encoding=encoding, is_drawn=masks.is_drawn)
 
 
 class RecordingLabels:
@@ -155,22 +167,22 @@ class RecordingLabels:
         self._masks = masks = source.masks or FileSet()
         self._stamps = masks.read_stamps()
         self._match = FrameMatch({})
-        self._encodings: dict[MaskReading | None, MaskEncoding | None] = {}
         if self._stamps:
             listed = masks if masks.placed else replace(masks, folder=None, files=(*self._stamps,))
-            self._match = _match_masks(source, frames, listed)
+            self._match = _match_masks(source, frames, listed, source.convention.names)
             self._files["gt"] = {name: list(urls) for name, urls in self._match.files.items()}
         self._object_names = tuple(
             sorted({(f.object, f.object_id) for f in masks.placed if f.object})
         )
+        self._is_checked = False
 
-    def _detect_encoding(self, settings: MaskSettings) -> MaskEncoding | None:
-        """Return the encoding of all masks of the recording; None if they show none."""
-        reading = settings.reading
-        if reading not in self._encodings:
+    def _check_encoding(self) -> None:
+        """Raise DataError if the masks of the recording contradict the encoding of their source."""
+        if not self._is_checked:
             files = [url for urls in self._files["gt"].values() for url in to_file_list(urls)]
-            self._encodings[reading] = blank_masks.detect_recording_encoding(files, reading)
-        return self._encodings[reading]
+            convention = self._source.convention
+            source_encoding.check_video(files, convention.encoding, convention.options)
+            self._is_checked = True
 
     def scan_segment(
         self, frames: Frames, stored_video: ScannedVideo | None, is_rebuilt: bool
@@ -191,7 +203,7 @@ class RecordingLabels:
         if not urls:
             return Labels(left_out=len(self._files["gt"]))
 
-        options, value_options = _choose_reading(source, self._settings, stored)
+        options, value_options = choose_reading(source, self._settings, stored)
         settings = replace(self._settings, **vars(value_options))
         is_filled = settings.unlabelled == "empty"
         pattern = redact(self._masks.source) if patterns.is_pattern(self._masks.source) else ""
@@ -210,11 +222,12 @@ class RecordingLabels:
         labels = stored
         if stamp != stored.stamp or not _has_files(stored, files, frames):
             video = ScannedVideo(source.url, source.name, source.stamp or "", frames)
+            self._check_encoding()
+            settings = _apply_convention(settings, source.convention, self._masks)
             labels = read_labels(files, video, settings, has_layout_masks=not self._stamps)
             if "gt" in labels.arrays:
                 labels = add_mask_details(labels, frames, self._match.object_ids, is_filled)
-                if labels.foreground and (encoding := self._detect_encoding(settings)):
-                    labels = blank_videos.adopt_recording_encoding(labels, encoding)
+                labels = replace(labels, convention=source.convention)
         own_masks = [to_file_list(f) for f in labels.list_files().get("gt", ()) if f]
         return replace(
             labels,
@@ -235,7 +248,7 @@ def _has_files(labels: Labels, files: Mapping[str, Mapping[str, Any]], frames: F
     return hash_json(labels.list_files()) == hash_json(select_files(files, frames))
 
 
-def _choose_reading(
+def choose_reading(
     source: FoundVideo, settings: MaskSettings, stored: Labels
 ) -> tuple[MaskReading, MaskReading]:
     """Return the reading of a video, and the part of it that applies to the values of its files.
@@ -346,10 +359,15 @@ def _merge_new_and_earlier_masks(
     folders. Raises DataError if a stored mask from another folder would be lost.
     """
     current_folders = set(map(get_folder, masks.list_files()))
-    match = _match_masks(source, frames, masks) if current_folders else FrameMatch({})
+    match = FrameMatch({})
+    if current_folders:
+        match = _match_masks(source, frames, masks, source.convention.names)
     kept_masks: dict[str, tuple[str, ...]] = {}
-    for listing in filter(None, listings):
-        kept_masks |= _match_masks(source, frames, FileSet(files=tuple(listing))).files
+    stored_frames = {url: name for name, urls in earlier_masks.items() for url in urls}
+    for listing in filter(None, listings):  # the stored masks show how the others there are read
+        earlier = FileSet(files=tuple(listing))
+        names = infer.settle_names([_make_matcher(source, frames, earlier)], "", stored_frames)
+        kept_masks |= _match_masks(source, frames, earlier, names).files
     for name, urls in earlier_masks.items():
         if name in kept_masks and any(urls[0] in listing for listing in listings):
             kept_masks[name] = tuple(urls)
@@ -427,11 +445,24 @@ def _choose_new_masks(
     return masks if masks.folder in folders else FileSet()
 
 
-def _match_masks(source: FoundVideo, frames: Frames, masks: FileSet) -> FrameMatch:
-    """Match `masks` to all frames of a video, also to those that are not stored."""
+def index_stored_frames(video: ScannedVideo) -> dict[str, str]:
+    """Return mask file -> frame name for a stored video that has masks."""
+    pairs = zip(video.list_names(), video.labels.list_files()["gt"], strict=True)
+    return {url: name for name, urls in pairs for url in to_file_list(urls or ())}
+
+
+def _make_matcher(source: FoundVideo, frames: Frames, masks: FileSet) -> Matcher:
+    matcher = infer.make_matcher(source, masks)
+    return replace(matcher, frames=matcher.frames or frames.total, dropped=frames.dropped)
+
+
+def _match_masks(source: FoundVideo, frames: Frames, masks: FileSet, pattern: str) -> FrameMatch:
+    """Match `masks` to all frames of a video, also to those that are not stored.
+
+    `pattern` is that of the file names in their source.
+    """
     names = [frame.name for frame in source.frames]
-    matcher = Matcher(source.name, source.url, masks, frame_pattern=source.pattern)
-    match = matcher.match(names or frames.total, assume_zero=True, dropped=frames.dropped)
+    match = infer.match_files(_make_matcher(source, frames, masks), pattern)
     if frames.span:  # masks may rightly end anywhere in a recording
         return match
     if names:

@@ -30,7 +30,14 @@ from vsodpipe.pack.source import (
     SourceSample,
     VideoOutline,
 )
-from vsodpipe.pack.sources.decoded import listing, outlines, recordings, scan, segment_scan
+from vsodpipe.pack.sources.decoded import (
+    conventions,
+    listing,
+    outlines,
+    recordings,
+    scan,
+    segment_scan,
+)
 from vsodpipe.pack.sources.decoded.decoded_source import CollectedVideos
 from vsodpipe.pack.sources.decoded.row_assignment import AssignedRow, OpenTable, RowAssigner
 from vsodpipe.pack.sources.decoded.segment_scan import RecordingRequest, RecordingScanner
@@ -316,6 +323,8 @@ class SegmentedSource(WatchedSource):
         notes: list[str] = []
         moved: list[str] = []
         count = sum(len(request.rows) for request in requests)
+        sources = conventions.settle_masks([r.source for r in requests], self.masks, context)
+        requests = [r._replace(source=s) for r, s in zip(requests, sources, strict=True)]
         with context.reporter.task(f"scan {self.dataset}", count, "segment") as counter:
             results = context.cluster.map_unordered(
                 RecordingScanner(self.settings, self.masks, context.is_rebuilt, self.skip_bad),

@@ -1,4 +1,4 @@
-"""A video without an object takes the encoding of its source, in `import` and in `pack`."""
+"""All videos of a source are read by one encoding, in `import` and in `pack`."""
 
 from pathlib import Path
 
@@ -37,22 +37,43 @@ COMMANDS = {
 
 @pytest.mark.parametrize("result", COMMANDS)
 @pytest.mark.parametrize(
-    ("first", "second", "rows", "is_doubtful"),
+    ("first", "second", "rows"),
     [
-        ((255, (0, 6)), (255,), 0, False),
-        ((1, (2, 6)), (1,), 0, False),
-        ((0, (1, 6), (255, 2)), (0, (255, 3)), 0, True),
-        ((0, (1, 6), (255, 2)), (0, (255, 9)), 9, True),
-        ((0, (1, 6)), (0, (255, 3)), 3, False),
-        ((0, (255, 6)), (255,), 24, False),
-        ((255, (0, 6)), (0,), 0, False),
+        ((255, (0, 6)), (255,), 0),
+        ((1, (2, 6)), (1,), 0),
+        ((0, (255, 6)), (255,), 24),
+        ((255, (0, 6)), (0,), 24),
     ],
 )
-def test_only_masks_that_cannot_decide_follow(vsodpipe, result, first, second, rows, is_doubtful):
+def test_blank_masks_follow_their_source(vsodpipe, result, first, second, rows):
     write_video("a", *first)
     write_video("b", *second)
     code, _, said = vsodpipe(*COMMANDS[result], "rec", "--masks", "masks")
-    assert code == 0 and ("By its size" in said) == is_doubtful, said
+    assert code == 0, said
+    assert count_rows(result) == {"a": 6, "b": rows}
+
+
+@pytest.mark.parametrize("result", COMMANDS)
+@pytest.mark.parametrize("is_update", [False, True])
+@pytest.mark.parametrize(
+    ("first", "second", "remedy", "rows"),
+    [
+        ((0, (1, 6), (255, 2)), (0, (255, 3)), "--void 255", 0),
+        ((0, (1, 6)), (0, (255, 3)), "--masks-as objects", 3),
+        ((0, (255, 6)), (255, (0, 6)), "--masks-as white", 18),
+    ],
+)
+def test_contradicting_videos_stop_with_a_remedy(
+    vsodpipe, result, is_update, first, second, remedy, rows
+):
+    command = (*COMMANDS[result], "rec", "--masks", "masks")
+    write_video("a", *first)
+    if is_update:
+        assert vsodpipe(*command)[0] == 0
+    write_video("b", *second)
+    code, _, said = vsodpipe(*command)
+    assert code == 2 and remedy in said and not Path("datasets/mine/b").exists(), said
+    assert vsodpipe(*command, *remedy.split())[0] == 0
     assert count_rows(result) == {"a": 6, "b": rows}
 
 

@@ -1,0 +1,129 @@
+"""Settle how an import reads its masks and maps, given what the dataset has recorded.
+
+`discovery.infer` has the rules. The files of all videos are checked before anything is written.
+"""
+
+import os
+from collections import Counter
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
+from pathlib import Path
+
+from vsodpipe import record_files
+from vsodpipe.datasets.discovery import infer
+from vsodpipe.datasets.discovery.found import Convention, FoundVideo
+from vsodpipe.datasets.discovery.map_folders import MapFolder
+from vsodpipe.datasets.discovery.matching import Matcher
+from vsodpipe.datasets.importing import import_record
+from vsodpipe.datasets.importing.import_types import ImportSettings
+from vsodpipe.datasets.masks import source_encoding
+from vsodpipe.datasets.masks.mask_decoding import MaskEncoding
+from vsodpipe.datasets.masks.mask_options import MaskReading
+from vsodpipe.errors import DataError
+from vsodpipe.io import derived
+from vsodpipe.io.fingerprints import compute_fingerprints
+from vsodpipe.runtime.progress import Reporter
+
+MASKS = "gt"
+"""The key of the masks among the conventions of a dataset; a map has its own key."""
+
+
+def choose_options(video: FoundVideo, settings: ImportSettings) -> MaskReading | None:
+    """Return the options for the values of a video's masks. A labelling tool has applied others."""
+    has_values = not (video.masks and video.masks.has_class_names)
+    return (settings if has_values else MaskReading(masks_as=settings.masks_as)).reading
+
+
+def settle_masks(
+    videos: Sequence[FoundVideo], dataset_dir: Path, settings: ImportSettings, reporter: Reporter
+) -> list[FoundVideo]:
+    """Return `videos` with the conventions of their masks. Raises DataError."""
+    by_name = import_record.read_conventions(dataset_dir).get(MASKS, {})
+    urls = {video.name: video.url for video in videos}
+    is_read_alike = settings.reads_like(import_record.read_applied_reading(dataset_dir))
+
+    def read_stored(video: FoundVideo) -> infer.StoredMasks:
+        if video.name in by_name:  # its masks came from another source
+            return infer.StoredMasks()
+        stored = _read_stored_masks(video, dataset_dir / video.name / "GT")
+        return stored if is_read_alike and not settings.force else stored._replace(encoding="")
+
+    records = infer.MaskRecords(
+        {urls.get(name, name): convention for name, convention in by_name.items()},
+        read_stored,
+        settings.force,
+    )
+    videos = infer.settle_masks(videos, records, lambda v: choose_options(v, settings), reporter)
+    with_masks = [video for video in videos if video.masks is not None]
+    _check_names([*map(infer.make_matcher, with_masks)], [v.convention.names for v in with_masks])
+    for video in videos:
+        convention = video.convention
+        source_encoding.check_video(
+            infer.list_masks(video), convention.encoding, convention.options
+        )
+    return videos
+
+
+def _check_names(videos: Sequence[Matcher], names: Sequence[str]) -> None:
+    """Raise DataError for a file that does not fit the pattern of `names` for its video."""
+    for video, pattern in zip(infer.measure_videos(videos), names, strict=True):
+        if video.frames and video.needs_names:
+            infer.match_files(video, pattern)
+
+
+def _read_stored_masks(video: FoundVideo, folder: Path) -> infer.StoredMasks:
+    """Return what the record of a video's `folder` of masks tells of its present mask files."""
+    with suppress(DataError, OSError, KeyError, ValueError):  # then it has no converted masks
+        if record := derived.read_record(folder / record_files.CONVERTED_MASKS):
+            inputs = record.inputs
+            counts = Counter(inputs.values())  # equal masks, such as empty ones, tell nothing
+            frame_of = {
+                inputs[name]: Path(name).stem for name in inputs if counts[inputs[name]] == 1
+            }
+            files = infer.list_masks(video)
+            contents = compute_fingerprints({"0": file} for file in files)
+            counts = Counter(contents)
+            frames = {
+                file: frame_of[content]
+                for file, content in zip(files, contents, strict=True)
+                if content in frame_of and counts[content] == 1
+            }
+            rule = inputs[import_record.MASK_RULE].partition(", ")[0]
+            return infer.StoredMasks(frames, str(MaskEncoding.parse(rule)) if frames else "")
+    return infer.StoredMasks()
+
+
+def settle_map(
+    folder: MapFolder,
+    videos: Sequence[FoundVideo],
+    dataset_dir: Path,
+    is_forced: bool,
+    reporter: Reporter,
+) -> Convention:
+    """Return the convention of a `--map`, and print it if it is new. Raises DataError."""
+    key = folder.name.key
+    source = os.path.realpath(folder.root)
+    recorded = import_record.read_conventions(dataset_dir).get(key, {}).values()
+    known = next((c.names for c in recorded if c.source == source and c.names), "")
+    matchers = [
+        infer.make_matcher(video, folder.files[video.name], f"--map {key}=")
+        for video in videos
+        if video.name in folder.files
+    ]
+    names = infer.settle_names(matchers, known, is_forced=is_forced)
+    if names != known:
+        reporter.say(infer.describe_map(matchers, names))
+    _check_names(matchers, [names] * len(matchers))
+    return Convention(source, names)
+
+
+def collect_conventions(
+    videos: Sequence[FoundVideo], maps: Mapping[MapFolder, Convention]
+) -> dict[str, dict[str, Convention]]:
+    """Return the argument `conventions` of `import_record.write_record`."""
+    conventions = {MASKS: {v.name: v.convention for v in videos if v.convention.source}}
+    for folder, convention in maps.items():
+        conventions[folder.name.key] = {
+            v.name: convention for v in videos if v.name in folder.files
+        }
+    return conventions
