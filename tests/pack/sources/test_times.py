@@ -285,7 +285,8 @@ def test_a_series_of_jpegs_gets_no_frame_rate(run):
             read_times(source)
 
 
-def test_a_copy_gets_the_times_that_were_corrected_in_this_process():
+def test_a_copy_gets_the_times_that_were_corrected_in_this_process(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
     for step in (0.25, 0.5):
         times = [step * n for n in range(len(FRAMES))]
         write({"time": times})
