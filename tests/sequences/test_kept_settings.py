@@ -410,7 +410,7 @@ class Net(torch.nn.Module):
     def __init__(self):
         super().__init__()
         self.bias = torch.nn.Parameter(torch.zeros(1))
-    def forward(self, img, flow): return flow[:, :1] - 2 + self.bias
+    def forward(self, img, flow): return 4 * flow[:, :1] - 2 + self.bias
 """
 
 
@@ -418,7 +418,7 @@ def give_flow(lab, moving):
     """Write vectors in which the class `moving` moves, as a batch beside a mask."""
     for (video, frame), label in lab.labels.items():
         if (video, frame + 1) in lab.labels:
-            flow = np.stack([(label == moving) * 4, 0 * label]).astype(np.float32)
+            flow = np.stack([label == moving, 0 * label]).astype(np.float32)
             Path("given", video).mkdir(parents=True, exist_ok=True)
             np.savez(f"given/{video}/{frame:05d}.npz", flow=flow[None], mask=label)
 
