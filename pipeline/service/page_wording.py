@@ -30,7 +30,7 @@ _SERVER_OPTION = re.compile(r" --(?:data[ =]\S*[^\s.,]|out[ =]manifests\b(?!/))"
 _COMMAND = re.compile(rf"\bvsodpipe ({'|'.join(KINDS)})\b")
 _PROGRAM = re.compile(
     r"\b(?:ffmpeg -|pip install |torchrun |export [A-Z_]+=|environment variable)"
-    r"|: (?:cp|mv|rm) "
+    r"|: (?:cp|mv|rm) |~/\.cache"
     rf"|(?:: |\b(?:[Rr]un|[Uu]se|with) )vsodpipe (?!(?:{'|'.join(KINDS)})\b)"
 )
 """What only a shell on the server could run."""
