@@ -17,20 +17,20 @@ pytestmark = pytest.mark.checkout
 SITE_CUSTOMIZE = """
 import os, signal, sys, time
 
-def hold():
-    open({home!r} + "/is_held", "w").close()
+def hold(name):
     signal.signal(signal.SIGINT, signal.default_int_handler)
-    while True:
+    open({home!r} + "/is_held", "w").close()
+    while os.path.exists({home!r} + name):
         time.sleep(0.02)
 
 words = sys.orig_argv[1:4]
 if words in (["-m", "vsodpipe", kind] for kind in os.listdir({home!r} + "/hold_start")):
-    hold()
+    hold("/hold_start/" + words[2])
 if words == ["-m", "vsodpipe", "train"] and os.path.exists({home!r} + "/hold_epoch"):
     from vsodpipe.train import epoch_loop
 
     save_epoch = epoch_loop.StageTrainer.save_epoch
-    epoch_loop.StageTrainer.save_epoch = lambda *arguments: (save_epoch(*arguments), hold())
+    epoch_loop.StageTrainer.save_epoch = lambda *args: (save_epoch(*args), hold("/hold_epoch"))
 if words == ["-m", "vsodpipe", "predict"] and os.path.exists({home!r} + "/has_downloads"):
     sys.path.append({tests!r})
     import pytest
@@ -38,7 +38,7 @@ if words == ["-m", "vsodpipe", "predict"] and os.path.exists({home!r} + "/has_do
 
     backbone.use(pytest.MonkeyPatch())
 """
-"""Lets files in the server's folder hold a job until it is cancelled, or stand in for downloads."""
+"""Lets files in the server's folder hold a job while they exist, or stand in for downloads."""
 
 
 @pytest.fixture(scope="module")
@@ -87,12 +87,16 @@ def start_training(page, manifest, epochs):
 
 
 def cancel_when_held(page, server, place):
+    wait_until_held(page, server, place)
+    page.locator(place).get_by_role("button", name="cancel job").first.click()
+
+
+def wait_until_held(page, server, place):
     mark = server.log.parent / "is_held"
     while not mark.exists():
         assert not page.locator(f"{place} .tag.failed").count(), page.locator(place).inner_text()
         page.wait_for_timeout(50)
     mark.unlink()
-    page.locator(place).get_by_role("button", name="cancel job").first.click()
 
 
 def push_out_jobs(server):
@@ -136,8 +140,11 @@ def test_a_run_that_is_cancelled_evaluated_and_continued(page, server, tmp_path)
     validation = run.locator(".chart").last.locator(".dot")
     expect(validation).to_have_count(1)
 
+    (hold := home / "hold_start/test").touch()
     run.get_by_role("button", name="Evaluate").click()
-    run.locator(".job", has_text="Predict saliency maps").wait_for()
+    wait_until_held(page, server, "#run")
+    expect(run.locator(".job", has_text="Predict saliency maps")).to_contain_text("running")
+    hold.unlink()
     run.get_by_role("link", name="Open the report").wait_for()
     expect(run.locator(".scores")).to_contain_text("J&F")
     expect(run.locator(".warning", has_text="unfinished training")).to_be_visible()
@@ -186,17 +193,18 @@ def test_a_continued_run_shows_no_scores_of_its_old_weights(page, server):
         manifest="tiny.json",
         stage=["debug"],
         set=settings,
-        run="runs/again",
+        run="runs/twice",
     )
     page.goto(f"{server.url}/#train/TINY_train")
-    page.locator("#runs").get_by_role("button", name="again").click()
+    page.locator("#runs").get_by_role("button", name="twice").click()
     cancel_when_held(page, server, "#run")
+    run.get_by_role("button", name="Continue training").wait_for()
     (home / "hold_epoch").unlink()
     run.get_by_role("button", name="Evaluate").click()
     run.get_by_role("link", name="Open the report").wait_for()
     run.get_by_role("button", name="Continue training").click()
-    expect(run.locator("h2")).to_have_text("again", timeout=JOB_MS)
-    for place in (run, page.locator("#runs tr", has_text="again").first):
+    expect(run.locator("h2")).to_have_text("twice", timeout=JOB_MS)
+    for place in (run, page.locator("#runs tr", has_text="twice").first):
         expect(place).to_contain_text("The weights have changed")
         expect(place.locator(".score")).to_have_count(0)
     expect(run.get_by_role("link", name="Open the report")).to_have_count(0)
