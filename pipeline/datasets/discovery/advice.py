@@ -57,8 +57,6 @@ class NameTemplate:
         self._example = rows[0]
         self.columns = [list(map(int, column)) for column in zip(*rows, strict=True)]
         """For each number in the paths, its value in each path."""
-        self.is_complete = len(rows) == len(paths)
-        """Whether all paths have this form."""
 
     def list_forms(self) -> list["NameTemplate"]:
         """Return this form and the next most common ones, as for `rgb_7.png` and `seg_7.png`."""

@@ -88,7 +88,7 @@ def frames(
             yield image()
 
 
-def times(path: str | Path, warn: Warn | None = None) -> Iterator[float]:
+def times(path: Location, warn: Warn | None = None) -> Iterator[float]:
     """Yield the timestamp of each frame of `path` in seconds, NaN if it has none.
 
     All frames are decoded, as headers may give a wrong count. Errors and `warn` as in `frames`.

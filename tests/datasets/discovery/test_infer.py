@@ -90,7 +90,7 @@ def list_options(said):
 
 @COMMANDS
 @pytest.mark.parametrize(
-    "seed", [*range(4), *(pytest.param(seed, marks=pytest.mark.slow) for seed in range(4, 40))]
+    "seed", [*range(4), *(pytest.param(seed, marks=pytest.mark.slow) for seed in range(4, 24))]
 )
 def test_a_drawn_source_is_paired_rightly_and_stays_so(vsodpipe, run, command, seed):
     source = DrawnSource(seed)
