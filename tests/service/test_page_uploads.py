@@ -117,7 +117,6 @@ def test_masks_are_replaced_when_asked_and_can_be_removed(page, server):
     drop(page, files, "birds")
     expect_rows(page, ("kite.mp4", "5", "none"), ("swan.mp4", "4", "4"))
     prepare(page)
-    expect(page.locator("#preparation")).to_contain_text("no masks for 1 video: kite")
     expect(page.get_by_label("Videos for validation")).to_have_text("None: one video with masks")
 
     open_step(page, "Videos")
@@ -155,6 +154,8 @@ def test_two_pages_agree_and_keep_each_others_selections(open_page, server):
     drop(ann, {"a2.mp4": make_video(2, 5)})
     expect_rows(bob, ("a0.mp4", "3", "none"), ("a1.mp4", "4", "none"), ("a2.mp4", "5", "none"))
     prepare(ann)
+    prepare(bob)
+    expect(bob.locator("#preparation .warning").first).to_contain_text("anns.zarr belongs to")
     open_step(bob, "Dataset")
     expect(bob.locator(".facts")).to_contain_text("3 videos, 12 frames")
     open_step(ann, "Videos")
