@@ -9,6 +9,7 @@ from collections.abc import Collection
 from itertools import islice
 from pathlib import Path
 
+from vsodpipe.datasets.masks.mask_values import compute_stats
 from vsodpipe.datasets.naming import folders
 from vsodpipe.datasets.pixels import pixel_measures
 from vsodpipe.errors import DataError
@@ -54,7 +55,11 @@ def strip_suffix(path: Path) -> Path:
 
 
 def _shows_masks(path: Path) -> bool:
-    """Return whether sampled frames of a folder or video have as few grey levels as masks."""
+    """Return whether sampled frames of a folder or video have as few grey levels as masks.
+
+    Images with transparent parts count too, as their alpha channel may be the mask.
+    """
+    files: list[Path] = []
     if path.suffix.lower() in images.VIDEO_SUFFIXES:
         frames = islice(video.frames(path), SAMPLE_SIZE)
     else:
@@ -62,6 +67,8 @@ def _shows_masks(path: Path) -> bool:
         frames = islice(map(images.read_image, files), SAMPLE_SIZE)
     try:
         counts = [pixel_measures.count_levels(frame) for frame in frames]
+        if counts and None not in counts:  # None: too many levels for a mask
+            return True
+        return any(len(compute_stats(file).get_histogram("alpha").codes) > 1 for file in files)
     except DataError:  # reported when it is read as a video
         return False
-    return bool(counts) and None not in counts  # None: too many levels for a mask
