@@ -178,8 +178,8 @@ def survey_video(
         _compare(stats, own.encoding, settled, options)
     if own and own.encoding.by == settled.by:  # this is a fact about the files of one video
         settled = replace(settled, has_varying_palettes=own.encoding.has_varying_palettes)
-    if own and own.encoding == settled:
-        return own
+    if own and (own.encoding == settled or not class_values.drop_void(stats, settled.named_void)):
+        return replace(own, encoding=settled)
     return mask_survey.measure_sample(stats, len(files), settled)
 
 
