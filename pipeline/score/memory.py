@@ -51,7 +51,7 @@ class Scores:
     """Evaluates saliency maps in memory, with the metrics of `vsodpipe eval`.
 
     By default, every mask that you add counts, and the metrics are averaged by video. A named
-    protocol gives the same results as `vsodpipe eval --protocol`. Add the frames of a video in
+    protocol gives the same results as it does in that command. Add the frames of a video in
     order: decay compares the beginning with the end, and davis16, davsod and davis17 skip the
     first and last mask that you add.
 

@@ -79,7 +79,7 @@ def test_results_beside_the_videos(vsodpipe: Run, data_root: Path, tmp_path: Pat
     shutil.copytree(data_root / "TINY_train/ball/RGB", tmp_path / "ball")
     (tmp_path / "ball.vsod.mp4").touch()
     for results in ((), ("ball_FLOW", "ball.vsod.mp4")):
-        code, out, err = vsodpipe("flow", "ball", *results, "--engine", "dis", "--json", "-q")
+        code, out, err = vsodpipe("flow", "ball", *results, "--engine", "dis", "--json")
         assert code == 0 and json.loads(out)["videos"] == 1
         assert all(name in err for name in results)
 

@@ -22,7 +22,7 @@ NAMES |= {
 }
 WITH_EXAMPLES = {**NAMES, "vsodpipe.commands": commands}
 RAISE_NOTHING = {
-    *("Flow", "VsodpipeError", "MemoryPlan", "silent", "flow_to_picture", "turned", "names"),
+    *("VsodpipeError", "MemoryPlan", "silent", "flow_to_picture", "turned", "names"),
     *("state_dict", "reset", "RAFT"),
 }
 

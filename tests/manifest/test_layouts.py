@@ -46,7 +46,7 @@ def mask(file: Path, pixels: int, size: tuple[int, int] = (16, 16)) -> None:
 
 def write_set(root: Path, name: str, videos: dict[str, list[str]], every: int = 1) -> None:
     """Write videos with flow, and masks at a fixed step, into a data root."""
-    level = 0
+    level = 100 if name == "ODD_test" else 0  # no copy of a training video
     for video, stems in videos.items():
         folder = root / name / video
         for place, stem in enumerate(stems):

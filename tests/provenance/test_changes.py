@@ -317,13 +317,14 @@ def test_a_run_is_older_than_its_masks_but_not_than_its_held_out_videos():
     assert status["fits"] and "trained on older data" in status["steps"][-1]["about"]
 
 
-def test_what_a_network_file_defines_is_used_or_named(caplog):
+def test_what_a_network_file_defines_is_used_or_named():
     text = NETWORK.replace("from layers import finish", "TRAINS_ON = ('img',)")
     hooks = "def augment_batch(sample, stage): return 1\ndef objective(network, sample): pass\n"
     Path("hooks.py").write_text(text + hooks)
     model = vp.models.load(own_file.register_network("hooks.py"))
     assert model.augment_batch(None, None) == 1
-    assert "objective is not used" in caplog.text and "not used: TRAINS_ON" in caplog.text
+    hook, constant = model.list_unused_names()
+    assert "objective would not be used" in hook and "not be used: TRAINS_ON" in constant
 
 
 @pytest.mark.slow

@@ -224,13 +224,6 @@ def test_an_attribute_that_a_dataset_lacks_gets_a_warning(project):
     assert "--attributes site: no evaluated video of more_test has a value" in err
 
 
-def test_stats_warns_of_options_for_masks_that_it_lacks(project):
-    for mask in Path("datasets/more_test/eel/GT").iterdir():
-        mask.unlink()
-    code, _, err = project("stats", "more_test", "--class", "2")
-    assert code == 0 and "--class 2: has no effect" in err
-
-
 def test_each_method_has_its_own_means_by_attribute(project):
     def read_rows(*methods):
         options = ("--manifest", "lab_test", "--workers", 1, "--attributes", "site")

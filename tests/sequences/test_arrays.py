@@ -242,7 +242,8 @@ def test_network_and_loss_get_maps_by_name():
         return logits.mean()
 
     augment = {"augment.flip": 0.5, "augment.rotate": 10, "augment.crop": 3, "scales": [1, 1.5]}
-    vp.fit(TakesMaps, "toy_train", validation="toy_train", loss=loss, settings=augment, **FIT)
+    settings = augment | {"validate.split": "train"}
+    vp.fit(TakesMaps, "toy_train", loss=loss, settings=settings, **FIT)
     assert calls and all(calls)
 
 

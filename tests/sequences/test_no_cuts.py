@@ -121,8 +121,10 @@ def test_write_store_takes_and_keeps_the_setting(wrap):
     for sample in map(vp.VideoDataset("lab.zarr", flow="vectors").__getitem__, (2, 9)):
         assert sample["flow_valid"]
         assert np.allclose(sample["flow"].permute(1, 2, 0), expected, atol=1 / 64)
-    vp.write_store("lab.zarr", {"b": {"img": wrap(JUMP)}}, cuts="auto")
-    assert list_cuts() == {"a": [], "b": [3]}
+    with pytest.raises(vp.VsodpipeError, match="may change the cuts and the flow of a"):
+        vp.write_store("lab.zarr", {"b": {"img": wrap(JUMP)}}, cuts="auto")
+    vp.write_store("lab.zarr", {name: {"img": wrap(JUMP)} for name in "ab"}, cuts="auto")
+    assert list_cuts() == {"a": [3], "b": [3]}
 
 
 def test_flow_changes_only_its_records_and_passes_the_setting_on():
@@ -151,10 +153,10 @@ def test_run_passes_the_setting_to_the_flow(monkeypatch):
     def stop_after_flow(*_):
         raise vp.VsodpipeError("the flow is done")
 
-    for split in ("train", "val"):
-        save_frames(f"datasets/lab_{split}/{split}/RGB", JUMP)
+    for split, frames in (("train", JUMP), ("val", np.flip(JUMP, 2))):
+        save_frames(f"datasets/lab_{split}/{split}/RGB", frames)
         save_frames(
-            f"datasets/lab_{split}/{split}/GT", np.uint8(255) * (JUMP > 99).any(3, keepdims=True)
+            f"datasets/lab_{split}/{split}/GT", np.uint8(255) * (frames > 99).any(3, keepdims=True)
         )
     monkeypatch.setattr("vsodpipe.run.manifests.write_manifest", stop_after_flow)
     monkeypatch.setattr("vsodpipe.run.trial.estimate_times", lambda *_, **__: None, raising=False)

@@ -188,12 +188,12 @@ def test_the_row_of_a_removed_or_skipped_video_goes_to_no_namesake(way):
 
 
 def test_a_copy_of_a_store_knows_the_paths_of_its_videos():
-    record("train/1", 1), record("train/2", 2), record("test/1", 3)
-    write_table("1.mp4,3", "2.mp4,4", file="clips/test/metadata.csv")
+    record("day1/1", 1), record("day1/2", 2), record("day2/1", 3)
+    write_table("1.mp4,3", "2.mp4,4", file="clips/day2/metadata.csv")
     succeed(PACK)
     succeed("pack lab.zarr --out copy.zarr")
-    succeed("pack copy.zarr --attributes clips/test/metadata.csv --out second.zarr")
-    succeed("pack copy.zarr --attributes clips/test/metadata.csv")
+    succeed("pack copy.zarr --attributes clips/day2/metadata.csv --out second.zarr")
+    succeed("pack copy.zarr --attributes clips/day2/metadata.csv")
     assert read_labels("copy.zarr") == read_labels("second.zarr") == {1: None, 2: None, 3: 3}
 
 

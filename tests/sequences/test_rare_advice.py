@@ -294,7 +294,6 @@ def test_subjects_stay_apart_if_the_stores_are_split_together():
         write_store(f"{store}.zarr", videos, size="native", quiet=True)
     split = "--hold-out 0.5 --by patient"
     succeed(f"manifest a.zarr {split} --name part")
-    assert (
-        "join the data before" in succeed("manifest manifests/part.json b_train.zarr --name j").text
-    )
-    assert "has the patient" not in succeed(f"manifest a.zarr b_train.zarr {split} --name j").text
+    error = refuse("manifest manifests/part.json b_train.zarr --name j").error
+    assert "split all these videos in one command" in error
+    succeed(f"manifest a.zarr b_train.zarr {split} --name j")

@@ -15,12 +15,10 @@ from helpers import write_video
 from helpers.cluster import start_scheduler
 from helpers.stores import use_small_shards
 from vsodpipe import flows
-from vsodpipe.arrays import get_array
-from vsodpipe.datasets import array_files
 from vsodpipe.errors import VsodpipeError
 from vsodpipe.flows.compute import compute_video, workers
 from vsodpipe.flows.compute.engine_creation import create_engine
-from vsodpipe.runtime import cluster, engine_code, own_code, task_messages
+from vsodpipe.runtime import cluster, engine_code, locks, own_code, task_messages
 from vsodpipe.runtime.background import map_in_threads, read_ahead, run_behind
 from vsodpipe.runtime.progress import Reporter
 
@@ -193,12 +191,11 @@ def test_an_interrupted_job_is_not_continued_with_an_edited_module(
     assert np.allclose(first_flow, 3, atol=0.1)
 
 
-def test_a_warning_that_is_given_once_reaches_each_job(tmp_path):
-    colours = cv2.imencode(".png", np.full((2, 2, 3), (1, 2, 3), np.uint8))[1].tobytes()
+def test_a_warning_that_is_given_once_reaches_each_job():
     counts = []
     for job in ("first", "first", "second"):
         with task_messages.open_outbox(outbox := task_messages.Outbox(job, lambda _: None)):
-            array_files._decode_grey_image(get_array("depth"), tmp_path / "0.png", colours)
+            locks._warn_of_missing_locks(task_messages.get_job())
         counts.append(len(outbox.messages))
     assert counts == [1, 0, 1]
 
