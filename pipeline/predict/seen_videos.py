@@ -1,6 +1,5 @@
 """Finding the videos of a dataset that a checkpoint was trained on, or was chosen on."""
 
-import os
 import re
 import sys
 from collections.abc import Iterator, Mapping, Sequence
@@ -16,12 +15,10 @@ from vsodpipe.models import checkpoint
 from vsodpipe.models.provenance import VideoHashes
 from vsodpipe.resolve import names
 from vsodpipe.resolve.dataset import Dataset, list_datasets
-from vsodpipe.stats.leaks import find_common_subjects
+from vsodpipe.stats.content_hashes import hash_sources
+from vsodpipe.stats.leaks import find_common_subjects, find_proven_leaks
 from vsodpipe.stats.recordings import RecordingIndex, Relation, place_video
 
-MAX_SHARED_FRACTION = 0.1
-"""A video counts as trained on if more than this fraction of its frames are training frames. A few
-equal frames, such as black ones, prove nothing."""
 _DEFAULT_SEGMENT_NAME = re.compile(r"(.+)_(?:(\d+)-(\d+|end)|[\d.]+s-(?:[\d.]+s|end))")
 """Matches the name that `pack` gives a row without one, such as `walk_2-10` or `walk_58s-end`."""
 _EXTENT = TypeAdapter(Extent)
@@ -41,8 +38,9 @@ class SeenVideos(NamedTuple):
 def find_seen_videos(saved: checkpoint.Checkpoint, dataset: Dataset) -> SeenVideos:
     """Return the videos of a dataset that `saved` was trained on.
 
-    Copies of parts, and common subjects, are found if the training videos are in the manifest, too.
-    For published weights, the datasets of their recipe count. Raises WeightsError for bad records.
+    The checkpoint identifies whole videos and segments. All other proofs need the training videos,
+    unchanged, in the manifest of `dataset` or in that of the training. For published weights, the
+    datasets of their recipe count. Raises WeightsError for bad records.
     """
     recorded = saved.provenance.get("trained_on")
     if recorded is None:
@@ -59,15 +57,15 @@ def find_seen_videos(saved: checkpoint.Checkpoint, dataset: Dataset) -> SeenVide
                 break
         extents = list(_list_known_extents(saved, by_stage, dataset))
         relations = _relate_to_known(by_stage, extents, dataset)
-        training = _find_unchanged(by_dataset, dataset.source)
-        shared = count_shared_frames(training, dataset)
+        sources = (dataset.source, *_open_training_manifest(saved, dataset))
+        training = _find_unchanged(by_dataset, sources)
     except (AttributeError, TypeError, ValueError) as error:
         raise WeightsError(f"{saved.file}: corrupt record of its training data.") from error
-    for video in dataset.videos:
-        if shared[video.name] > MAX_SHARED_FRACTION * len(video.frames):
-            relations[video.name] = Relation.FRAMES
+    for leak in find_proven_leaks(training, [dataset]):
+        relation = Relation.FRAMES if leak.is_copy else Relation.RECORDING
+        relations[leak.evaluated.video] = max(relations[leak.evaluated.video], relation)
     trained = [video for video in dataset.videos if relations[video.name] is Relation.FRAMES]
-    parts = [part for part in (*training, dataset.select_videos(trained)) if part.videos]
+    parts = [dataset.select_videos(trained)] if trained else []
     for leak in find_common_subjects(parts, [dataset]):
         relations[leak.evaluated.video] = max(relations[leak.evaluated.video], Relation.RECORDING)
     for name in _find_similar_segments(extents, dataset):
@@ -136,7 +134,9 @@ def _relate_to_known(
         for videos in datasets.values()
         for digest in videos.values()
     }
-    own_digests = dataset.hash_images_per_video()
+    own_digests = [*dataset.hash_images_per_video().items()]
+    own_digests += ((v.name, digest) for v, digest in hash_sources(dataset, with_digests=False))
+    copies = {name for name, digest in own_digests if digest is not None and digest in digests}
     family = origin.rpartition("_")[0] or origin
     relations = {}
     for video in dataset.videos:
@@ -149,8 +149,7 @@ def _relate_to_known(
             # Names are evidence only within the splits of one dataset, and if not all share them.
             elif index.stem_count > 1 and (name in own_names or name == f"{family}_train"):
                 evidence.append(relation)
-        is_copy = own_digests[video.name] is not None and own_digests[video.name] in digests
-        relations[video.name] = Relation.FRAMES if is_copy else max(evidence)
+        relations[video.name] = Relation.FRAMES if video.name in copies else max(evidence)
     return relations
 
 
@@ -180,11 +179,9 @@ def _recover_extents(
     They come from the manifest of `dataset`, and from the training data if that is still here.
     """
     splits = list(dataset.source.manifest.datasets)
-    location = str(saved.provenance.get("manifest"))
-    has_segments = any(video.extent.is_segment for video in dataset.videos)
-    if has_segments and location.endswith((".json", ".zarr")) and os.path.exists(location):
-        with suppress(VsodpipeError):
-            splits += names.open_source(location).manifest.datasets
+    if any(video.extent.is_segment for video in dataset.videos):
+        for source in _open_training_manifest(saved, dataset):
+            splits += source.manifest.datasets
     return {
         (name, video.name): video.extent
         for split in splits
@@ -204,29 +201,24 @@ def _parse_old_name(video: str) -> Extent:
     return Extent(recording, (int(start), sys.maxsize if end == "end" else int(end)))
 
 
-def count_shared_frames(training: Sequence[Dataset], dataset: Dataset) -> dict[str, int]:
-    """Return video of `dataset` -> its number of frames that are also files of `training`.
-
-    Files are compared by content. Datasets whose files are not here have none in common.
-    """
-    digests: set[str] = set()
-    for part in training:
-        with suppress(DataError):
-            digests.update(*(video.values() for video in part.hash_images_per_frame().values()))
-    counts = dict.fromkeys((video.name for video in dataset.videos), 0)
-    if digests and dataset.is_available():
-        for name, frames in dataset.hash_images_per_frame().items():
-            counts[name] = sum(digest in digests for digest in frames.values())
-    return counts
+def _open_training_manifest(saved: checkpoint.Checkpoint, dataset: Dataset) -> list[Source]:
+    """Return the manifest that `saved` names, if it is local and not that of `dataset`."""
+    location = saved.provenance.get("manifest")
+    if isinstance(location, str) and "://" not in location and location != str(dataset.source.file):
+        with suppress(VsodpipeError):  # inference does not need the training data
+            return [names.open_source(location)]
+    return []
 
 
-def _find_unchanged(known: Mapping[str, VideoHashes], source: Source) -> list[Dataset]:
-    """Return the videos in `known` that the manifest has with the same frames."""
+def _find_unchanged(known: Mapping[str, VideoHashes], sources: Sequence[Source]) -> list[Dataset]:
+    """Return the videos in `known` that one of these manifests has with the same frames."""
+    missing = {name: set(videos.items()) for name, videos in known.items()}
     parts = []
-    for dataset in list_datasets(source):
-        if dataset.name in known:
+    for dataset in (dataset for source in sources for dataset in list_datasets(source)):
+        if missing.get(dataset.name):
             with suppress(DataError):  # its files are not needed for inference
-                latest = dataset.hash_images_per_video().items() & known[dataset.name].items()
-                names = {name for name, _ in latest}
+                found = dataset.hash_images_per_video().items() & missing[dataset.name]
+                missing[dataset.name] -= found
+                names = {name for name, _ in found}
                 parts.append(dataset.select_videos([v for v in dataset.videos if v.name in names]))
-    return parts
+    return [part for part in parts if part.videos]

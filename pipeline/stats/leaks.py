@@ -13,7 +13,7 @@ from vsodpipe.datasets.card import find_card_among, load_cards
 from vsodpipe.manifest.schema import Split, Video
 from vsodpipe.resolve.dataset import Dataset
 from vsodpipe.runtime.progress import Reporter
-from vsodpipe.stats import duplicates, recordings
+from vsodpipe.stats import content_hashes, duplicates, recordings
 from vsodpipe.stats.recordings import Relation
 from vsodpipe.stats.results import VideoResults
 from vsodpipe.stats.subjects import VideoKey, find_subjects
@@ -26,6 +26,10 @@ MAX_COMPARED_FRAMES = 5_000_000
 MAX_SHARED_FILES = 0.5
 """The share of a video's distinct frames that may be files of the training data without proving a
 leak. Unrelated videos can have a few equal frames, such as black ones."""
+MAX_EXCLUSIVE_FILES = 0.1
+"""The same for frames that only one training video has, unlike an intro."""
+MAX_CHANCE_FILES = 2
+"""The number of such frames that proves nothing, however short the video is."""
 
 
 @dataclass(frozen=True)
@@ -128,12 +132,13 @@ def find_proven_leaks(training: Sequence[Dataset], evaluated: Sequence[Dataset])
     """Return a leak for each evaluated video that provably overlaps the training data.
 
     The proofs are equal content, a common recording, and a common subject of the manifest's `--by`.
-    Files are compared by their cached hashes, and stores by their checksums.
+    Files are compared by their hashes, and stores by those of their frames and of their sources.
     """
     if not (training and evaluated):
         return []
     leaks: dict[str, Leak] = {}
-    for find_leaks in (_find_copies, _find_common_recordings, find_common_subjects):
+    proofs = (_find_copies, _find_common_sources, _find_common_recordings, find_common_subjects)
+    for find_leaks in proofs:
         for leak in find_leaks(training, evaluated):
             leaks.setdefault(leak.evaluated.place, leak)
     return list(leaks.values())
@@ -145,37 +150,54 @@ def is_official_split(split: Split) -> bool:
 
 
 def _find_copies(training: Sequence[Dataset], evaluated: Sequence[Dataset]) -> Iterator[Leak]:
-    owners = {
-        digest: (dataset, video)
-        for dataset in training
-        for video, digests in _hash_contents(dataset)
-        for digest in digests
-    }
-    for dataset in evaluated:
-        for video, digests in _hash_contents(dataset):
-            shared = sorted(digest for digest in digests if digest in owners)
-            if len(shared) <= MAX_SHARED_FILES * len(digests):
+    """Yield a leak for each evaluated video of which enough frames are in the training data."""
+    candidates = list(_hash_frames(evaluated, compared=training))
+    wanted = {digest for _, _, digests in candidates for digest in digests}
+    owners: dict[str | int, list[tuple[Dataset, Video]]] = {}
+    for dataset, video, digests in _hash_frames(training, compared=evaluated):
+        for digest in wanted.intersection(digests):
+            owners.setdefault(digest, []).append((dataset, video))
+    for dataset, video, digests in candidates:
+        shared = sorted((digest for digest in digests if digest in owners), key=str)
+        exclusive = [digest for digest in shared if len(owners[digest]) == 1]
+        max_exclusive = max(MAX_CHANCE_FILES, MAX_EXCLUSIVE_FILES * len(digests))
+        if len(shared) <= MAX_SHARED_FILES * len(digests) and len(exclusive) <= max_exclusive:
+            continue
+        other_dataset, other = owners[(exclusive or shared)[0]][0]
+        # Among thousands of still images, some have the same checksum of 32 bits by chance.
+        if dataset.is_stored and other_dataset.is_stored and len(video.frames) == 1:
+            image = dataset.read_image(video.frames[0])
+            if not np.array_equal(image, other_dataset.read_image(other.frames[0])):
                 continue
-            other_dataset, other = owners[shared[0]]
-            # Among thousands of still images, some have the same checksum of 32 bits by chance.
-            if dataset.is_stored and len(video.frames) == 1:
-                image = dataset.read_image(video.frames[0])
-                if not np.array_equal(image, other_dataset.read_image(other.frames[0])):
-                    continue
-            yield Leak(
-                _describe_video(dataset.split, video), _describe_video(other_dataset.split, other)
-            )
+        yield Leak(
+            _describe_video(dataset.split, video), _describe_video(other_dataset.split, other)
+        )
 
 
-def _hash_contents(dataset: Dataset) -> Iterator[tuple[Video, set[str]]]:
-    """Yield each video with the hashes of its local frames, or else with the one that is saved."""
-    if "://" in dataset.root or not dataset.is_available():
-        for video in dataset.videos:
-            if digest := (video.contents or {}).get("img"):
-                yield video, {digest}
-    else:
-        digests = dataset.hash_images_per_frame()
-        yield from ((video, set(digests[video.name].values())) for video in dataset.videos)
+def _hash_frames(
+    datasets: Sequence[Dataset], compared: Sequence[Dataset]
+) -> Iterator[tuple[Dataset, Video, content_hashes.FrameHashes]]:
+    with_checksums = any(map(content_hashes.has_source_checksums, compared))
+    for dataset in datasets:
+        for video, digests in content_hashes.hash_frames(dataset, with_checksums=with_checksums):
+            yield dataset, video, digests
+
+
+def _find_common_sources(
+    training: Sequence[Dataset], evaluated: Sequence[Dataset]
+) -> Iterator[Leak]:
+    """Yield a leak for each evaluated video that was made from the same files as a trained one."""
+    has_files = any(dataset.has_local_files for dataset in (*training, *evaluated))
+    owners: dict[str, list[tuple[Split, Video]]] = {}
+    for dataset in training:
+        for video, digest in content_hashes.hash_sources(dataset, with_digests=has_files):
+            owners.setdefault(digest, []).append((dataset.split, video))
+    for dataset in evaluated:
+        for video, digest in content_hashes.hash_sources(dataset, with_digests=has_files):
+            if others := owners.get(digest):
+                copy = next((o for o in others if o[1].extent.overlaps(video.extent)), None)
+                trained = _describe_video(*(copy or others[0]))
+                yield Leak(_describe_video(dataset.split, video), trained, is_copy=bool(copy))
 
 
 def _find_common_recordings(
