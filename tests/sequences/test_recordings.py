@@ -260,14 +260,18 @@ def test_a_run_knows_its_recordings(monkeypatch):
     shutil.copytree(f"rec/{min(recordings)}", f"renamed/{min(recordings)}")
     write_table("alias.csv", [("alias", 2, 5, "twin"), (min(recordings), 9, 12, "late")])
     succeed("pack renamed --segments alias.csv --size native --out alias.zarr")
-    assert find_seen_videos(saved, *list_datasets(open_source("alias.zarr"))).doubtful == ["twin"]
+    (alias,) = list_datasets(open_source("alias.zarr"))
+    assert find_seen_videos(saved, alias).trained == ["twin"]
     best = checkpoint.read(Path("run/checkpoints/best.pt"), "OneLayer")
-    assert find_selection_videos(best, *list_datasets(open_source("alias.zarr"))) == ["late"]
+    assert find_selection_videos(best, alias) == ["late"]
     record("pier", folder="other", seed=60)
     succeed(f"pack other {options} --stride 6 --out other.zarr")
     run_command([*TRAIN, "--manifest", "other.zarr", "--init", "run", "--run", "tuned"], codes=(0,))
     tuned = checkpoint.read(Path("tuned/checkpoints/last.pt"), "OneLayer")
     assert find_seen_videos(tuned, dataset) == (["same"], ["near"], ["new"])
+    with monkeypatch.context() as patch:  # without the training data, only the checksum is left
+        patch.setitem(saved.provenance, "manifest", "gone.zarr")
+        assert find_seen_videos(saved, alias).doubtful == ["twin"]
     del saved.provenance["segments"]  # as an earlier release has saved it
     assert find_seen_videos(saved, dataset) == (["same"], ["near"], ["new"])
     saved.provenance["manifest"] = "gone.zarr"  # then only the names of the segments are left
