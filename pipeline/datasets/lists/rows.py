@@ -92,18 +92,21 @@ def read_rows(file: Path, roots: Sequence[Path], reporter: Reporter) -> list[Row
 def _check_alignment(
     file: Path, rows: Sequence[Row], row_numbers: Sequence[int], kinds: Iterable[str]
 ) -> None:
-    """Raise DataError if the name of a file proves that it belongs to another row's frame."""
+    """Raise DataError if the name of a file proves that it belongs to another frame."""
     number_by_image = {row.img: number for row, number in zip(rows, row_numbers, strict=True)}
     for kind in (kind for kind in kinds if kind != "img"):
         column = {row.img: row.files().get(kind) for row in rows}
         if misplaced := alignment.find_misplaced(column, kind):
             image, path, owner, is_of_other_video = misplaced[0]
+            named = f"frame {shorten_path(Path(owner))}"
+            if row := number_by_image.get(owner):
+                named = f"{'video' if is_of_other_video else 'frame'} of row {row}"
             raise DataError(
                 f"{file}: row {number_by_image[image]}: {shorten_path(Path(image))} has the {kind} "
-                f"{shorten_path(Path(path))}, which is named after the "
-                f"{'video' if is_of_other_video else 'frame'} of row {number_by_image[owner]} "
+                f"{shorten_path(Path(path))}, which is named after the {named} "
                 f"({len(misplaced)} of {len(rows)} rows are like this). Write each row from the "
-                "name of its frame, with - for a missing file."
+                "name of its frame, with - for a missing file. If the rows are right, rename the "
+                "files after their videos and frames."
             )
 
 

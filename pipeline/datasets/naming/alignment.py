@@ -1,24 +1,25 @@
 """Find masks, flow or maps whose names prove that they are listed with a wrong frame.
 
 The entry point is `find_misplaced`. It takes a *column*: the path of each image with the path of
-its file of one kind. A file is misplaced only if it is named after another image of the column.
-Names that have nothing to do with those of the images prove nothing.
+its file of one kind. A file is misplaced only if it is named after another image of the column,
+or of the folder of its image. Names that have nothing to do with those of the images prove nothing.
 """
 
 import posixpath
+import re
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
-from functools import cache
-from itertools import pairwise
-from pathlib import Path
+from itertools import combinations, pairwise
 from typing import NamedTuple
 
-from vsodpipe.datasets.naming import flat, folders, frame_names, frame_pairing
+from vsodpipe.datasets.naming import folders, frame_names, frame_pairing
+from vsodpipe.datasets.naming.neighbours import NeighbourIndex, extract_prefix
 from vsodpipe.io import images
 
 Column = Mapping[str, str | None]
 """Path of an image -> path of its file, if it has one. Paths have forward slashes."""
 _ListNeighbours = Callable[[str], list[str]]
 """Returns the stems of all images on the disk that are in the sequence of a path."""
+_SEPARATOR = re.compile(r"[-_. ]")
 
 
 class Misplaced(NamedTuple):
@@ -49,11 +50,10 @@ def find_misplaced(
     sequences: dict[_Sequence, list[str]] = {}
     for image in column:
         sequences.setdefault(_get_sequence(image), []).append(image)
-    index_folder = cache(_index_folder)
+    index = NeighbourIndex()
 
     def list_neighbours(path: str) -> list[str]:
-        folder, prefix = _get_sequence(locate(path))
-        return index_folder(folder).get(prefix, [])
+        return index.list_stems(locate(path))
 
     found = {e.image: e for e in _compare_frames(column, sequences, kind, list_neighbours)}
     found |= {entry.image: entry for entry in _compare_videos(column, sequences)}
@@ -65,7 +65,7 @@ def _get_stem(path: str) -> str:
 
 
 def _get_sequence(path: str) -> _Sequence:
-    return _Sequence(path.rpartition("/")[0], flat.strip_number(_get_stem(path)))
+    return _Sequence(path.rpartition("/")[0], extract_prefix(_get_stem(path)))
 
 
 def _compare_frames(
@@ -84,21 +84,23 @@ def _compare_frames(
             continue
         folder_owners = _find_owners(folder_images, column)
         for paths in folder_sequences:
-            owners = folder_owners or _find_owners(paths, column)
+            folder, suffix = posixpath.dirname(paths[0]), posixpath.splitext(paths[0])[1]
+            on_disk = [posixpath.join(folder, stem + suffix) for stem in list_neighbours(paths[0])]
+            owners = _find_owners([*on_disk, *paths], column) | folder_owners
             files = _list_own_files(paths, column, kind)
             misplaced = [
                 Misplaced(image, file, owners[image], is_of_other_video=False)
                 for image, file in files.items()
-                if owners.get(image, image) != image
+                if image in owners
             ]
-            if misplaced and not _has_own_numbering(files, list_neighbours):
+            if misplaced and not _has_own_numbering(files, kind, list_neighbours):
                 yield from misplaced
 
 
 def _find_owners(paths: Sequence[str], column: Column) -> dict[str, str]:
-    """Return image -> the one among the images `paths` after which its file is named."""
+    """Return image -> the other one among the images `paths` after which its file is named."""
     by_stem = {_get_stem(image): image for image in paths}
-    stems = {image: _get_stem(file) for image in paths if (file := column[image])}
+    stems = {image: _get_stem(file) for image in paths if (file := column.get(image))}
     frame_by_stem = frame_pairing.match_names(by_stem, stems.values()).frames
     # A few numbers of unrelated names, such as IDs of annotations, fit a frame by chance.
     if 2 * len(frame_by_stem) <= len(set(stems.values())):
@@ -106,7 +108,7 @@ def _find_owners(paths: Sequence[str], column: Column) -> dict[str, str]:
     return {
         image: by_stem[frame_by_stem[stem]]
         for image, stem in stems.items()
-        if stem in frame_by_stem
+        if frame_by_stem.get(stem, _get_stem(image)) != _get_stem(image)
     }
 
 
@@ -121,14 +123,24 @@ def _list_own_files(paths: Sequence[str], column: Column, kind: str) -> dict[str
     return files
 
 
-def _has_own_numbering(files: Mapping[str, str], list_neighbours: _ListNeighbours) -> bool:
+def _has_own_numbering(
+    files: Mapping[str, str], kind: str, list_neighbours: _ListNeighbours
+) -> bool:
     """Return whether the files of a sequence count in another way than its images.
 
     Masks may count from 1 or in other steps, and flow may be named after the second frame of its
-    pair. That is no explanation if the folder has a file for each image under the image's number.
+    pair. That is no explanation if the folder has a file for each image under the image's number,
+    or if files are missing, since a list of zipped folders then looks the same.
     """
     first_image, first_file = next(iter(files.items()))
     if any(_get_sequence(file) != _get_sequence(first_file) for file in files.values()):
+        return False
+    all_images, all_files = list_neighbours(first_image), list_neighbours(first_file)
+    if kind == "flow" and 0 < len(all_files) == len(all_images) - 1:
+        listed = {(_get_stem(image), _get_stem(file)) for image, file in files.items()}
+        forward, backward = [*all_files, all_files[-1]], [all_files[0], *all_files]
+        return any(listed <= set(zip(all_images, way, strict=True)) for way in (forward, backward))
+    if all_images and len(all_files) != len(all_images):
         return False
     image_numbers = _list_numbers(files.keys())
     file_numbers = _list_numbers(files.values())
@@ -138,7 +150,6 @@ def _has_own_numbering(files: Mapping[str, str], list_neighbours: _ListNeighbour
     steps = {second - first for first, second in pairwise(file_numbers)}
     if len(offsets) > 1 and (len(steps) > 1 or min(steps) < 1):
         return False
-    all_images, all_files = list_neighbours(first_image), list_neighbours(first_file)
     matches = frame_pairing.match_names(all_images, all_files)
     return not all_images or bool(matches.shift) or set(matches.frames.values()) != set(all_images)
 
@@ -150,27 +161,22 @@ def _list_numbers(paths: Collection[str]) -> list[int]:
     return [numbers[stem] for stem in stems if stem in numbers]
 
 
-def _index_folder(folder: str) -> dict[str, list[str]]:
-    """Return the stems of the images in a folder on the disk, by their prefix."""
-    stems: dict[str, list[str]] = {}
-    for path in folders.list_images(Path(folder)):
-        stems.setdefault(flat.strip_number(path.stem), []).append(path.stem)
-    return stems
-
-
 def _compare_videos(
     column: Column, sequences: Mapping[_Sequence, Sequence[str]]
 ) -> Iterator[Misplaced]:
     """Yield the files whose folders or prefix name another video rather than their own."""
     places = {image: _get_sequence(file) for image, file in column.items() if file}
-    place_words = {place: _list_words(place) for place in set(places.values())}
-    # What the paths of all files have, such as the folder `train`, names no video.
-    common_words = set.intersection(*place_words.values()) if len(place_words) > 1 else set()
     video_words = {sequence: _list_words(sequence) for sequence in sequences}
     by_word: dict[str, list[_Sequence]] = {}
     for sequence, words in video_words.items():
         for word in words:
             by_word.setdefault(word, []).append(sequence)
+    place_words = {
+        place: {_find_longest_part(word, by_word) for word in _list_words(place)}
+        for place in set(places.values())
+    }
+    # What the paths of all files have, such as the folder `train`, names no video.
+    common_words = set.intersection(*place_words.values()) if len(place_words) > 1 else set()
 
     def find_owner(sequence: _Sequence, place: _Sequence) -> _Sequence | None:
         words = place_words[place] - common_words
@@ -198,11 +204,25 @@ def _compare_videos(
 
 def _list_words(sequence: _Sequence) -> set[str]:
     """Return the folders and the prefix of a sequence that may name a video."""
-    names = (name.partition("_FLOW")[0] for name in (*sequence.folder.split("/"), sequence.prefix))
-    return {name for name in names if name and name.lower() not in folders.KIND_OF}
+    return set(map(_strip_kind, (*sequence.folder.split("/"), sequence.prefix))) - {""}
 
 
 def _get_names(sequence: _Sequence) -> tuple[str, str]:
     """Return what may be a video's name: its innermost folder not called like RGB, and prefix."""
-    names = [name for name in sequence.folder.split("/") if name.lower() not in folders.KIND_OF]
-    return names[-1] if names else "", sequence.prefix
+    names = [name for name in map(_strip_kind, sequence.folder.split("/")) if name]
+    return names[-1] if names else "", _strip_kind(sequence.prefix)
+
+
+def _strip_kind(name: str) -> str:
+    """Return a name without the words for a kind of file: `bear` for `bear_rgb` and `gt-bear`."""
+    if name.lower() in folders.KIND_OF:
+        return ""
+    parts = _SEPARATOR.split(name.partition("_FLOW")[0])
+    return "_".join(part for part in parts if part.lower() not in folders.KIND_OF)
+
+
+def _find_longest_part(word: str, known_words: Collection[str]) -> str:
+    """Return the longest of `known_words` within `word`, as `bear` in `bear_v2`; else `word`."""
+    parts = word.split("_")
+    runs = ("_".join(parts[start:stop]) for start, stop in combinations(range(len(parts) + 1), 2))
+    return max((run for run in runs if run in known_words), key=len, default=word)

@@ -89,6 +89,10 @@ def zip_rows(images, files):
         ("i/x/1/0 i/y/1/0", "GT/y/1/0 GT/x/1/0", "video of row 2"),
         ("i/a_0 i/a_1 i/b_0 i/b_1", "GT/a_0 GT/b_0 GT/b_1 GT/c_0", "video of row 3"),
         ("i/cat i/dog i/elk", "GT/dog_gt GT/cat_gt GT/elk_gt", "frame of row 2"),
+        ("i/a/0 i/a/1 i/b/0", "FLOW/a_0_flow FLOW/b_0_flow FLOW/b_1_flow", "video of row 3"),
+        ("i/bear/0 i/camel/0", "GT/camel_gt/0 GT/bear_gt/0", "video of row 2"),
+        ("bear_rgb/0 camel_rgb/0", "GT/camel-final/0 GT/bear-final/0", "video of row 2"),
+        ("i/car/0 i/car-turn/0", "GT/car-turn_v2/0 GT/car_v2/0", "video of row 2"),
     ],
 )
 def test_a_file_that_is_named_after_another_row_stops(read, tmp_path, images, files, owner):
@@ -107,6 +111,7 @@ def test_a_file_that_is_named_after_another_row_stops(read, tmp_path, images, fi
         ("i/a/0 i/b/0", "GT/first/0 GT/second/0"),
         ("i/train/0 i/b/0", "train/GT/first/0 train/GT/second/0"),
         ("i/a/0 i/a_blurred/0", "GT/a/0 GT/a/0"),
+        ("i/car/0 i/car-turn/0", "GT/car_v2/0 GT/car-turn_v2/0"),
         ("a/0 a/1 a/2", "FLOW/0 FLOW/1 FLOW/1"),
         ("a/0 a/1 a/2", "FLOW/1 FLOW/2 FLOW/2"),
         ("a/0 a/1 a/2", "FLOW/0 FLOW/0 FLOW/1"),
@@ -119,6 +124,33 @@ def test_columns_may_have_names_and_numbers_of_their_own(read, tmp_path, images,
     rows = [row for v in read(zip_rows(images, files)).videos for row in v.rows.values()]
     expected = [f"{tmp_path.as_posix()}/{file}.png" for file in files.split()]
     assert [row.gt or row.flow for row in rows] == expected
+
+
+@pytest.mark.parametrize(
+    ("frames", "files", "on_disk", "is_valid"),
+    [
+        ((0, 1, 2), "GT/0 GT/5 GT/10", (), False),
+        ((0, 1), "GT/5 GT/10", (), False),
+        ((0, 1, 2), "GT/1 GT/2 GT/3", range(1, 12), False),  # the first mask is missing
+        ((0, 1, 2), "GT/1 GT/2 GT/3", range(1, 13), True),
+        ((0, 5, 11), "GT/1 GT/6 GT/12", range(1, 13), True),
+        ((0, 5, 10), "GT/m_0 GT/m_5 GT/m_10", (), True),
+        ((0, 5, 10), "a/0_mask a/5_mask a/10_mask", (), True),
+        ((0, 5, 11), "FLOW/0 FLOW/5 FLOW/10", range(11), True),
+        ((0, 5, 11), "FLOW/1 FLOW/6 FLOW/11", range(1, 12), True),
+        ((0, 5, 6), "FLOW/0 FLOW/1 FLOW/2", range(11), False),
+    ],
+)
+def test_names_are_compared_with_unlisted_frames(read, tmp_path, frames, files, on_disk, is_valid):
+    others = [f"{files.partition('/')[0]}/{number}" for number in on_disk]
+    for name in (*(f"a/{number}" for number in range(12)), *others):
+        write_bytes(tmp_path / f"{name}.png", b"")
+    rows = zip_rows(" ".join(f"a/{number}" for number in frames), files)
+    if is_valid:
+        assert len(read(rows).videos[0].rows) == len(frames)
+    else:
+        with pytest.raises(DataError, match="named after the frame .*rename the files"):
+            read(rows)
 
 
 def test_void_pixels_beside_the_masks_are_kept(read, tmp_path):
