@@ -2,8 +2,9 @@
 
 Only such images can be recoloured after a flip or rotation. Other programs swap red and blue, or
 take the angle itself for the hue, as HSV images do. So the direction that each colour stands for is
-compared with the motion that DIS finds. Opposite directions count as equal, since backward flow
-turns as forward flow does.
+compared with the motion that DIS finds. Backward flow turns as forward flow does, so it may point
+the opposite way. But swapping red and blue reverses some directions too, and keeps others. So the
+standard wheel also has to fit better than the swapped one.
 """
 
 from collections.abc import Iterable
@@ -36,6 +37,10 @@ MAX_ERROR = 25.0
 red and blue swapped."""
 OUTLIER_ERROR = 45.0
 """Degrees at which the error of a pixel is cut off, so that failures of DIS do not decide."""
+SWAP_MARGIN = 3.0
+"""Degrees by which the standard wheel must fit better than that with red and blue swapped."""
+BACKWARD_PENALTY = 6.0
+"""Degrees that are added to the error of backward flow in that comparison, since it is rare."""
 HSV_MARGIN = 0.5
 """Degrees by which the hue itself must fit better for the images to count as HSV."""
 MIN_BRIGHTNESS = 160
@@ -43,17 +48,26 @@ MIN_BRIGHTNESS = 160
 
 FramesWithImage = tuple[Image, Image, Image]
 """Two consecutive frames, and the flow image of the first."""
+_Errors = tuple[float, float]
+"""The mean error in degrees of an image as forward flow, and as backward flow."""
 
 
 def follows_wheel(pairs: Iterable[FramesWithImage]) -> bool | None:
-    """Return whether the flow images follow the standard wheel; None if no pair shows motion."""
+    """Return whether the flow images follow the standard wheel.
+
+    Returns None if no pair shows motion, or only in directions that fit the swapped wheel too.
+    """
     measured = (_measure_errors(*pair) for pair in pairs)
     errors = list(islice(filter(None, measured), DECIDING_PAIRS))
     if not errors:
         return None
-    wheel_errors, hsv_errors = np.transpose(errors)
+    wheel_errors, _, hsv_errors = np.min(errors, axis=2).T
     is_hsv = np.median(wheel_errors - hsv_errors) > HSV_MARGIN
-    return bool(np.median(wheel_errors) <= MAX_ERROR and not is_hsv)
+    standard, swapped, _ = np.add(errors, (0, BACKWARD_PENALTY)).min(axis=2).mean(axis=0)
+    is_swapped = standard - swapped > SWAP_MARGIN + BACKWARD_PENALTY
+    if np.median(wheel_errors) > MAX_ERROR or is_hsv or is_swapped:
+        return False
+    return True if swapped - standard > SWAP_MARGIN else None
 
 
 def shrink_image(image: Image, native_size: tuple[int, int]) -> Image:
@@ -63,10 +77,10 @@ def shrink_image(image: Image, native_size: tuple[int, int]) -> Image:
     return np.asarray(cv2.resize(image, size, interpolation=cv2.INTER_AREA), np.uint8)
 
 
-def _measure_errors(first: Image, second: Image, image: Image) -> tuple[float, float] | None:
-    """Return the mean error in degrees by the wheel, and as HSV; None without clear motion."""
+def _measure_errors(first: Image, second: Image, image: Image) -> list[_Errors] | None:
+    """Return the errors by the wheel, by the swapped one and as HSV; None without clear motion."""
     if np.median(image.max(axis=2)) < MIN_BRIGHTNESS:
-        return OUTLIER_ERROR, OUTLIER_ERROR
+        return [(OUTLIER_ERROR, OUTLIER_ERROR)] * 3
     ((forward, backward),) = flows.create("dis").clip([first, second], "both")
     lengths = np.linalg.norm(forward, axis=2)
     chroma = np.ptp(image, axis=2)
@@ -77,8 +91,12 @@ def _measure_errors(first: Image, second: Image, image: Image) -> tuple[float, f
     u, v = forward[is_used].T
     directions = np.degrees(np.arctan2(v, u))
     hues = cv2.cvtColor(image.astype(np.float32), cv2.COLOR_RGB2HSV)[is_used][:, 0]
-    wheel_error = _compare_directions(colour.decode_hues(hues), directions)
-    return wheel_error, _compare_directions(hues, directions)
+    swapped_hues = (240 - hues) % 360  # red is at 0 degrees, and blue at 240
+    readings = colour.decode_hues(hues), colour.decode_hues(swapped_hues), hues
+    return [
+        (_compare_directions(shown, directions), _compare_directions(shown, directions + 180))
+        for shown in readings
+    ]
 
 
 def _find_large(values: NDArray[np.generic], minimum: float) -> NDArray[np.bool_]:
@@ -87,6 +105,6 @@ def _find_large(values: NDArray[np.generic], minimum: float) -> NDArray[np.bool_
 
 
 def _compare_directions(first: NDArray[np.floating], second: NDArray[np.floating]) -> float:
-    """Return the mean angle between two sets of lines, whose directions are given in degrees."""
-    angles = np.abs((first - second + 90) % 180 - 90)
+    """Return the mean angle between two sets of directions, which are given in degrees."""
+    angles = np.abs((first - second + 180) % 360 - 180)
     return float(np.minimum(angles, OUTLIER_ERROR).mean())

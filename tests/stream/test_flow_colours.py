@@ -15,6 +15,7 @@ import vsodpipe as vp
 from vsodpipe import models
 from vsodpipe.errors import DataError, UsageError
 from vsodpipe.flows.colour import flow_to_picture, turned
+from vsodpipe.flows.foreign.wheel_check import follows_wheel
 from vsodpipe.models.recipe import override
 from vsodpipe.stream.loader import Clips
 from vsodpipe.stream.reading import sources
@@ -83,6 +84,28 @@ def test_images_of_another_wheel_are_never_turned(supply, style):
         with pytest.raises(UsageError, match="standard colour wheel.*turn_flow=False"):
             vp.VideoDataset(name, transform=FLIP, **options)[0]
     assert_shows(vp.VideoDataset(name, transform=FLIP, turn_flow=False)[0]["flow"], STYLES[style])
+
+
+@pytest.mark.parametrize(
+    ("motion", "forward", "backward"),
+    [
+        ((3, 1), True, True),
+        ((4, 2), True, True),
+        ((-3, -2), True, None),  # the reversed colour is the swapped one
+        ((3, 0), True, True),
+        ((0, 3), True, True),
+        ((-7, 6), None, True),  # green, which the swap keeps
+    ],
+)
+def test_motion_in_one_direction_never_lets_swapped_images_pass(motion, forward, backward):
+    noise = np.random.default_rng(0).integers(0, 255, (12, 16, 3), np.uint8)
+    ground = cv2.resize(noise, (128, 96), interpolation=cv2.INTER_CUBIC)
+    moved = np.roll(ground, motion[::-1], (0, 1))
+    first, second = (frame[16:-16, 16:-16].copy() for frame in (ground, moved))
+    image = render_standard(*motion)
+    assert not follows_wheel([(first, second, image[..., ::-1].copy())])
+    assert follows_wheel([(first, second, image)]) is forward
+    assert follows_wheel([(first, second, render_standard(-motion[0], -motion[1]))]) is backward
 
 
 def test_a_store_and_a_recipe_do_not_turn_them_either(supply):
