@@ -22,6 +22,7 @@ from typing import Any
 
 from vsodpipe import record_files
 from vsodpipe.datasets.catalogue import VideoFiles
+from vsodpipe.datasets.importing.download_flow import has_linked_flow
 from vsodpipe.errors import VsodpipeError
 from vsodpipe.flows import Engine, Image, IterationTally, shots
 from vsodpipe.flows.colour import measure_largest_motion
@@ -307,6 +308,8 @@ def _publish_draft(folder: OpenOutput, task: FlowTask) -> None:
         if output.shared_video_name:
             shared_folder.publish_images(folder.draft, output.shared_video_name, keeper)
         else:
+            if has_linked_flow(task.video, output.folder):
+                folder.draft.retire(output.folder)
             folder.draft.replace_target(keeper, keeps_edits=not task.force)
 
 

@@ -15,6 +15,7 @@ from typing import Any, Literal
 
 from vsodpipe import record_files
 from vsodpipe.datasets.catalogue import DatasetFolder, VideoFiles
+from vsodpipe.datasets.importing.download_flow import has_linked_flow
 from vsodpipe.datasets.naming import folders
 from vsodpipe.datasets.video_layouts import get_class_path
 from vsodpipe.errors import DataError, counted, few, shell
@@ -276,6 +277,13 @@ def is_done(
             if output.shared_video_name and stamp is None:
                 shared_folder.check_is_free(output.record_file, output.shared_video_name)
                 return False
+            if stamp is None and has_linked_flow(video, output.folder):
+                if force:
+                    return False
+                raise DataError(
+                    f"{output.folder}: links to the flow of the download, which is ready to use. "
+                    "To compute other flow in place of the links, run vsodpipe flow with --force."
+                )
             return derived.can_reuse_result(
                 output.record_file,
                 wanted,

@@ -48,12 +48,25 @@ def link_flow(dataset: Path, videos: Mapping[str, Sequence[ImportFrame]]) -> tup
     return (f"using the flow of the download, as in {example}",)
 
 
+def has_linked_flow(video: VideoFiles, folder: Path) -> bool:
+    """Return whether a flow `folder` of a video holds what `link_flow` has linked, and no more."""
+    if not (video.frames and video.frames[0].img.is_symlink() and folders.list_entries(folder)):
+        return False
+    frame_folder = video.frames[0].img.resolve().parent
+    sources = _find_flow_folders(frame_folder, video_layouts.detect_layout)
+    return _has_only_links(folder, sources.get(folder.name))
+
+
 def _find_flow_folders(
     frame_folder: Path, find_layout: Callable[[Path], VideoLayout | None]
 ) -> FlowFolders:
     """Return the flow of all formats, from where `vsodpipe flow` would write it."""
     beside = VideoFiles(frame_folder.name, folders.locate_flow_beside(frame_folder))
-    for video in (locate_video(frame_folder, find_layout), beside):
+    usual = locate_video(frame_folder, find_layout)
+    places = [usual, beside]
+    if "/".join(frame_folder.parts[-3:-1]) in video_layouts.RESOLUTIONS:
+        places.append(VideoFiles(usual.name, usual.flow_base, usual.name))  # JPEGFlows/VIDEO
+    for video in places:
         base = video.flow_base
         suffixes = ("", *folders.list_flow_suffixes(base))
         found = {f"FLOW{suffix}": video.flow_beside(suffix) for suffix in suffixes}

@@ -231,6 +231,35 @@ def test_flow_of_the_download_is_taken_whole_and_replaces_none(
     assert [file.read_bytes() for file in root.glob("*/*/FLOW/*")] == [b"computed"]
 
 
+@pytest.mark.parametrize("flow_folder", ["JPEGFlows/480p", "JPEGFlows"])
+def test_forced_flow_replaces_the_links_for_good(vsodpipe, tmp_path: Path, flow_folder) -> None:
+    download, root = tmp_path / "D", tmp_path / "data"
+    for number, frame in enumerate(np.random.default_rng(0).integers(0, 255, (2, 32, 48, 3), "u1")):
+        save_image(download / f"JPEGImages/480p/bear/{number:05d}.jpg", frame)
+        save_image(download / f"{flow_folder}/bear/{number:05d}.jpg", frame)
+        mask = np.eye(32, 48, dtype=np.uint8) * 255
+        save_image(download / f"Annotations/480p/bear/{number:05d}.png", mask)
+    write_bytes(download / "ImageSets/2016/train.txt", b"bear\n")
+    write_bytes(download / "ImageSets/2016/val.txt", b"")
+    original = {file: file.read_bytes() for file in download.rglob("*.*")}
+    assert vsodpipe("import", "davis", download, "--data", root)[0] == 0
+    flow = root / "DAVIS_train/bear/FLOW/00000.jpg"
+    assert flow.samefile(download / flow_folder / "bear/00000.jpg")
+    command = ("flow", "DAVIS_train", "--engine", "dis", "--data", root)
+    code, _, err = vsodpipe(*command)
+    assert code == 2 and "with --force" in err
+    write_bytes(own_file := flow.with_name("00002.jpg"), b"of the user")
+    assert vsodpipe(*command, "--force")[0] == 2
+    own_file.unlink()
+    assert vsodpipe(*command, "--force")[0] == 0
+    computed = flow.read_bytes()
+    assert vsodpipe("import", "davis", download, "--data", root)[0] == 0
+    assert vsodpipe(*command)[0] == 0
+    assert not flow.is_symlink() and flow.read_bytes() == computed
+    assert {file: file.read_bytes() for file in download.rglob("*.*")} == original
+    assert not list(root.rglob(".set-aside"))
+
+
 def test_flow_mirrors_the_folders_of_classes_and_is_imported(vsodpipe, tmp_path: Path) -> None:
     videos = ("bird/0001", "bird/0002", "dog/0001")
     for video in videos:
