@@ -26,8 +26,8 @@ Legend: B batch size, T frames per clip, N annotated frames in a batch, H W heig
 
 from __future__ import annotations
 
-import ast
 import inspect
+import symtable
 import sys
 import typing
 from collections.abc import Callable, Iterator, Mapping, Sequence
@@ -68,6 +68,8 @@ BUILD_NAMES = (
     *("INFERENCE_TRAITS", "REVISION", "FLOW", "PUBLISHED", "PUBLISHED_UNDER"),
 )
 """Constants that only count in a file with `build`."""
+CLASS_NAMES = ("frames_per_clip", "returns_probabilities", "checkpoint_blocks", "frozen_encoder")
+"""Constants that only count in the class of a network."""
 
 Loss = Callable[..., Tensor]
 
@@ -107,7 +109,16 @@ class ModuleModel:
 
     def list_unused_names(self) -> list[str]:
         """Return a message for each hook or constant that its file defines without effect."""
-        return [] if self._module is None else list(_explain_unused_names(self._module))
+        if self._module is None:
+            return []
+        problems = list(_explain_unused_names(self._module))
+        has_both = self.criterion is not None and hasattr(self, "objective")
+        if has_both and not _reads_name(self._module, "loss"):
+            problems.append(
+                f"{self.__file__}: loss would not be used, as objective takes its place. Call it "
+                "there, or remove one of the two."
+            )
+        return problems
 
     @property
     def has_default_loss(self) -> bool:
@@ -297,7 +308,7 @@ def _list_named_functions(
 
 
 def _explain_unused_names(module: ModuleType) -> Iterator[str]:
-    """Yield a message for the HOOKS and BUILD_NAMES that neither training nor the file uses."""
+    """Yield a message for the hooks and constants that neither training nor the file uses."""
     source = getattr(module, "__file__", module.__name__)
     hooks = _find_hooks(module)
     for name, _, signature in _list_named_functions(module):
@@ -307,6 +318,9 @@ def _explain_unused_names(module: ModuleType) -> Iterator[str]:
                 f"{source}: {name} would not be used, as it does not take "
                 f"({', '.join(HOOKS[name])}). Give it these arguments, or another name."
             )
+    for name in CLASS_NAMES:
+        if hasattr(module, name) and not _reads_name(module, name):
+            yield f"{source}: {name} would not be used beside the class. Move it into the class."
     unused = [n for n in BUILD_NAMES if hasattr(module, n) and not _reads_name(module, n)]
     if unused and not hasattr(module, "build"):
         yield (
@@ -317,10 +331,13 @@ def _explain_unused_names(module: ModuleType) -> Iterator[str]:
 
 def _reads_name(module: ModuleType, name: str) -> bool:
     """Return whether the code of `module` uses `name`, which then has a purpose of its own."""
-    return any(
-        isinstance(node, ast.Name) and node.id == name and isinstance(node.ctx, ast.Load)
-        for node in ast.walk(ast.parse(inspect.getsource(module)))
-    )
+
+    def reads_name(scope: symtable.SymbolTable) -> bool:
+        is_local = isinstance(scope, symtable.Function) and name not in scope.get_globals()
+        is_read = name in scope.get_identifiers() and scope.lookup(name).is_referenced()
+        return (is_read and not is_local) or any(map(reads_name, scope.get_children()))
+
+    return reads_name(symtable.symtable(inspect.getsource(module), module.__name__, "exec"))
 
 
 def _takes_arguments(signature: inspect.Signature, count: int, may_take_more: bool) -> bool:

@@ -80,6 +80,11 @@ class TrainOptions:
     """Where stores are packed and features computed; see `runtime.cluster`."""
 
     @property
+    def names_datasets(self) -> bool:
+        """Whether the user has set `data.datasets`, all of which the manifest then has to have."""
+        return any(text.partition("=")[0].strip() == "data.datasets" for text in self.assignments)
+
+    @property
     def has_explicit_stages(self) -> bool:
         """Whether an option says which stages to run."""
         return any((self.stage, self.file, self.recipe))
@@ -194,7 +199,7 @@ def prepare_job(
         init=ranks.run_on_main(lambda: tuple(options.init)),
         ranks=ranks,
         logs=tuple(options.log),
-        strict_data=options.strict_data,
+        strict_data=options.strict_data or (options.names_datasets and not is_started),
         compiled=options.compiled,
         # workers choose their own device for auto
         compute=ComputeResources(options.device if options.cluster else device, options.cluster),

@@ -114,6 +114,17 @@ def test_flow_that_the_network_does_not_take_may_differ(call):
         ("def augment_batch(sample): pass", "augment_batch would not be used"),
         ("CHAIN = ('mine',)", "these would not be used: CHAIN"),
         ("    def loss(self, logits, gt): pass", "would not use its loss"),
+        ("frames_per_clip = 3", "frames_per_clip would not be used beside the class"),
+        (
+            "def loss(logits, gt): pass\n"
+            "def objective(network, sample, stage, epoch): loss = 0; return loss",
+            "loss would not be used",
+        ),
+        (
+            "def loss(logits, gt): return logits.mean()\n"
+            "def objective(network, sample, stage, epoch): return loss(network(sample['img']), 0)",
+            "",
+        ),
         ("STAGES = (2, 2)\nDEPTH = sum(STAGES)", ""),
         ("def objective(trial): pass", ""),
     ],
@@ -125,3 +136,9 @@ def test_a_hook_that_would_go_unused_stops_only_a_new_run(call, code, problem):
     assert problem in call(f"{TRAIN} --run run", 2 if problem else 0)
     assert Path("run").exists() == (not problem)
     call("test net.py --checkpoint first --manifest all")
+
+
+def test_a_misspelt_dataset_stops_the_run(call):
+    call("manifest --name all")
+    error = call(f"""{TRAIN} --set 'data.datasets=["TINY_train","TINI_test"]' --run run""", 2)
+    assert "needs all of TINI_test" in error and not Path("run").exists()
