@@ -283,12 +283,17 @@ def unpack(
     """Turn a store back into image files."""
     from vsodpipe.datasets import catalogue
     from vsodpipe.provenance import flow_at_cuts
+    from vsodpipe.provenance.import_facts import read_import_facts
     from vsodpipe.resolve import names, stores
+    from vsodpipe.resolve.dataset import Dataset
     from vsodpipe.store import unpack as store_unpack
 
     store = stores.open_named_store(names.locate_store(url), catalogue.data_root(None))
     at_cuts = flow_at_cuts.read_from_store(store)
-    folder = store_unpack.unpack(store, out, reporter, force=force, at_cuts=at_cuts)
+    details = read_import_facts(Dataset.from_store(store)).to_record_entry()
+    folder = store_unpack.unpack(
+        store, out, reporter, force=force, at_cuts=at_cuts, details=details
+    )
     videos = len(store.videos)
     frames = len(store)
     return Outcome(

@@ -256,7 +256,7 @@ def _describe_flow_changes(
     saved: checkpoint.Checkpoint, files: FileReader, record: Mapping[str, Any]
 ) -> str:
     """Return how the flow of a dataset, which has this `record`, differs from the training's."""
-    rate = flow_settings.name_frame_rate(files.split)
+    rate = flow_settings.name_frame_rate(files.origin)
     differences = [flow_settings.describe_difference(saved, record, rate)]
     if not _computes_flow(saved, files):  # otherwise each video with cuts gets a warning of its own
         differences.append(flow_settings.describe_cut_difference(saved, files.read_flow_at_cuts()))

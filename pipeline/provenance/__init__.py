@@ -8,6 +8,7 @@ no store, so readers do not depend on `pack`. Read `changes` first.
     origin_changes      compares a store with a list, a manifest or another store
     video_changes       compares a store with its video files and masks
     stale_flow          compares the flow of a dataset with its frames
+    import_facts        what the copies of a dataset keep of its import
     finding             the result of these checks
     remedies            the commands that update or replace a store
     records/            what a store remembers of its sources

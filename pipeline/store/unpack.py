@@ -1,8 +1,10 @@
 """Unpacking a store to files: VIDEO/RGB, GT, FLOW and so on, as `vsodpipe manifest` reads them."""
 
 import math
+from collections.abc import Mapping
 from functools import partial
 from pathlib import Path
+from typing import Any
 
 import numpy as np
 
@@ -37,6 +39,7 @@ def unpack(
     *,
     force: bool = False,
     at_cuts: FlowAtCuts = _UNKNOWN,
+    details: Mapping[str, Any] | None = None,
 ) -> Path:
     """Write the files of `store` below `out`; return the folder of the dataset.
 
@@ -44,12 +47,15 @@ def unpack(
     Flow vectors become `.flo`, and flow images if the store has none.
     The folder appears complete or not at all, and is kept if it came from the same
     store. Raises DataError if it holds anything else, unless that came from another store and
-    `force` is set. The record of each video's flow gets its part of `at_cuts`.
+    `force` is set. The record of each video's flow gets its part of `at_cuts`, and that of the
+    folder gets the `details`.
     """
     target = out / store.dataset
     card_match = find_card(store.dataset, catalogue.cards_root(str(out)))
     stills = card_match is not None and card_match[0].kind == "image"
-    record = derived.Record("vsodpipe unpack", {}, {"store": store.fingerprint})
+    record = derived.Record(
+        "vsodpipe unpack", {}, {"store": store.fingerprint}, {**(details or {})}
+    )
     with derived.build_result(
         target / record_files.UNPACKED_STORE,
         record,

@@ -147,7 +147,10 @@ def _describe_flow(
     provenance: FlowProvenance = {
         "flow": {name: record["fingerprint"] for name, record in records.items() if record},
         "flow_records": {name: record for name, record in records.items() if record},
-        "frame_rates": {name: flow_settings.name_frame_rate(splits[name]) for name in records},
+        "frame_rates": {
+            name: flow_settings.name_frame_rate(Dataset(job.source, splits[name]))
+            for name in records
+        },
         "flow_stops_at_cuts": bool(flows_at_cuts)
         and all(flow.stops_at_cuts for flow in flows_at_cuts),
         "flow_crosses_cuts": any(flow.crossed_videos for flow in flows_at_cuts),

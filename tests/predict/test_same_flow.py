@@ -290,3 +290,14 @@ def test_backward_flow_is_required_and_survives_an_interruption(run):
     source = wrap_frames(render_shot(0, 8))
     assert len(list(video_pass.predict_video(source, tasks, Reporter(), finished=5))) < 8
     assert take_flow(False) == pytest.approx([-1.5, -1, -0.5])
+
+
+def test_flow_between_the_frames_of_a_thinned_import_is_marked(run):
+    for name, options in (("s", ""), ("thin", "--stride 2")):
+        run(f"import --own {name} clips --masks masks {options}")
+        run(f"flow {name} --engine exact.py")
+    run("pack thin --size native --out copy.zarr")
+    run(f"{TRAIN} s")
+    for number, data in enumerate(("thin", "copy.zarr")):
+        test = f"test net.py --checkpoint run --dataset thin --manifest {data} --out maps{number}"
+        assert 'frames "--stride 2" instead of "all"' in run(test)

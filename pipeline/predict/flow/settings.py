@@ -24,8 +24,9 @@ from vsodpipe.flows.records.record import FlowAtCuts
 from vsodpipe.io import derived
 from vsodpipe.io.files import shorten_path
 from vsodpipe.io.precision import unify_precision
-from vsodpipe.manifest.schema import Split
 from vsodpipe.models.checkpoint import Checkpoint
+from vsodpipe.provenance.import_facts import read_import_facts
+from vsodpipe.resolve.dataset import Dataset
 from vsodpipe.runtime import own_code
 from vsodpipe.runtime.option_fields import inherit_options
 from vsodpipe.runtime.python_call import name_option, spell_options
@@ -105,9 +106,11 @@ def chooses_own_flow(saved: Checkpoint) -> bool:
     return saved.stage.data.flow == "vectors" and hasattr(models.load(saved.model), "FLOW")
 
 
-def name_frame_rate(split: Split) -> str:
+def name_frame_rate(dataset: Dataset) -> str:
     """Return the options that lowered the frame rate of a dataset, such as `--stride 3`, if any."""
-    options = (str(step.option) for step in split.selections or ())
+    options = [str(step.option) for step in dataset.split.selections or ()]
+    if (stride := read_import_facts(dataset).stride) > 1:
+        options.insert(0, f"--stride {stride}")
     return " ".join(option for option in options if option.startswith(("--stride", "--fps")))
 
 

@@ -42,6 +42,7 @@ from vsodpipe.pack.sources.inherited_attributes import inherit_attributes
 from vsodpipe.pack.sources.kept_out import keep_out
 from vsodpipe.pack.writer.rows import ReadContext, RowReader
 from vsodpipe.provenance import flow_at_cuts, flow_status, video_places
+from vsodpipe.provenance.import_facts import read_import_facts
 from vsodpipe.provenance.records.removed_videos import RemovedVideo
 from vsodpipe.provenance.records.store_record import ORIGIN
 from vsodpipe.provenance.source_checksums import FrameFile
@@ -406,6 +407,7 @@ class FileSource:
         details = at_cuts.to_record_entry() if cuts_matter else {}
         if self._reading.reading_arguments:
             details[MASK_OPTIONS] = self._reading.reading_arguments
+        details |= read_import_facts(self.listed).to_record_entry()
         if self.origin:
             details[ORIGIN] = self.origin
         return Provenance(
