@@ -120,10 +120,16 @@ def test_an_attribute_of_an_array_does_not_block_the_restore(vsodpipe):
 
 @pytest.mark.parametrize(
     "compression",
-    ["jpeg", *(pytest.param(c, marks=pytest.mark.slow) for c in ("lossless", "small", "video"))],
+    [
+        "jpeg",
+        "raw",
+        "lossless",
+        *(pytest.param(c, marks=pytest.mark.slow) for c in ("small", "video")),
+    ],
 )
 def test_appending_a_whole_dataset_changes_no_pixel(vsodpipe, compression):
     frames = np.random.default_rng(0).integers(0, 255, (3, 32, 48, 3), np.uint8)
+    frames[1] = 0  # a black frame with an empty mask
     masks = frames[..., 0] > 100
     vp.write_store(
         DISK,
@@ -135,7 +141,7 @@ def test_appending_a_whole_dataset_changes_no_pixel(vsodpipe, compression):
     dataset = xarray.open_dataset(DISK, engine="zarr").load()
     dataset["score"] = "frame", np.arange(3.0)
     refusal = pytest.raises(ValueError, match="append only your new variables")
-    with nullcontext() if compression == "lossless" else refusal:
+    with nullcontext() if compression in ("raw", "lossless") else refusal:
         dataset.to_zarr(DISK, mode="a")
     dataset[["score"]].to_zarr(DISK, mode="a")
     append_scores(DISK, {})
