@@ -4,7 +4,7 @@ A `DatasetFolder` has `VideoFiles`, each with its `FrameFiles`. A *kind* is a ty
 frame can have, such as `img`, `gt` (the mask), `flow` or `depth`.
 """
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Generator, Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
 
@@ -102,7 +102,9 @@ class VideoFiles:
             return self.flow_folder
         return self.flow_base.with_name(self.flow_base.name + suffix) / self.flow_inner
 
-    def images(self, warn: video_files.Warn | None = None) -> Iterator[NDArray[np.uint8]]:
+    def images(
+        self, warn: video_files.Warn | None = None
+    ) -> Generator[NDArray[np.uint8], None, None]:
         """Yield the frames as uint8 RGB (H, W, 3), one at a time.
 
         Damaged frames of a video file are reported to `warn`; without it they raise DataError. So

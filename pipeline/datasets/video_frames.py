@@ -1,7 +1,7 @@
 """The public `vsodpipe.read_frames`, which reads a video file, a folder, or images in memory."""
 
 import os
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Generator, Iterable, Iterator, Sequence
 from functools import partial
 from typing import Any
 
@@ -14,6 +14,20 @@ from vsodpipe.io.image_arrays import to_rgb
 from vsodpipe.runtime.own_code import call_in_loop
 
 Video = str | os.PathLike[str] | Iterable[Any]
+
+
+class FileFrames(Generator[NDArray[np.uint8], None, None]):
+    """The frames of a video on the disk, whose `video` tells `write_store` its pixel ratio."""
+
+    def __init__(self, video: file_model.VideoFiles) -> None:
+        self.video = video
+        self._frames = video.images()
+
+    def send(self, value: None) -> NDArray[np.uint8]:
+        return self._frames.send(value)
+
+    def throw(self, *error: Any) -> NDArray[np.uint8]:
+        return self._frames.throw(*error)
 
 
 def read_frames(video: Video) -> Iterator[NDArray[np.uint8]]:
@@ -49,7 +63,7 @@ def read_frames(video: Video) -> Iterator[NDArray[np.uint8]]:
                 "flow of batches of pairs, call vp.FlowEstimator(engine)(first, second)."
             )
         return map(partial(call_in_loop, "a frame", to_rgb), video)
-    return find_single_video(video).images()
+    return FileFrames(find_single_video(video))
 
 
 def _propose_frames(shape: Sequence[int]) -> str:

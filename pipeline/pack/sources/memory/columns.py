@@ -25,7 +25,9 @@ from vsodpipe.arrays import Array
 from vsodpipe.attribute_table import Value
 from vsodpipe.datasets import given_flow
 from vsodpipe.datasets.masks.objects import MAX_ID
+from vsodpipe.datasets.video_frames import FileFrames
 from vsodpipe.errors import DataError, UsageError, VsodpipeError
+from vsodpipe.io import video as video_files
 from vsodpipe.io.files import summarise_error
 from vsodpipe.io.image_arrays import (
     RANGE_TOLERANCE,
@@ -35,6 +37,7 @@ from vsodpipe.io.image_arrays import (
     to_rgb,
 )
 from vsodpipe.io.images import natural_key
+from vsodpipe.manifest.inheritance import find_pixel_ratio
 from vsodpipe.pack.sources.memory import attributes
 from vsodpipe.store.schema import TIME
 from vsodpipe.store.settings import Size
@@ -131,6 +134,14 @@ class Column:
     def is_from_pairs(self) -> bool:
         """Whether it is the result of `optical_flow`, which has one item less than its frames."""
         return isinstance(self._look_up(), given_flow.PairFlows)
+
+    def read_pixel_ratio(self) -> float:
+        """Return the width / height of a pixel, which only the result of `read_frames` knows."""
+        if not isinstance(frames := self._look_up(), FileFrames):
+            return 1
+        if frames.video.file is not None:
+            return video_files.read_pixel_ratio(frames.video.file)
+        return find_pixel_ratio(str(frames.video.frames[0].img))
 
     def read_times(self, length: int) -> NDArray[np.float64] | None:
         """Return the key `time` of the column's video, which has `length` frames; None without it.

@@ -80,6 +80,7 @@ class VideoEncoder:
     """Is called with the size of the frames, before any is encoded."""
     has_stored_images: bool = False
     """Whether the store has these images and their flow, which then need no encoding."""
+    pixel_ratio: float = 1
     _has_warned: bool = field(default=False, init=False)
 
     def take_images(
@@ -125,7 +126,7 @@ class VideoEncoder:
         frames: Iterator[NDArray[Any] | None],
         size: Size,
     ) -> None:
-        make_row = partial(make_column_row, column, arrays, self.context.settings.choose_size(size))
+        make_row = partial(make_column_row, column, arrays, self._choose_size(size))
         counted = self._count_frames(column.key, frames)
         rows: Iterator[LazyRow] = (dict if f is None else partial(make_row, f) for f in counted)
 
@@ -140,6 +141,9 @@ class VideoEncoder:
     def repeat_first(self, array: str) -> None:
         self.chunks.repeat_first(array)
 
+    def _choose_size(self, size: Size) -> Size:
+        return self.context.settings.choose_size(size, self.pixel_ratio)
+
     def _count_frames(self, key: str, frames: Iterator[Any]) -> Iterator[Any]:
         for count, frame in enumerate(frames, 1):
             self.advance(key, count)
@@ -147,7 +151,7 @@ class VideoEncoder:
 
     def _plan_blocks(self, size: Size, pixels: int) -> Iterator[tuple[int, int]]:
         """Yield start and stop of each block, without end. No block crosses the end of a shard."""
-        stored_size = self.context.settings.choose_size(size)
+        stored_size = self._choose_size(size)
         preceding, capacity = self.locate_in_shard(stored_size)
         group = h264.choose_group_frames(stored_size)
         length = group * max(1, pixels // max(map(math.prod, (size, stored_size))) // group)
@@ -158,7 +162,7 @@ class VideoEncoder:
             start = stop
 
     def _encode(self, blocks: Iterable[RowReader], arrays: Sequence[str], size: Size) -> None:
-        stored_size = self.context.settings.choose_size(size)
+        stored_size = self._choose_size(size)
         waiting: deque[PendingRows] = deque()
 
         def keep_oldest() -> None:
@@ -181,8 +185,9 @@ class VideoEncoder:
         self, blocks: Iterable[RowReader], arrays: Sequence[str], size: Size
     ) -> None:
         tasks = enumerate(Segment(self.name, size, [block]) for block in blocks)
+        encode = partial(_encode_block, self.context, self._choose_size(size))
         while batch := list(islice(tasks, CLUSTER_BLOCKS)):
-            results = dict(self.cluster.map_unordered(partial(_encode_block, self.context), batch))
+            results = dict(self.cluster.map_unordered(encode, batch))
             for number in sorted(results):
                 self._keep_rows(results[number], arrays)
 
@@ -192,10 +197,11 @@ class VideoEncoder:
             self.chunks.add_chunks(array, [r[array].data if array in r else None for r in rows])
 
 
-def _encode_block(context: ReadContext, task: tuple[int, Segment]) -> tuple[int, list[EncodedRow]]:
+def _encode_block(
+    context: ReadContext, size: Size, task: tuple[int, Segment]
+) -> tuple[int, list[EncodedRow]]:
     """On a worker, return the number of a block and its chunks."""
     number, segment = task
-    size = context.settings.choose_size(segment.native_size)
     with open_encoder(context, [segment], [size]) as encoder:
         pending = encoder.submit_segments([segment], size, lambda: None)
         rows = pending.wait()

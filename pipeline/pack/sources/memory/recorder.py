@@ -148,7 +148,7 @@ class Recorder:
                 if isinstance(result, MemoryVideo):
                     example_by_arrays[frozenset(result.hashes)] = result
                     check_same_keys(list(example_by_arrays.values()))
-                    places.add_video(result.name, result.size, result.count)
+                    places.add_video(result.name, result.size, result.count, result.pixel_ratio)
                 self._results[name] = result
                 if isinstance(result, MemoryVideo) and (values := result.attributes):
                     # Mixed types end the call now, and not after hours of further videos.
@@ -168,7 +168,7 @@ class Recorder:
             values["ignore"] = iterators.KeptMasks(name, values["ignore"], self._file)
         columns = scan.collect_columns({name: values}, name)
         try:
-            if old and source.engine and not is_read_once(values["img"]):
+            if old and old.pixel_ratio == 1 and source.engine and not is_read_once(values["img"]):
                 images = scan.scan_video({"img": columns["img"]}, source.settings)
                 encoder.has_stored_images = images.hashes.items() <= old.hashes.items()
             scanned = scan.scan_video(columns, source.settings, sink=encoder)
@@ -279,10 +279,10 @@ class _ShardPlaces:
         self.arrays: set[str] = set(store.arrays if store else ())
         """The keys that any video has so far."""
         for video in stored.values():
-            self.add_video(video.name, video.size, video.count)
+            self.add_video(video.name, video.size, video.count, video.pixel_ratio)
 
-    def add_video(self, name: str, native_size: Size, count: int) -> None:
-        size = self._settings.choose_size(native_size)
+    def add_video(self, name: str, native_size: Size, count: int, pixel_ratio: float = 1) -> None:
+        size = self._settings.choose_size(native_size, pixel_ratio)
         old_size, offset, old_count = self._videos.get(name, (size, self._totals[size], 0))
         self._totals[old_size] -= old_count
         self._totals[size] += count

@@ -108,6 +108,9 @@ class MemoryVideo:
 class FrameSink(Protocol):
     """Takes the stored frames of a video during its scan, and reads each iterator to its end."""
 
+    pixel_ratio: float
+    """The width / height of a pixel, which is set before the first frame."""
+
     def take_images(
         self, images: Iterator[Image], size: Size, changes: Sequence[Change], stride: int
     ) -> None:
@@ -190,6 +193,9 @@ def scan_video(
     image_column = columns["img"]
     image_column.read_attributes()  # refuses a bad value before any frame is recorded
     stride = settings.require_stride()
+    pixel_ratio = image_column.read_pixel_ratio()
+    if sink is not None:
+        sink.pixel_ratio = pixel_ratio
     scanned_images, size, length, numbers, cuts = _scan_images(
         image_column, settings, max_frames, sink
     )
@@ -253,6 +259,7 @@ def scan_video(
         attributes=image_column.read_attributes(),  # which an episode may have filled in since
         counts=counts,
         has_lost_contrast=bool(image_column.flat_frames),
+        pixel_ratio=pixel_ratio,
     )
 
 

@@ -336,6 +336,7 @@ def _load_video(store: Store, record: derived.Record, number: int) -> MemoryVide
         present={array: store.has(array)[rows] for array in hashes},
         facts=FrameFacts.from_store(store, number),
         stored_masks=masks if "gt" in hashes else None,
+        pixel_ratio=store.get_pixel_ratio(number),
     )
 
 
