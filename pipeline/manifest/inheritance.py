@@ -27,6 +27,7 @@ from pydantic import BaseModel, ConfigDict, Field, FiniteFloat
 from vsodpipe import record_files
 from vsodpipe.arrays import TABLE
 from vsodpipe.datasets.importing import frame_times
+from vsodpipe.datasets.naming.neighbours import NeighbourIndex
 from vsodpipe.errors import RefusedError
 from vsodpipe.io import remote
 from vsodpipe.io.files import read_json
@@ -277,13 +278,14 @@ def _restore_extent(
 
 def _apply_record(video: Video, record: FolderRecord) -> Video:
     """Return `video` with the cuts and ends of `record`, translated from stems to frame names."""
-    if not record.cuts and record.ends is None:
+    if not (record.cuts or record.inner_ends) and record.ends is None:
         return video
     name_by_stem = {PurePosixPath(frame.img).stem: frame.name for frame in video.frames}
     if record.ends is not None:
         ends = tuple(name_by_stem[stem] for stem in record.ends if stem in name_by_stem)
-        inner = tuple(name_by_stem[stem] for stem in record.inner_ends if stem in name_by_stem)
-        video = video.model_copy(update={"ends": ends, "inner_ends": inner or None})
+        video = video.model_copy(update={"ends": ends})
+    inner = tuple(name_by_stem[stem] for stem in record.inner_ends if stem in name_by_stem)
+    video = video.model_copy(update={"inner_ends": inner or None})
     return add_cuts(video, [name_by_stem[stem] for stem in record.cuts if stem in name_by_stem])
 
 
@@ -301,10 +303,23 @@ def copy_inherited_metadata(split: Split, copy: Split) -> Split:
         if video.ends is not None:
             ends = tuple(new_names[name] for name in video.ends if name in new_names)
         inner = tuple(new_names[name] for name in video.inner_ends or () if name in new_names)
-        fields = {"cuts": video.cuts, "ends": ends, "inner_ends": inner or None}
+        fields = {"cuts": video.cuts, "ends": ends, "inner_ends": inner or copied_video.inner_ends}
         fields |= video.extent.as_fields()
         videos.append(copied_video.model_copy(update=fields))
     return copy.model_copy(update={"videos": tuple(videos), "selections": split.selections})
+
+
+def add_inner_ends(video: Video, root: str, neighbours: NeighbourIndex) -> Video:
+    """Return `video` with the inner ends that the unlisted frames of its local folder show."""
+    first, last = video.frames[0], video.frames[-1]
+    if len(video.frames) == 1 and video.name == first.name:  # a still image
+        return video
+    inner = [
+        frame.name
+        for frame in (first, last)
+        if frame.gt and neighbours.is_inner(Path(root, frame.img).as_posix())
+    ]
+    return video.mark_inner_ends(inner)
 
 
 def add_cuts(video: Video, frame_names: Sequence[str]) -> Video:

@@ -172,7 +172,7 @@ class Video(_StrictModel):
     ends: tuple[Name, ...] | None = None
     """In a selection: names of the original video's first and last annotated frame, if kept."""
     inner_ends: tuple[Name, ...] | None = None
-    """Those of `ends` that are not the first or last frame of the original video, if any."""
+    """Those of its first and last mask that lie in the middle of the original video, if any."""
     recording: Text | None = None
     """For a segment: the name of its recording. Code reads this and the next two as `extent`."""
     span: Span | None = None
@@ -236,6 +236,11 @@ class Video(_StrictModel):
         names = self.list_names()
         outer = {names[0], names[-1]}.difference(self.inner_ends or ())
         return tuple(name for name in self.list_ends() if name not in outer)
+
+    def mark_inner_ends(self, names: Sequence[str]) -> Self:
+        """Return a copy that knows these frames to be in the middle of the original video."""
+        inner_ends = tuple(dict.fromkeys((*(self.inner_ends or ()), *names)))
+        return self.model_copy(update={"inner_ends": inner_ends or None})
 
     @model_validator(mode="after")
     def _check_cuts(self) -> Self:

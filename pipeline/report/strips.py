@@ -198,7 +198,7 @@ class _VideoReader:
         self._maps = [folder.matched.files for folder in folders]
         protocol = methods[folders[0].method]["protocol"]
         self._skips_void = protocol.get("skips_void", False)
-        ends = list_skipped_frames(video, protocol["frames"])
+        ends = list_skipped_frames(self._dataset, video, protocol["frames"])
         frames = [frame for frame in frames if frame.name not in ends]
         for map_files in self._maps:
             frames = [frame for frame in frames if (video.name, frame.name) in map_files]

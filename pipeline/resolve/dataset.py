@@ -27,6 +27,7 @@ from vsodpipe.datasets import array_files
 from vsodpipe.datasets.attributes import dataset_file
 from vsodpipe.datasets.masks import mask_decoding, mask_survey, mask_values, objects
 from vsodpipe.datasets.masks.mask_decoding import MaskEncoding, Pixels
+from vsodpipe.datasets.naming.neighbours import NeighbourIndex
 from vsodpipe.errors import DataError, UsageError
 from vsodpipe.flows.files import STEPS
 from vsodpipe.io import images
@@ -362,6 +363,26 @@ class Dataset:
         """Return the indices of a video's frames in `store`. Raises DataError if one is missing."""
         number, positions = view.locate_names(self.store, video.name, video.list_names())
         return self.store.rows(number, positions)
+
+    def list_inner_ends(self, video: Video) -> tuple[str, ...]:
+        """Return those of a video's first and last mask that are not on its first or last frame.
+
+        Earlier releases have not recorded them for a part of a video, so its data has to tell.
+        """
+        if self.split.is_filtered or self.source.manifest.converted_by:
+            if self.is_stored:
+                ends = video.list_ends()
+                number, positions = view.locate_names(self.store, video.name, ends)
+                last = self.store.offsets[number + 1] - self.store.offsets[number] - 1
+                inner = [name for name, n in zip(ends, positions, strict=True) if 0 < n < last]
+                video = video.mark_inner_ends(inner)
+            elif self.has_local_files:
+                video = inheritance.add_inner_ends(video, self.root, self._neighbours)
+        return video.list_inner_ends()
+
+    @cached_property
+    def _neighbours(self) -> NeighbourIndex:
+        return NeighbourIndex()
 
     def read_pixel_ratio(self, video: Video) -> float:
         """Return the width / height of a pixel of a video's frames, at their native size."""

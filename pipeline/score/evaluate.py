@@ -324,7 +324,7 @@ def _list_counted_masks(
 ) -> Iterator[tuple[Title, Frame]]:
     """Yield name and entry of the annotated frames that the protocol counts."""
     annotated = [((video.name, f.name), f) for f in video.frames if f.gt is not None]
-    ends = protocols.list_skipped_frames(video, frames)
+    ends = protocols.list_skipped_frames(folder.dataset, video, frames)
     kept = [(title, frame) for title, frame in annotated if title[1] not in ends]
     if annotated and not kept and video.ends is None:
         counted_frames = counted(len(annotated), "annotated frame")

@@ -141,15 +141,15 @@ def _has_only_images(dataset: Dataset) -> bool:
     """Return whether each video is a still image, and not one frame that was selected of many."""
     return all(
         len(video.frames) == 1
-        and (video.frames[0].gt is None or bool(list_skipped_frames(video, "inner")))
+        and (video.frames[0].gt is None or bool(list_skipped_frames(dataset, video, "inner")))
         for video in dataset.videos
     )
 
 
-def list_skipped_frames(video: Video, rule: str) -> tuple[str, ...]:
+def list_skipped_frames(dataset: Dataset, video: Video, rule: str) -> tuple[str, ...]:
     """Return the names of the annotated frames that a `rule` of `Protocol.frames` leaves out."""
     if rule == "inner":
-        inner_ends = video.list_inner_ends()
+        inner_ends = dataset.list_inner_ends(video)
         return tuple(name for name in video.list_ends() if name not in inner_ends)
     return video.list_ends() if rule == "trim" else ()
 

@@ -167,9 +167,9 @@ def measure_coverage(folder: Folder, rule: Frames, scored: Collection[Title]) ->
         masked = sum(frame.gt is not None for frame in video.frames)
         count = masked if sparse else len(video.frames)
         if masked or folder.card is None or not folder.card.masked_only:
-            skipped = len(list_skipped_frames(video, rule))
-            if video.ends is None and rule in ("trim", "inner"):
-                skipped = 2  # with or without masks
+            skipped = len(list_skipped_frames(folder.dataset, video, rule))
+            if video.ends is None and rule in ("trim", "inner"):  # with or without masks
+                skipped = 2 - (len(video.inner_ends or ()) if rule == "inner" else 0)
             sizes.append(max(0, count - skipped))
     counts: Coverage = {
         "videos": len({video for video, _ in scored}),

@@ -23,7 +23,7 @@ from vsodpipe.resolve.dataset import Dataset, list_datasets
 _UNHASHED_FIELDS = ("root", "store", "files", "arrays", "reading")
 """Fields of a `Split` that are not hashed. They give its location, cover unlisted videos, or have
 their whole effect in `masks`."""
-_UNHASHED_VIDEO_FIELDS = ("fingerprint", "row", "span", "recording_checksum")
+_UNHASHED_VIDEO_FIELDS = ("fingerprint", "row", "span", "recording_checksum", "inner_ends")
 """Fields of a `Video` that earlier releases lack. `own_videos` compares the fingerprints."""
 _DEFAULT_KINDS = ("img", "gt", "flow", *USUAL_MAPS)
 """The kinds of files whose presence is hashed if a video does not list its `contents`."""

@@ -17,6 +17,7 @@ from numpy.typing import NDArray
 
 from vsodpipe.datasets.discovery import locations
 from vsodpipe.datasets.discovery.found import FoundVideo
+from vsodpipe.datasets.naming.neighbours import NeighbourIndex
 from vsodpipe.errors import DataError, UsageError
 from vsodpipe.flows import shots
 from vsodpipe.io import images
@@ -218,8 +219,9 @@ def index_frame_folder(source: FoundVideo, settings: DecodeSettings) -> Frames:
     record = inheritance.read_folder_record(source.frames[0].img.parent)
     gaps = [n for n, frame in enumerate(source.frames) if n and frame.img.stem in record.cuts]
     extent = record.find_extent([frame.img.stem for frame in source.frames])
+    inner_ends = tuple(dict.fromkeys((*record.inner_ends, *_list_inner_ends(source))))
     kept = inheritance.FolderRecord(
-        selections=record.selections, ends=record.ends, inner_ends=record.inner_ends, extent=extent
+        selections=record.selections, ends=record.ends, inner_ends=inner_ends, extent=extent
     )
     scanned = describe_frames(content, index, numbers, gaps)
     first_image = hash_file(str(source.frames[0].img))
@@ -249,3 +251,12 @@ def describe_frames(
         seek_points=tuple(index.seek_points),
         distortion=index.distortion,
     )
+
+
+def _list_inner_ends(source: FoundVideo) -> list[str]:
+    """Return the first and last frame if their folder goes on beyond them, as for a txt list."""
+    ends = source.frames[0], source.frames[-1]
+    if len(source.frames) == 1 and source.name == ends[0].name:  # a still image
+        return []
+    neighbours = NeighbourIndex()
+    return [frame.name for frame in ends if neighbours.is_inner(frame.img.as_posix())]
