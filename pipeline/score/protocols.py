@@ -11,12 +11,11 @@ from pathlib import Path
 from typing import Literal, cast, get_args
 
 from vsodpipe.datasets import card, catalogue
-from vsodpipe.datasets.importing.import_record import read_applied_reading
 from vsodpipe.errors import UsageError, unknown
 from vsodpipe.io.text import read_toml
 from vsodpipe.manifest.schema import Video
+from vsodpipe.provenance.import_facts import read_import_facts
 from vsodpipe.resolve.dataset import Dataset
-from vsodpipe.resolve.store_inputs import read_mask_reading
 from vsodpipe.score.metrics.table import METRICS as METRICS
 from vsodpipe.score.metrics.table import Metric, get_metric
 from vsodpipe.score.results import ProtocolFacts
@@ -128,13 +127,7 @@ def choose_protocol(dataset: Dataset, named: Protocol | None = None) -> Protocol
 
 def _has_named_void(dataset: Dataset) -> bool:
     """Return whether `--void` was given to this command, or to its manifest, store or import."""
-    roots = [Path(dataset.root)]
-    readings = []
-    if dataset.is_stored:
-        roots = [Path(dataset.store.url).parent, catalogue.data_root(None)]
-        readings.append(read_mask_reading(dataset.store.metadata))
-    readings += (read_applied_reading(root / dataset.split.original_name) for root in roots)
-    return bool(dataset.mask_encoding.named_void) or any(r.void_values for r in readings)
+    return bool(dataset.mask_encoding.named_void) or read_import_facts(dataset).has_named_void
 
 
 def _has_only_images(dataset: Dataset) -> bool:

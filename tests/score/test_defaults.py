@@ -120,6 +120,19 @@ def test_named_void_is_not_scored(run, options):
     assert result["total"]["j_mean"] == 0.5 and result["protocol"]["skips_void"]
 
 
+@pytest.mark.parametrize("data", ["manifests/lab_test.txt", "files/lab_test", "a.zarr"])
+def test_named_void_is_not_scored_in_other_forms_of_the_dataset(run, data):
+    import_void(run, "lab_test")
+    run("manifest")
+    if "txt" not in data:
+        run("pack lab_test --size native --out a.zarr")
+        Path("datasets").rename("elsewhere")
+        run("unpack a.zarr --out files")
+    for frame in range(3):
+        write(Path(f"maps/lab_test/{frame:05d}.png"), columns(9))
+    assert evaluate(run, f"maps --manifest {data} --protocol pysod")["total"]["j_mean"] == 0.5
+
+
 @SLOW
 def test_validation_leaves_named_void_out(run):
     for name in ("lab_train", "lab_val"):
