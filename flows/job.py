@@ -173,7 +173,7 @@ def compute_dataset_flow(
     estimate.warn_of_full_disk(unfinished_tasks, reporter)
     warn_of_conversion((task.video for task in unfinished_tasks), reporter)
     review.warn_of_gaps([task.video for task in unfinished_tasks], reporter)
-    review.warn_of_given_flow([task.video for task in unfinished_tasks], reporter)
+    review.warn_of_given_flow(unfinished_tasks, reporter)
     total_entries = sum(task.entry_count for task in tasks)
     missing_entries = sum(task.entry_count for task in unfinished_tasks)
     engine.say = reporter.say

@@ -143,8 +143,13 @@ def _list_named_datasets(inputs: Sequence[str], root: Path) -> list[str]:
     return [name for name in catalogue.list_datasets(root) if name in inputs or name in splits]
 
 
-def warn_of_given_flow(videos: Sequence[VideoFiles], reporter: Reporter) -> None:
-    """Warn if flow is computed beside that of another program."""
+def warn_of_given_flow(tasks: Sequence[FlowTask], reporter: Reporter) -> None:
+    """Warn if flow is computed beside that of another program, and does not replace it."""
+    videos = [
+        task.video
+        for task in tasks
+        if all(output.folder != task.video.flow_folder for output in task.pending_outputs)
+    ]
 
     def lacks_record(video: VideoFiles) -> bool:
         return not folders.locate_flow_record(video.flow_folder, video.name).is_file()

@@ -282,7 +282,7 @@ def is_done(
                     return False
                 raise DataError(
                     f"{output.folder}: links to the flow of the download, which is ready to use. "
-                    "To compute other flow in place of the links, run vsodpipe flow with --force."
+                    "To replace the links, run vsodpipe flow with your engine and with --force."
                 )
             return derived.can_reuse_result(
                 output.record_file,

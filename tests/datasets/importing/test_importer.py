@@ -251,7 +251,8 @@ def test_forced_flow_replaces_the_links_for_good(vsodpipe, tmp_path: Path, flow_
     write_bytes(own_file := flow.with_name("00002.jpg"), b"of the user")
     assert vsodpipe(*command, "--force")[0] == 2
     own_file.unlink()
-    assert vsodpipe(*command, "--force")[0] == 0
+    code, _, err = vsodpipe(*command, "--force")
+    assert code == 0 and "another program" not in err
     computed = flow.read_bytes()
     assert vsodpipe("import", "davis", download, "--data", root)[0] == 0
     assert vsodpipe(*command)[0] == 0
