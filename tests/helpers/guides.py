@@ -107,6 +107,8 @@ def small(monkeypatch: pytest.MonkeyPatch) -> None:
         network = stage.network if is_ours or stage.data.features else tiny.network
         if name == "dpa":  # its stages have two different networks
             network = replace(network, images=stage.network.images)
+        optim = replace(stage.optim, warmup_steps=0)
+        once |= {"optim": optim, "ema_from_start": False}
         return replace(stage, network=network, data=data, **once)
 
     def small_job(

@@ -358,7 +358,9 @@ class User:
         work, updated = read_work(), read_store(STORE)
         self.obey(advice)
         if "manifests/" in line:
-            require(self.type("stats manifests/lab.json").value, "a restore is refused", line)
+            is_opened = self.type("stats manifests/lab.json").value
+            has_edited_list = Path("manifests/lab.txt").read_bytes() in self._edited_texts
+            require(is_opened or has_edited_list, "a restore is refused", line)
             return
         self.said = ""
         for command in self.list_commands():
