@@ -90,7 +90,8 @@ def _measure_errors(first: Image, second: Image, image: Image) -> list[_Errors] 
         return None
     u, v = forward[is_used].T
     directions = np.degrees(np.arctan2(v, u))
-    hues = cv2.cvtColor(image.astype(np.float32), cv2.COLOR_RGB2HSV)[is_used][:, 0]
+    hsv = cv2.cvtColor(image.astype(np.float32), cv2.COLOR_RGB2HSV)
+    hues = hsv[is_used][:, 0].astype(np.float32)
     swapped_hues = (240 - hues) % 360  # red is at 0 degrees, and blue at 240
     readings = colour.decode_hues(hues), colour.decode_hues(swapped_hues), hues
     return [

@@ -17,10 +17,8 @@ from vsodpipe import record_files
 from vsodpipe.errors import DataError
 from vsodpipe.io import derived
 from vsodpipe.io.files import read_bytes
-from vsodpipe.io.fingerprints import compute_digests, compute_fingerprints, read_time_stamp
 from vsodpipe.manifest.schema import Video
-from vsodpipe.provenance.records import source_list
-from vsodpipe.provenance.records.scanned import ScannedVideo, decompress
+from vsodpipe.provenance import source_hashes
 from vsodpipe.provenance.records.store_record import COPY_OF
 from vsodpipe.resolve.dataset import Dataset
 from vsodpipe.store import pack_record, shards
@@ -49,8 +47,7 @@ def hash_frames(dataset: Dataset, *, with_checksums: bool) -> Iterator[tuple[Vid
     if dataset.is_stored:
         with suppress(DataError):
             yield from _list_checksums(dataset)
-        for video, scanned in _list_scans(dataset):
-            yield video, _hash_source_images(video, scanned)
+        yield from source_hashes.hash_source_images(dataset)
 
 
 def has_source_checksums(dataset: Dataset) -> bool:
@@ -79,11 +76,7 @@ def hash_sources(dataset: Dataset, *, with_digests: bool) -> Iterator[tuple[Vide
     if dataset.is_stored:
         with suppress(DataError):
             yield from _list_packed_fingerprints(dataset)
-        for video, scanned in _list_scans(dataset):
-            yield video, scanned.frames.content
-            if with_digests and read_time_stamp(scanned.url) == scanned.stamp:
-                with suppress(DataError):
-                    yield video, compute_digests([scanned.url])[0]
+        yield from source_hashes.hash_whole_sources(dataset, with_digests=with_digests)
 
 
 def _has_readable_files(dataset: Dataset) -> bool:
@@ -111,25 +104,6 @@ def _list_packed_fingerprints(dataset: Dataset) -> Iterator[tuple[Video, str]]:
         fingerprint = record.inputs.get(f"{video.name}/img")
         if fingerprint and not (is_of_checksums and len(video.frames) == 1):
             yield video, fingerprint
-
-
-def _list_scans(dataset: Dataset) -> list[tuple[Video, ScannedVideo]]:
-    """Return the videos that `pack` has decoded, with their entries in the source list."""
-    with suppress(DataError):
-        if source_list.is_from_videos(dataset.store):
-            scans = {scan.name: scan for scan in source_list.load_videos(dataset.store.url)}
-            return [(video, scans[video.name]) for video in dataset.videos if video.name in scans]
-    return []
-
-
-def _hash_source_images(video: Video, scanned: ScannedVideo) -> set[str]:
-    """Return the digests of the images that a video was packed from, if these are unchanged."""
-    files = dict(decompress(scanned.frames.files)) if scanned.frames.files else {}
-    by_position = {str(position): file for position, file in enumerate(files.values())}
-    with suppress(DataError):
-        if files and compute_fingerprints([by_position]) == [scanned.frames.content]:
-            return set(compute_digests(files[name] for name in video.list_names() if name in files))
-    return set()
 
 
 def _read_decoded_digests(dataset: Dataset, video: Video) -> list[str]:

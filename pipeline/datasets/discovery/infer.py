@@ -94,7 +94,7 @@ def settle_masks(
         if source := _find_source(video):
             wanted = Convention(source, options=choose_options(video))
             parts.setdefault(_recall(wanted, video, records, recorded), []).append(video)
-    settled = {}
+    settled: dict[str, Convention] = {}
     new_parts = []
     for known, members in parts.items():
         convention = _settle_part(known, members, records, is_official)
@@ -433,7 +433,7 @@ def match_files(video: Matcher, names: str) -> FrameMatch:
 
 def _list_fitting(video: Matcher) -> list[str]:
     """Return the patterns of file names that fit one video, and give it different pairs."""
-    fitting = {}
+    fitting: dict[str, str] = {}
     for form in name_forms.list_forms([video]):
         for offset in _list_offsets(video):
             names = patterns.set_offset(form, offset)

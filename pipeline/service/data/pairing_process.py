@@ -147,4 +147,5 @@ def _measure_length(file: str, lengths: dict[str, VideoLength]) -> VideoLength:
 
 
 if __name__ == "__main__":
-    print(pair_uploads(PairingRequest.model_validate_json(sys.stdin.read())).model_dump_json())
+    result = pair_uploads(PairingRequest.model_validate_json(sys.stdin.read()))
+    sys.stdout.write(result.model_dump_json())

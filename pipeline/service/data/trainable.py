@@ -60,6 +60,6 @@ def _check_data(stage: Stage, source: Source) -> None:
 
 if __name__ == "__main__":
     try:
-        print(json.dumps(list_obstacles(open_source(sys.argv[1]), sys.argv[2])))
+        json.dump(list_obstacles(open_source(sys.argv[1]), sys.argv[2]), sys.stdout)
     except VsodpipeError as error:
         sys.exit(str(error))
