@@ -129,9 +129,9 @@ def manifest_json(folder: Path) -> Made:
 @target(b"\t", b" - ", b"../", b"/dev/zero", b"#", b"s3://", b"\0")
 def manifest_rows(folder: Path) -> Made:
     """Manifests: txt rows."""
-    for name in ("a/RGB/0.jpg", "a/RGB/1.jpg", "a/FLOW/0.jpg"):
+    for name in ("a/RGB/0.jpg", "a/RGB/1.jpg", "a/GT/0.jpg", "a/FLOW/0.jpg"):
         write_bytes(folder / name, images.encode_jpeg(np.zeros((4, 6, 3), np.uint8)))
-    rows = [b"a/RGB/0.jpg - a/FLOW/0.jpg\na/RGB/1.jpg - -\n", b"# x\na/RGB/0.jpg\ta/RGB/1.jpg\n"]
+    rows = [b"a/RGB/0.jpg - a/FLOW/0.jpg\na/RGB/1.jpg - -\n", b"# x\na/RGB/0.jpg\ta/GT/0.jpg\n"]
     return rows, through(folder / "rows.txt", lambda file: open_source(file, start=folder))
 
 

@@ -7,7 +7,6 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 
 import cv2
-import fsspec
 import numpy as np
 import zarr
 from PIL import Image
@@ -16,6 +15,7 @@ from sequences import footage, probe, reference
 from sequences import reference_metrics as metrics
 from sequences.model import require
 from sequences.reference import Frame
+from vsodpipe.io import remote
 
 Arrays = dict[str, np.ndarray]
 Place = tuple[str, str, int]
@@ -120,8 +120,7 @@ def check_store_format(path: str, compression: str, stored_flow: str) -> None:
     if compression == "hdf5":
         require(Path(path).read_bytes().startswith(b"\x89HDF"), "other format", str(path))
         return
-    with fsspec.open(f"{path}/zarr.json") as file:
-        attributes = json.load(file)["attributes"]
+    attributes = json.loads(remote.read_file(f"{path}/zarr.json"))["attributes"]
     require(attributes["compression"] == compression, "other compression", str(path))
     forms = {"images": {"flow_picture"}, "vectors": {"flow"}, "both": {"flow", "flow_picture"}}
     found = forms["both"].intersection(attributes["arrays"])

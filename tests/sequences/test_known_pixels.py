@@ -44,7 +44,12 @@ def test_from_segments_to_metrics(row):
 
 
 ENCODINGS = [value for name, value in TABLE.values if name == "masks"]
-WITHOUT_OBJECT = list(product(ENCODINGS, ("video files", "imported frames", "segments")))
+# Among IDs, a video with only 0 and 255 may have void or white objects, so it needs an option.
+WITHOUT_OBJECT = [
+    (masks, form)
+    for masks, form in product(ENCODINGS, ("video files", "imported frames", "segments"))
+    if masks != "IDs"
+]
 
 
 @pytest.mark.parametrize(
