@@ -333,5 +333,4 @@ def test_it_learns_from_videos_in_a_store(source: Source, tmp_path: Path) -> Non
     train(Job("objects", source, stages, tmp_path / "run", "cpu", 0), reporter)
     events = (tmp_path / "run" / "events.jsonl").read_text().splitlines()
     assert len(events) == 2 and all(json.loads(event)["loss"] > 0 for event in events)
-    assert len(warnings) == 2 and "99% of its moving average" in warnings[0]
-    assert "has not learned" in warnings[1]
+    assert len(warnings) == 1 and "has not learned" in warnings[0]
