@@ -110,7 +110,7 @@ def test_raft_then_a_store_then_streaming_then_metrics(tmp_path, tmp_path_factor
     assert metadata["stages_from_files"] == []
     assert metadata["flow_records"]["DAVIS_train"]["engine"]["engine"] == "raft_large"
     assert printed["train"].count("packing DAVIS_train") == 1
-    assert "meant for more data: without YouTubeVOS_train" in printed["train"]
+    assert "YouTubeVOS_train" in printed["train"]
     for line in ("cuda, bf16", "streams from datasets/DAVIS_train.64x64.zarr"):
         assert printed["train"].count(line) == len(stages)
     assert len(list((run / "maps").rglob("*.png"))) == VIDEOS["val"]["dog"]

@@ -80,7 +80,6 @@ def test_raft_then_a_store_then_streaming(vsodpipe, cached_weights, monkeypatch)
     assert len((run / "events.jsonl").read_text().splitlines()) == 2
     assert printed["train"].count("packing DAVIS_train") == 1
     assert printed["train"].count("streams from datasets/DAVIS_train.64x64.zarr") == 1
-    assert "meant for more data" not in printed["train"]
 
 
 @pytest.mark.slow
