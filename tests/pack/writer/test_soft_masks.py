@@ -24,7 +24,7 @@ NATIVE = ("--size", "native")
 def write_mask(video, frame, edge):
     levels = np.zeros(SIZE, np.uint8)
     levels[8:20, 10:30] = 255
-    levels[8:20, 9] = edge
+    levels[8:20, 8:10] = edge // 3, edge
     Image.fromarray(levels).save(DATASET / video / "GT" / f"{frame:05d}.png")
 
 
