@@ -23,21 +23,22 @@ QuotedOption = Annotated[
 ]
 
 
-@app.command(
-    job="predict.job:test",
-    epilog="Example: vsodpipe test dbsnet --checkpoint runs/RUN --manifest manifests/davis.json",
-)
+@app.command(job="predict.job:test", epilog="Example: vsodpipe test runs/RUN")
 def test(
     model: Annotated[
         str | None,
         Argument(
-            help="Network, such as dbsnet, or your own: FILE.py (default: that of the checkpoint).",
+            metavar="RUN|MODEL",
+            help="Run folder. With --checkpoint: its network, such as dbsnet, or your own FILE.py.",
             autocompletion=completion.suggest_models,
         ),
     ] = None,
     *,
-    checkpoint: Annotated[Path, Option(help="Run folder or checkpoint file.")],
-    manifest: app.ManifestOption,
+    checkpoint: Annotated[Path | None, Option(help="Checkpoint file or run folder.")] = None,
+    manifest: Annotated[
+        str | None,
+        Option(metavar="PATH", help="Manifest, dataset, folder or store (default: the run's)."),
+    ] = None,
     dataset: app.DatasetOption = None,
     out: Annotated[
         Path | None, Option(help="Folder for the saliency maps (default: maps in the run folder).")
@@ -99,17 +100,13 @@ def _suggest_command(report: "WeightsReport") -> str:
     return shell("vsodpipe", *words)
 
 
-@app.command(
-    "eval",
-    job="score.job:run",
-    epilog="Example: vsodpipe eval runs/RUN/maps --manifest manifests/davis.json",
-)
+@app.command("eval", job="score.job:run", epilog="Example: vsodpipe eval runs/RUN")
 def eval_(
     folders: Annotated[
         list[Path],
         Argument(
-            metavar="MAPS",
-            help="Folders or zip files of saliency maps: one per method, dataset or video; "
+            metavar="RUN|MAPS",
+            help="Runs; folders or zip files of saliency maps, one per method, dataset or video; "
             "or a pattern such as 'out/{video}_{frame}.png'. With --truth: folders of flow.",
         ),
     ],
@@ -117,7 +114,7 @@ def eval_(
         list[str] | None,
         Option(
             metavar="PATH",
-            help="Manifest, dataset or store with the masks; repeatable. Needed for saliency maps.",
+            help="Manifest, dataset or store with the masks; repeatable (default: the run's).",
         ),
     ] = None,
     truth: Annotated[
@@ -169,9 +166,7 @@ def eval_(
     """Evaluate saliency maps or optical flow of one or more methods, per video and in total."""
 
 
-@app.command(
-    job="report.job:run", epilog="Example: vsodpipe report runs/RUN --manifest manifests/davis.json"
-)
+@app.command(job="report.job:run", epilog="Example: vsodpipe report runs/RUN")
 def report(
     places: Annotated[
         list[Path],

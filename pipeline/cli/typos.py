@@ -28,6 +28,8 @@ def refuse_typos(command: str, options: Mapping[str, Any]) -> None:
     elif command == "pack":
         if options["network"] not in (None, _A2S_V2):
             _check_network(options["network"], [options["stage"]] if stages else (), ())
+    elif command == "test" and not options["checkpoint"]:  # its argument is a run
+        return
     elif options["model"] and not options.get("network"):  # the files of --network add names
         if options["model"] == _A2S_V2:
             raise UsageError(

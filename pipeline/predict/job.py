@@ -8,6 +8,7 @@ from vsodpipe.datasets import catalogue
 from vsodpipe.datasets.catalogue import DatasetFolder
 from vsodpipe.datasets.discovery.found import warn_of_conversion
 from vsodpipe.datasets.discovery.search import discover_videos
+from vsodpipe.datasets.naming.folders import find_run_folder
 from vsodpipe.errors import UsageError, counted, shell, unknown
 from vsodpipe.flows import job as flow_job
 from vsodpipe.flows import review
@@ -23,6 +24,7 @@ from vsodpipe.resolve.names import open_source
 from vsodpipe.runtime import devices
 from vsodpipe.runtime.outcome import Outcome
 from vsodpipe.runtime.progress import Reporter
+from vsodpipe.score import run_inputs
 
 
 def run(options: PredictOptions, reporter: Reporter) -> Outcome:
@@ -117,10 +119,11 @@ class TestOptions:
 
     __test__ = False  # not a class of tests
 
-    checkpoint: Path | checkpoints.Checkpoint
-    manifest: str | Source
+    checkpoint: Path | checkpoints.Checkpoint | None = None
+    manifest: str | Source | None = None
+    """By default that of the run."""
     model: str | None = None
-    """Name or file of the network that the checkpoint must have."""
+    """Name or file of the network that the checkpoint must have; without a checkpoint, a run."""
     dataset: Sequence[str] = ()
     """By default all but the training sets."""
     out: Path | None = None
@@ -139,22 +142,17 @@ class TestOptions:
 def test(options: TestOptions, reporter: Reporter) -> Outcome:
     """Write the saliency maps of a network for the datasets of a manifest."""
     device = ",".join(devices.resolve_device(name.strip()) for name in options.device.split(","))
-    own_networks = own_file.register_files(options.network)
-    saved = options.checkpoint
-    out = options.out
-    if not isinstance(saved, checkpoints.Checkpoint):
-        path = saved
-        names = own_file.register_networks(options.model) if options.model else ()
-        saved = checkpoints.read(
-            path, names[0] if names else None, names[1:] if names else own_networks
-        )
-        if out is None and path.is_dir():
-            # the maps of another class or of a CRF must not replace those of the run itself
-            other_class = saved.model if saved.trained_as else None
-            out = path / "-".join(filter(None, ("maps", other_class, options.crf)))
-    source = options.manifest
+    weights, model = _name_weights(options)
+    path = weights if isinstance(weights, Path) else weights.file
+    saved = _read_checkpoint(path, model, options.network) if isinstance(weights, Path) else weights
+    source = options.manifest or run_inputs.require_default_manifests([path])[0]
     if not isinstance(source, Source):
         source = open_source(source, reporter)
+    out = options.out
+    if out is None and path.is_dir():
+        # the maps of another class or of a CRF must not replace those of the run itself
+        other_class = saved.model if saved.trained_as else None
+        out = path / "-".join(filter(None, ("maps", other_class, options.crf)))
     if out is None:
         raise UsageError("--checkpoint is a file: name a folder for the maps with --out.")
     datasets = manifest_maps.choose_datasets(source, list(options.dataset))
@@ -177,4 +175,22 @@ def test(options: TestOptions, reporter: Reporter) -> Outcome:
     frames = (f for name in datasets for video in source.split(name).videos for f in video.frames)
     if all(frame.gt is None for frame in frames):
         return Outcome(value, (*lines, "These videos have no masks to evaluate the maps with."))
-    return Outcome(value, tuple(lines), shell("vsodpipe", "eval", out, "--manifest", source.file))
+    arguments = (find_run_folder(out) or out, *run_inputs.list_manifest_option(out, source))
+    return Outcome(value, tuple(lines), shell("vsodpipe", "eval", *arguments))
+
+
+def _name_weights(options: TestOptions) -> tuple[Path | checkpoints.Checkpoint, str | None]:
+    """Return the checkpoint, and the network if the user has named it beside the checkpoint."""
+    if options.checkpoint is not None:
+        return options.checkpoint, options.model
+    if options.model and Path(options.model).is_dir():
+        return Path(options.model), None
+    problem = f"{options.model}: no such run folder" if options.model else "missing argument RUN"
+    raise UsageError(f"{problem}. Name a run, or a file of weights with --checkpoint.")
+
+
+def _read_checkpoint(path: Path, model: str | None, files: Sequence[str]) -> checkpoints.Checkpoint:
+    """Read a checkpoint. Only the code that the user names is run, never that named by a run."""
+    own_networks = own_file.register_files(files)
+    names = own_file.register_networks(model) if model else ()
+    return checkpoints.read(path, names[0] if names else None, names[1:] if names else own_networks)

@@ -9,9 +9,9 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any
 
-from vsodpipe import __version__, record_files
+from vsodpipe import __version__
 from vsodpipe.datasets.naming.folders import find_run_folder
-from vsodpipe.errors import DataError, UsageError, check_suffix, few
+from vsodpipe.errors import DataError, check_suffix, few
 from vsodpipe.io.files import shorten_path, write_bytes
 from vsodpipe.manifest.source import Source
 from vsodpipe.provenance import changes
@@ -23,7 +23,14 @@ from vsodpipe.report import strips as report_strips
 from vsodpipe.resolve.names import open_source
 from vsodpipe.runtime.outcome import Outcome
 from vsodpipe.runtime.progress import Reporter, escape_unprintable
-from vsodpipe.score import experiments, match_maps, published_scores, run_differences, significance
+from vsodpipe.score import (
+    experiments,
+    match_maps,
+    published_scores,
+    run_differences,
+    run_inputs,
+    significance,
+)
 from vsodpipe.score.evaluate import EvalOptions
 from vsodpipe.score.match_maps import Folder
 from vsodpipe.score.protocols import METRICS
@@ -129,10 +136,9 @@ def _find_inputs(
 ) -> tuple[list[Path], list[Source], list[Folder]]:
     """Return the runs, manifests and folders of maps that the page is about."""
     paths = [shorten_path(path) for path in options.places]
-    runs = [path for path in paths if (path / record_files.RUN).is_file()]
+    runs = [path for path in paths if run_inputs.is_run(path)]
     map_dirs = []
-    for path in paths:
-        map_dir = path / "maps" if path in runs else path
+    for map_dir in map(run_inputs.locate_maps, paths):
         if map_dir.parent in runs and not map_dir.is_dir():
             reporter.warn(f"{map_dir}: no maps yet, so no scores. Create them with vsodpipe test.")
         else:
@@ -140,10 +146,7 @@ def _find_inputs(
 
     manifests = options.manifests
     if not manifests and map_dirs:
-        training_manifests = [str(report_runs.find_training_manifest(run)) for run in runs]
-        manifests = list(dict.fromkeys(training_manifests))
-        if not manifests:
-            raise UsageError("a manifest is required: --manifest manifests/davis.json")
+        manifests = run_inputs.require_default_manifests(paths)
     sources = [open_source(manifest, reporter) for manifest in manifests]
     folders = match_maps.find_folders(map_dirs, sources, reporter) if map_dirs else []
 

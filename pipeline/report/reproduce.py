@@ -21,12 +21,13 @@ from vsodpipe.report.data_commands import (
     build_data_commands,
     build_manifest_commands,
 )
-from vsodpipe.report.runs import find_training_manifest, locate_manifest, read_run_record
+from vsodpipe.report.runs import locate_manifest
 from vsodpipe.resolve.names import open_source
 from vsodpipe.runtime.progress import escape_unprintable
 from vsodpipe.score import saved
 from vsodpipe.score.map_records import get_details, get_settings
 from vsodpipe.score.match_maps import Folder
+from vsodpipe.score.run_inputs import find_training_manifest, read_run_record
 
 
 def list_commands(

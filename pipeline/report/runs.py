@@ -17,12 +17,13 @@ from vsodpipe.errors import DataError
 from vsodpipe.io.files import shorten_path
 from vsodpipe.io.text import read_text
 from vsodpipe.manifest.source import Source
-from vsodpipe.models.provenance import RunRecord, read_run_json
+from vsodpipe.models.provenance import read_run_json
 from vsodpipe.runtime.progress import escape_unprintable
 from vsodpipe.score import saved
 from vsodpipe.score.map_records import get_settings
 from vsodpipe.score.match_maps import Folder
 from vsodpipe.score.metrics.table import METRICS, add_old_keys, rename_old_keys
+from vsodpipe.score.run_inputs import read_run_record
 
 MAX_CURVE_POINTS = 400
 """Maximum number of points in a training curve; each is the mean of several steps."""
@@ -54,14 +55,6 @@ class RunDescription(TypedDict):
     """The entries of `run.json`, as text."""
     recipe: str
     stages: list[StageCurves]
-
-
-def read_run_record(run: Path) -> RunRecord:
-    """Return the content of a run's `run.json`. Raises DataError if it is invalid."""
-    record = read_run_json(run)
-    if not isinstance(record, dict):
-        raise DataError(f"{run / record_files.RUN}: expected an object. Restore the file.")
-    return record
 
 
 def read_run_description(run: Path) -> RunDescription:
@@ -186,9 +179,3 @@ def locate_manifest(source: Source) -> Path | str:
 def _format_value(value: Any) -> str:
     """Return a value of a record as text."""
     return escape_unprintable(value if isinstance(value, str) else json.dumps(value))
-
-
-def find_training_manifest(run: Path) -> Path | str:
-    """Return the manifest of a run, relative to the working directory."""
-    name = str(read_run_record(run).get("manifest"))
-    return name if "://" in name else shorten_path(saved.resolve_path(name, run / record_files.RUN))

@@ -34,7 +34,6 @@ from vsodpipe.provenance import (
     origin_changes,
     stale_flow,
 )
-from vsodpipe.report.runs import read_run_record
 from vsodpipe.report.trace import Step
 from vsodpipe.report.training_data import inspect_run_data
 from vsodpipe.resolve import compact, source_files, store_names
@@ -42,6 +41,7 @@ from vsodpipe.resolve.dataset import list_datasets
 from vsodpipe.resolve.differences import Difference, Kind, is_decoded
 from vsodpipe.resolve.names import open_source
 from vsodpipe.score import saved
+from vsodpipe.score.run_inputs import read_run_record
 from vsodpipe.store.reader import Store
 from vsodpipe.store.updates import refuse_unfinished
 

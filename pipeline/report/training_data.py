@@ -15,10 +15,10 @@ from vsodpipe.io.files import shorten_path
 from vsodpipe.manifest import hashing
 from vsodpipe.manifest.source import Source
 from vsodpipe.models.provenance import INIT_STAGE, TrainingProvenance, VideoHashes
-from vsodpipe.report.runs import read_run_record
 from vsodpipe.resolve.dataset import Dataset
 from vsodpipe.resolve.names import open_source
 from vsodpipe.score import saved
+from vsodpipe.score.run_inputs import read_run_record
 from vsodpipe.train import data_hashes
 
 

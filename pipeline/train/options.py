@@ -23,12 +23,13 @@ from vsodpipe.models.recipe import Stage
 from vsodpipe.pack.features.add_features import ComputeResources
 from vsodpipe.resolve.dataset import list_datasets
 from vsodpipe.resolve.names import open_source
-from vsodpipe.runtime import cuda, devices
+from vsodpipe.runtime import cuda, devices, own_code
 from vsodpipe.runtime.cores import choose_loader_threads
 from vsodpipe.runtime.downloads import DownloadError
 from vsodpipe.runtime.outcome import Outcome
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.runtime.python_call import spell_options
+from vsodpipe.score import run_inputs
 from vsodpipe.stream import loader
 from vsodpipe.train import (
     checks,
@@ -384,4 +385,6 @@ def _propose_test(model: str, job: Job) -> str:
             dataset = replace(dataset, flow="images")  # so that no `flow` command is proposed
         datasets.append(dataset)
     manifest = progress.inspect_manifest(job.source)
-    return next_step.propose_command(datasets, manifest, network=[model], run=job.run)
+    network = ("--network", model) if own_code.parse_file_spec(model) else ()
+    arguments = (job.run, *network, *run_inputs.list_manifest_option(job.run, job.source))
+    return next_step.propose_test(datasets, manifest, shell("vsodpipe", "test", *arguments))

@@ -56,6 +56,7 @@ from vsodpipe.report import runs as report_runs
 from vsodpipe.resolve.names import open_source
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.score import attributes as score_attributes
+from vsodpipe.score import run_inputs
 from vsodpipe.store import hdf5_format, reader, shards
 from vsodpipe.store import unpack as store_unpack
 from vsodpipe.train import run_folder
@@ -216,7 +217,7 @@ def test_endless_nesting(tmp_path: Path) -> None:
         (tmp_path / name).write_bytes(deep)
     refused(lambda: flow_record.read_metadata(tmp_path), "not a JSON file")
     refused(lambda: read_stride(tmp_path), "not a JSON file")
-    refused(lambda: report_runs.read_run_record(tmp_path), "not a JSON file")
+    refused(lambda: run_inputs.read_run_record(tmp_path), "not a JSON file")
     refused(lambda: weights_io.locate(tmp_path), "not a JSON file")
     refused(lambda: read_manifest(tmp_path / "m.json"), "not a JSON file")
     refused(lambda: reader.Store(str(tmp_path)), "not JSON")

@@ -55,7 +55,7 @@ def test_the_next_stage_follows_a_pretraining(source):
     changed = propose("dbsnet", "pretrain", assignments=["network.dim=16", "epochs=2"])
     assert changed == f"train dbsnet {finetune} --set network.dim=16"
     assert propose("dpa_pretrain") == f"train dpa {finetune}"
-    assert propose("dbsnet", "finetune").startswith("test dbsnet")
+    assert propose("dbsnet", "finetune") == "test run"
     assert propose("smcf", "pretrain_rgb") == "train smcf --stage pretrain_flow"
     Path("rgb/checkpoints").mkdir(parents=True)
     Path("rgb/checkpoints/pretrain_rgb.pt").touch()

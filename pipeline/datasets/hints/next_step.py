@@ -94,7 +94,6 @@ def propose_command(
     manifest: ManifestProgress | None = None,
     *,
     network: Sequence[str] = (),
-    run: Path | None = None,
 ) -> str:
     """Return the next shell command for `datasets`; empty if none fits.
 
@@ -105,10 +104,7 @@ def propose_command(
         datasets: The datasets that a command has worked on.
         manifest: Their manifest, if it is known.
         network: The user's arguments for `train`, if any, such as `("dbsnet", "--stage", "debug")`.
-        run: The folder of a finished training of `network`.
     """
-    if run is not None and manifest is not None:
-        return _propose_test(datasets, manifest, model=network[0], run=run)
     if not network and any(dataset.lacks_flow for dataset in datasets):
         return _propose_missing_flow([d for d in datasets if d.lacks_flow], manifest)
     if manifest is None:
@@ -224,17 +220,14 @@ def _propose_viewing(dataset: DatasetProgress) -> str:
     return shell("vsodpipe", "predict", dataset.name, "--out", out, *_list_data_option(dataset))
 
 
-def _propose_test(
-    datasets: Sequence[DatasetProgress], manifest: ManifestProgress, model: str, run: Path
+def propose_test(
+    datasets: Sequence[DatasetProgress], manifest: ManifestProgress, test_command: str
 ) -> str:
-    """Return the `vsodpipe test` command for a finished run.
+    """Return the `test_command` of a finished run, with what else it needs.
 
     If test sets lack flow, the commands for flow and manifest come first. Without any test set, the
     command runs on the first training set.
     """
-    test_command = shell(
-        "vsodpipe", "test", model, "--checkpoint", run, "--manifest", manifest.name
-    )
     test_sets = [dataset for dataset in datasets if dataset.split != "train"]
     if not test_sets:
         return f"{test_command} {shell('--dataset', datasets[0].name)}"

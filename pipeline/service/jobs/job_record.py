@@ -6,7 +6,7 @@ from typing import Any, TypedDict
 
 from vsodpipe.service.server.settings import Settings
 
-_SUBJECTS = ("name", "names", "model", "folders", "places")
+_SUBJECTS = ("name", "names", "model", "checkpoint", "folders", "places")
 """The arguments that say what a job is about."""
 
 

@@ -31,6 +31,8 @@ from vsodpipe.service.server.settings import Settings
 
 _MAX_VALUES = 1000
 """Maximum number of values per option."""
+_RUN_ARGUMENTS = {"test": "checkpoint", "eval": "folders", "report": "places"}
+"""The commands that default to the manifest of a run, each with the argument that names it."""
 
 
 @dataclass(frozen=True)
@@ -68,7 +70,8 @@ def validate_request(kind: str, arguments: dict[str, Any], settings: Settings) -
     """
     if kind not in KINDS:
         raise unknown("kind of job", kind, KINDS)
-    rules = KINDS[kind].rules
+    if kind == "test" and "model" in arguments and not arguments.get("checkpoint"):  # test RUN
+        arguments = {**arguments, "model": None, "checkpoint": arguments["model"]}
     available = list_available_options(kind)
     for name in arguments.keys() - available.keys():
         if name in list_parameters(kind):
@@ -85,6 +88,10 @@ def validate_request(kind: str, arguments: dict[str, Any], settings: Settings) -
         reason = describe_validation_error(first["loc"], first["msg"])
         raise UsageError(f"{kind}: {reason}") from None
     requested = checked.model_dump(by_alias=True, exclude_unset=True, exclude_none=True)
+    rules = KINDS[kind].rules
+    if kind in _RUN_ARGUMENTS and not requested.keys() & {"manifest", "truth"}:
+        # The run names its manifest, and an uploaded run could name any file.
+        rules = {**rules, _RUN_ARGUMENTS[kind]: Rule.RUN}
     allowed = {}
     for name, value in requested.items():
         is_word = (kind, name, value) == ("pack", "masks", "none")
