@@ -258,8 +258,8 @@ def train(
 def test(
     model: str | Path | None = None,
     *,
-    checkpoint: str | Path,
-    manifest: str | Path,
+    checkpoint: str | Path | None = None,
+    manifest: str | Path | None = None,
     dataset: str | Path | Iterable[str | Path] | None = None,
     out: str | Path | None = None,
     crf: Literal["dss", "a2s"] | None = None,
@@ -272,9 +272,9 @@ def test(
     """Run inference on a manifest: saliency maps for all its datasets but the training sets.
 
     Args:
-        model: Network, such as dbsnet, or your own: FILE.py (default: that of the checkpoint).
-        checkpoint: Run folder or checkpoint file.
-        manifest: Manifest (.json, .txt, .csv), dataset, folder or store; a name, path or URL.
+        model: Run folder. With checkpoint: its network, such as dbsnet, or your own FILE.py.
+        checkpoint: Checkpoint file or run folder.
+        manifest: Manifest, dataset, folder or store (default: the run's).
         dataset: Use only this dataset of the manifest; or a list.
         out: Folder for the saliency maps (default: maps in the run folder).
         crf: Refine the saliency maps with a dense CRF; they go to maps-NAME.
@@ -323,9 +323,9 @@ def eval(
     """Evaluate saliency maps or optical flow of one or more methods, per video and in total.
 
     Args:
-        folders: Folders or zip files of saliency maps: one per method, dataset or video; or a
+        folders: Runs; folders or zip files of saliency maps, one per method, dataset or video; or a
             pattern such as 'out/{video}_{frame}.png'. With truth: folders of flow.
-        manifest: Manifest, dataset or store with the masks; or a list. Needed for saliency maps.
+        manifest: Manifest, dataset or store with the masks; or a list (default: the run's).
         truth: Evaluate flow against this ground truth: .flo or KITTI PNG.
         protocol: Evaluation protocol (default: that of the dataset).
         frames: Frames to evaluate (default: as the protocol says).
