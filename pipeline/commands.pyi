@@ -272,7 +272,7 @@ def test(
     """Run inference on a manifest: saliency maps for all its datasets but the training sets.
 
     Args:
-        model: Run folder. With checkpoint: its network, such as dbsnet, or your own FILE.py.
+        model: Run folder. With checkpoint, a network instead: such as dbsnet, or FILE.py.
         checkpoint: Checkpoint file or run folder.
         manifest: Manifest, dataset, folder or store (default: the run's).
         dataset: Use only this dataset of the manifest; or a list.

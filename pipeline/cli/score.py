@@ -28,8 +28,8 @@ def test(
     model: Annotated[
         str | None,
         Argument(
-            metavar="RUN|MODEL",
-            help="Run folder. With --checkpoint: its network, such as dbsnet, or your own FILE.py.",
+            metavar="RUN",
+            help="Run folder. With --checkpoint, a network instead: such as dbsnet, or FILE.py.",
             autocompletion=completion.suggest_models,
         ),
     ] = None,

@@ -41,11 +41,11 @@ def _list_default_manifests(paths: Sequence[Path]) -> list[str]:
     return list(dict.fromkeys(str(find_training_manifest(run)) for run in runs))
 
 
-def require_default_manifests(paths: Sequence[Path]) -> list[str]:
-    """Return the manifests of the runs among `paths`. Raises UsageError if there is none."""
+def require_default_manifests(paths: Sequence[Path], option: str = "--manifest") -> list[str]:
+    """Return the manifests of the runs among `paths`. Else a UsageError asks for `option`."""
     if manifests := _list_default_manifests(paths):
         return manifests
-    raise UsageError(f"{paths[0]}: is no run folder. Name the data with --manifest.")
+    raise UsageError(f"{paths[0]}: is no run folder. Name the data with {option}.")
 
 
 def list_manifest_option(path: Path, source: Source) -> list[str]:
