@@ -16,7 +16,7 @@ from helpers.package import nodes, sources
 WINGS = (
     *("environment", "redaction", "errors", "arrays", "record_files"),
     *("attribute_names", "attribute_table"),
-    *("synthetic", "runtime", "io", "datasets", "flows", "raft"),
+    *("synthetic", "runtime", "io", "updates", "datasets", "flows", "raft"),
     *("manifest", "score.metrics", "models"),
     *("store", "resolve", "provenance", "stats", "curate", "score"),
     *("stream", "predict", "pack", "train", "report", "run", "demo", "doctor", "cli", "commands"),

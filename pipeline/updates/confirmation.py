@@ -1,0 +1,53 @@
+"""Stop an update whose frames and labels may have parted, until the user confirms it."""
+
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
+from contextlib import contextmanager
+
+from vsodpipe.errors import DataError
+from vsodpipe.updates.name_patterns import NamePatterns
+
+MAX_EXPLAINED = 10
+"""Videos whose reasons the error gives."""
+MAX_NAMED = 40
+"""Videos that a printed command names one by one; for more, it has `*`."""
+
+
+class UnconfirmedError(DataError):
+    """Some `videos` need `--confirm`. `propose_confirming` completes the message."""
+
+    videos: Sequence[str] = ()
+
+
+def require_confirmation(
+    result: str,
+    parted: Mapping[str, str],
+    patterns: Iterable[str],
+    list_aliases: Callable[[str], Collection[str]],
+) -> None:
+    """Raise UnconfirmedError unless the `patterns` of `--confirm` match all `parted` videos.
+
+    `list_aliases` returns what else a video may be called, given its stored name.
+    """
+    confirmed = NamePatterns(patterns)
+    names = [name for name in parted if not confirmed.matches(name, *list_aliases(name))]
+    if not names:
+        return
+    reasons = [f"{name} {parted[name]}" for name in names[:MAX_EXPLAINED]]
+    if len(names) > MAX_EXPLAINED:
+        reasons.append(f"{len(names) - MAX_EXPLAINED} further videos are in doubt")
+    error = UnconfirmedError(
+        f"{result}: stays as it is, since frames and labels may have parted: {'; '.join(reasons)}. "
+        "Put the masks, maps and rows of each video under its present name."
+    )
+    error.videos = names
+    raise error
+
+
+@contextmanager
+def propose_confirming(format_command: Callable[[Sequence[str]], str]) -> Iterator[None]:
+    """Add to an UnconfirmedError of the block the whole command, given its further patterns."""
+    try:
+        yield
+    except UnconfirmedError as error:
+        command = format_command(error.videos if len(error.videos) <= MAX_NAMED else ["*"])
+        raise DataError(f"{error} If they are right as they are: {command}") from error

@@ -1,0 +1,168 @@
+"""`plan_update`: what an update does to each video of a dataset or store. It reads no file."""
+
+import os
+from collections.abc import Collection, Container, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field, replace
+
+from vsodpipe.errors import few
+from vsodpipe.io.files import shorten_location
+from vsodpipe.io.images import IMAGE_SUFFIXES
+from vsodpipe.updates.recognition import has_same_frames, recognise_videos
+from vsodpipe.updates.record import FRAMES, MASKS, VideoEntry, get_file_name, vacate_path
+
+
+@dataclass(frozen=True)
+class UpdatePlan:
+    """The differences between a result and its sources. Videos have their stored names."""
+
+    entries: list[VideoEntry] = field(default_factory=list)
+    """Each recorded video as it is after the update, in the same order."""
+    added: list[str] = field(default_factory=list)
+    """The paths of the new videos."""
+    moved: dict[str, str] = field(default_factory=dict)
+    """Name -> new path."""
+    replaced: list[str] = field(default_factory=list)
+    """The videos whose paths have other frames."""
+    changed: dict[str, tuple[str, ...]] = field(default_factory=dict)
+    """Name -> the arrays and attributes that are outdated, such as `img`, `gt` and `label`."""
+    absent: list[str] = field(default_factory=list)
+    """The videos whose files are gone. They stay as they are."""
+    parted: dict[str, str] = field(default_factory=dict)
+    """Name -> why its frames and labels may have parted, so that it needs `--confirm`."""
+    files: list[str] = field(default_factory=list)
+    """Changed sources that are only compared as a whole, such as archives."""
+
+    @property
+    def is_empty(self) -> bool:
+        return not (self.added or self.moved or self.changed or self.parted or self.files)
+
+    def list_outdated(
+        self, keys: Collection[str] | None = None, videos: Container[str] | None = None
+    ) -> list[str]:
+        """Return the changed `files`, and the `videos` whose frames or `keys` are outdated."""
+        names = (
+            name
+            for name, changed in self.changed.items()
+            if videos is None or name in videos
+            if keys is None or not {FRAMES, *keys}.isdisjoint(changed)
+        )
+        return [*names, *map(shorten_location, self.files)]
+
+    def describe(self) -> list[str]:
+        """Return one line for each kind of difference."""
+        kinds = {
+            "new": list(map(shorten_location, self.added)),
+            "moved": [f"{name} to {shorten_location(path)}" for name, path in self.moved.items()],
+            "changed": [f"{name} ({', '.join(keys)})" for name, keys in self.changed.items()],
+            "changed files": list(map(shorten_location, self.files)),
+            "to confirm": list(self.parted),
+            "absent": self.absent,
+        }
+        return [f"{kind}: {few(items)}" for kind, items in kinds.items() if items]
+
+
+def plan_update(
+    recorded: Sequence[VideoEntry], found: Sequence[VideoEntry], unread: Container[str] = ()
+) -> UpdatePlan:
+    """Compare the record of a dataset or store with the videos that a command has found.
+
+    Args:
+        recorded: The videos of the result, and those that `--remove` keeps out.
+        found: The videos of the sources, each with the labels under its present path.
+        unread: The recorded paths that still exist, but that the command does not name.
+    """
+    matches = recognise_videos(recorded, found, unread)
+    found_paths = {video.path for video in found}
+    matched_paths = {video.path for video in matches.values()}
+    known_keys = {key for video in recorded for key in (*video.labels, *video.values)}
+    plan = UpdatePlan(added=[video.path for video in found if video.path not in matched_paths])
+
+    for position, old in enumerate(recorded):
+        if position in matches:
+            new = _inherit_labels(old, matches[position])
+        elif old.path in found_paths:
+            new = replace(old, path=vacate_path(old.path, old.name), is_absent=True)
+        else:
+            new = replace(old, is_absent=bool(old.path) and old.path not in unread)
+        plan.entries.append(new)
+        if not old.is_removed:
+            _compare_video(old, new, known_keys, plan)
+    return plan
+
+
+def has_moved(old: VideoEntry, new: VideoEntry) -> bool:
+    """Return whether a video has another path, under which it may find other labels."""
+    if new.is_absent or not old.path or old.path == new.path:
+        return False
+    # Frames that share a folder have the path of the first one, which may have been deleted.
+    is_frame = os.path.splitext(new.path)[1].lower() in IMAGE_SUFFIXES
+    is_beside = os.path.dirname(old.path) == os.path.dirname(new.path)
+    return not (is_frame and is_beside and old.content != new.content)
+
+
+def is_renamed(old: VideoEntry, new: VideoEntry) -> bool:
+    return has_moved(old, new) and get_file_name(old.path) != get_file_name(new.path)
+
+
+def _inherit_labels(old: VideoEntry, found: VideoEntry) -> VideoEntry:
+    """Return a found video with its stored name, and with the stored labels that stay.
+
+    A video in its place keeps those that its sources lack, since users may delete what they have
+    stored. Any other keeps those that the command does not read, unless it was renamed.
+    """
+    if is_renamed(old, found):
+        labels = dict.fromkeys(old.labels, "") | dict(found.labels)
+    elif has_moved(old, found) or old.is_unchecked or not has_same_frames(old, found):
+        labels = {**old.labels, **found.labels}
+    else:
+        labels = {**old.labels, **{key: files for key, files in found.labels.items() if files}}
+    return replace(found, name=old.name, labels=labels, is_removed=old.is_removed)
+
+
+def _compare_video(
+    old: VideoEntry, new: VideoEntry, known_keys: Container[str], plan: UpdatePlan
+) -> None:
+    """Enter into the `plan` what becomes of one video."""
+    name = old.name
+    differing = [
+        *_list_differences(old.labels, new.labels),
+        *_list_differences(old.values, new.values),
+    ]
+    if new.is_absent:
+        plan.absent.append(name)
+        if lost := [key for key in differing if old.labels.get(key) or key in old.values]:
+            plan.parted[name] = f"is absent, but would get other {_name_labels(lost, old, new)}"
+        return
+
+    if has_moved(old, new):
+        plan.moved[name] = new.path
+    outdated = [key for key in differing if new.labels.get(key) != ""]
+    if old.content != new.content:
+        outdated.insert(0, FRAMES)
+    if outdated:
+        plan.changed[name] = tuple(outdated)
+
+    if old is not new and not has_same_frames(old, new):
+        plan.replaced.append(name)
+        kept = [key for key, files in old.labels.items() if files and key not in differing]
+        if old.values and old.values.keys().isdisjoint(differing):  # a row counts as one label
+            kept += old.values
+        if kept:
+            plan.parted[name] = f"has other frames, but the same {_name_labels(kept, old, new)}"
+    elif name in plan.moved or old.is_unchecked:
+        if other := [key for key in differing if key in known_keys]:
+            plan.parted[name] = (
+                f"is now {shorten_location(new.path)}, and would get other "
+                + _name_labels(other, old, new)
+            )
+
+
+def _list_differences(old: Mapping[str, str], new: Mapping[str, str]) -> Iterator[str]:
+    return (key for key in {**old, **new} if old.get(key, "") != new.get(key, ""))
+
+
+def _name_labels(keys: Sequence[str], old: VideoEntry, new: VideoEntry) -> str:
+    """Return words such as `masks and depth and values`."""
+    attributes = {*old.values, *new.values}
+    words = ("masks" if key == MASKS else "values" if key in attributes else key for key in keys)
+    return " and ".join(dict.fromkeys(words))

@@ -1,0 +1,58 @@
+"""`VideoEntry`: what a dataset or store knows of one video, and what a command has found of it."""
+
+import os
+import re
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+
+FRAMES = "img"
+MASKS = "gt"
+
+
+@dataclass(frozen=True, slots=True)
+class VideoEntry:
+    """A whole video, or the recording of some segments."""
+
+    name: str
+    path: str
+    """The absolute path or URL of its file or folder; empty if that is unknown."""
+    content: str = ""
+    """A hash of the file, or of all images of the folder; empty if it was not read."""
+    stamp: str = ""
+    """The size and time of the file. While they stay the same, so does `content`."""
+    images: Mapping[str, str] = field(default_factory=dict)
+    """For a folder: frame name -> a hash of that image. Some images may be missing."""
+    labels: Mapping[str, str] = field(default_factory=dict)
+    """`gt` or the key of a map -> a hash of its files.
+
+    The hash is empty if the source has no files for this video. The key is missing if the command
+    reads no such source.
+    """
+    values: Mapping[str, str] = field(default_factory=dict)
+    """Attribute -> a hash of its value."""
+    is_removed: bool = False
+    """Whether `--remove` keeps it out."""
+    is_absent: bool = False
+    """Whether its path no longer has it."""
+    is_unchecked: bool = False
+    """Whether an earlier release has followed it to this path, perhaps without its labels."""
+
+
+def get_file_name(path: str) -> str:
+    """Return what masks and rows may call the video at `path`: `cat` also for `cat/RGB`."""
+    folder, name = os.path.split(path)
+    stem = os.path.splitext(name)[0]
+    return os.path.basename(folder) if stem == "RGB" else stem
+
+
+def vacate_path(path: str, name: str) -> str:
+    """Return what to record in place of a `path` that the video `name` has lost to another one.
+
+    No file has that path, so that no command reads the other video's files in its place.
+    """
+    folder = path.rpartition("/")[0] if "://" in path else os.path.dirname(path)
+    return path if is_vacated(path) else f"{folder}/.{name}.gone{path.removeprefix(folder)}"
+
+
+def is_vacated(path: str) -> bool:
+    return bool(re.search(r"/\.[^/\\]*\.gone[/\\][^/\\]*$", path))
