@@ -22,6 +22,7 @@ from vsodpipe import arrays, models
 from vsodpipe.errors import counted
 from vsodpipe.models.layout import make_contiguous
 from vsodpipe.models.recipe import FLOW_FLAGS, FLOW_KEYS, Data, Stage, without_backbone_weights
+from vsodpipe.runtime import products
 from vsodpipe.runtime.devices import use_meta_device
 
 CONVENTION = "a multiply-add counts as two; with attention, without computing the flow"
@@ -137,8 +138,9 @@ def count_flops(network: nn.Module, inputs: Sequence[Tensor]) -> FlopCount:
 
     formulas = {
         torch.ops.aten._scaled_dot_product_flash_attention_for_cpu: _count_attention,
-        torch.ops.aten.mkldnn_convolution: _count_convolution,
     }
+    if products.HAS_ONEDNN:
+        formulas[torch.ops.mkldnn._convolution_pointwise] = _count_convolution
     counter = FlopCounterMode(display=False, custom_mapping=formulas)
     network.eval().requires_grad_(False)
     watch = _UncountedFunctions(counter.get_total_flops)

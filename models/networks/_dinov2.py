@@ -8,7 +8,7 @@ The network is written out here, because importing it from timm takes three seco
 Legend: N frames, r c rows and columns of tokens, L tokens of a frame with the class token.
 """
 
-from functools import cache
+from functools import cache, cached_property
 
 import torch
 import torch.nn.functional as F
@@ -17,7 +17,7 @@ from torch import Tensor, nn
 from vsodpipe.models.networks import _downloads, _hub
 from vsodpipe.models.networks._layers import attention, gelu_
 from vsodpipe.models.networks._precision import set_autocast
-from vsodpipe.runtime.products import apply_linear
+from vsodpipe.runtime.products import ConstantLinear, suits_onednn
 
 PATCH = 14
 """Pixels along a token."""
@@ -34,10 +34,14 @@ STD = (0.229, 0.224, 0.225)
 
 
 class Linear(nn.Linear):
-    """A linear layer that is faster for inference on a CPU."""
+    """A frozen linear layer that is faster on a CPU. Its first call there fixes its weights."""
+
+    @cached_property
+    def _multiply(self) -> ConstantLinear:
+        return ConstantLinear(self.weight, self.bias)
 
     def forward(self, input: Tensor) -> Tensor:
-        return apply_linear(input, self.weight, self.bias)
+        return self._multiply(input) if suits_onednn(input, self.weight) else super().forward(input)
 
 
 class Layer(nn.Module):

@@ -20,6 +20,7 @@ the features, up to the last step.
 from collections.abc import Callable, Sequence
 from contextlib import ExitStack
 from dataclasses import dataclass, field
+from functools import partial
 from threading import Lock
 
 import torch
@@ -43,6 +44,8 @@ _MIN_PIXELS_TO_RELEASE = 2**20
 """Frames with more pixels return freed memory to the system between the steps of a pair."""
 _MIN_VALUES_TO_RELEASE = 2**24
 """So does each layer of an encoder with more inputs. Unused holes would take 0.5 GB at 1080p."""
+_CPU_BAND_VALUES = 2**17
+"""Values that a CPU squares at once, so that they are still in its cache for their sum."""
 
 
 @dataclass
@@ -284,9 +287,10 @@ class _SplitConvGRU:
 
     def __call__(self, hidden: Tensor, motion: Tensor, context_term: Tensor) -> Tensor:
         gate_channels = 2 * self._hidden_size
-        zr = self._zr(hidden, motion)
-        z, r = zr.add_(context_term[:, :gate_channels]).sigmoid_().chunk(2, 1)
-        q = self._q(r * hidden, motion).add_(context_term[:, gate_channels:])
+        inputs = torch.cat([hidden, motion], 1)
+        z, r = self._zr(inputs).add_(context_term[:, :gate_channels]).sigmoid_().chunk(2, 1)
+        inputs[:, : self._hidden_size].mul_(r)
+        q = self._q(inputs).add_(context_term[:, gate_channels:])
         # tanh(q) = 2 sigmoid(2 q) - 1, which takes a CPU half the time
         q = q.mul_(2).sigmoid_().mul_(2).sub_(1) if q.device.type == "cpu" else q.tanh_()
         return torch.lerp(hidden, q, z)
@@ -322,7 +326,10 @@ class _InstanceNorm(nn.InstanceNorm2d):
         if input.device.type == "cpu" and input.dtype == torch.float32:
             # In this layout, a CPU's batch norm adds up rounding errors over large flat areas.
             centred = input.sub_(input.mean((2, 3), keepdim=True))
-            return centred.mul_(centred.square().mean((2, 3), keepdim=True).add_(self.eps).rsqrt_())
+            bands = centred.split(max(1, _CPU_BAND_VALUES // centred[:, :, 0].numel()), 2)
+            squares = torch.cat([band.square().sum((2, 3), keepdim=True) for band in bands])
+            variance = squares.sum(0) / centred[0, 0].numel()
+            return centred.mul_(variance.add_(self.eps).rsqrt_())
         return F.batch_norm(input, None, None, training=True, eps=self.eps)
 
 
@@ -352,7 +359,7 @@ def _make_coordinate_grid(size: tuple[int, int], device: torch.device) -> Tensor
 
 
 def _make_direct_convolution(weight: Tensor, bias: Tensor | None) -> Callable[..., Tensor]:
-    """Return a standard convolution that concatenates its inputs and keeps their size."""
+    """Return a standard convolution that keeps the size of its input."""
     weight = weight.contiguous(memory_format=torch.channels_last)
     padding = [side // 2 for side in weight.shape[2:]]
-    return lambda *parts: F.conv2d(torch.cat(parts, 1), weight, bias, padding=padding)
+    return partial(F.conv2d, weight=weight, bias=bias, padding=padding)

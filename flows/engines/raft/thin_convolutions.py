@@ -1,6 +1,5 @@
 """Faster forms, for float32 on a CPU, of the convolutions that are too thin for `winograd`."""
 
-import torch
 import torch.nn.functional as F
 from torch import Tensor, nn
 from torchvision.models.optical_flow import RAFT
@@ -34,7 +33,7 @@ class _FoldedConvolution(nn.Module):
     def forward(self, x: Tensor) -> Tensor:
         if rounds_cpu_products():
             return F.conv2d(x, self._weight, self._bias, padding=1)
-        contributions = torch.bmm(self._taps.expand(len(x), -1, -1), x.flatten(2))
+        contributions = apply_linear(x.flatten(2).mT, self._taps).mT
         sums = F.fold(contributions, (x.shape[2], x.shape[3]), 3, padding=1)
         return sums.add_(self._bias[:, None, None])
 

@@ -22,7 +22,7 @@ import torch
 import torch.nn.functional as F
 from torch import Tensor, nn
 
-from vsodpipe.runtime.products import apply_linear
+from vsodpipe.runtime.products import ConstantLinear
 from vsodpipe.runtime.torch_precision import rounds_cpu_products
 
 _POINTS = (0.0, 1.0, -1.0, 2.0, -2.0, 0.5, -0.5)
@@ -31,9 +31,9 @@ _POINTS = (0.0, 1.0, -1.0, 2.0, -2.0, 0.5, -0.5)
 _WINDOW = len(_POINTS) + 1
 """Inputs that are transformed together."""
 
-_BLOCK_VALUES = 2**21
-"""Input values per block. Larger blocks leave the cache, and smaller ones read the weights more
-often."""
+_BLOCK_PIXELS = 7000
+"""Pixels that are convolved at once. Larger blocks leave the cache, and smaller ones read the
+weights more often."""
 
 _MIN_CHANNELS = 64
 """Convolutions with fewer output channels gain nothing."""
@@ -60,23 +60,23 @@ class Convolution(nn.Module):
         vertical, horizontal = (_make_transforms(taps).kernel for taps in self._kernel_size)
         weights = torch.einsum("py,qx,ocyx->pqoc", vertical, horizontal, weight.double())
         self._points = len(vertical) * len(horizontal)
-        self._point_weights = weights.float().flatten(0, 2).contiguous()
-        self._point_biases = None
+        biases = None
         if bias is not None:
             # The product at the point 1 enters every output with the factor 1.
-            biases = bias.new_zeros(weights.shape[:3])
             row, column = (_POINTS.index(1) if taps > 1 else 0 for taps in self._kernel_size)
+            biases = bias.new_zeros(weights.shape[:3])
             biases[row, column] = bias
-            self._point_biases = biases.flatten()
+            biases = biases.flatten()
+        point_weights = weights.float().flatten(0, 2).contiguous()
+        self._multiply_points = ConstantLinear(point_weights, biases, self._points)
 
-    def forward(self, *parts: Tensor) -> Tensor:
-        """Return the convolution of `parts`, concatenated along their channels."""
+    def forward(self, x: Tensor) -> Tensor:
         if rounds_cpu_products():
-            return F.conv2d(torch.cat(parts, 1), self._weight, self._bias, padding="same")
-        images = [part.permute(0, 2, 3, 1) for part in parts]
-        batch, height, width, _ = images[0].shape
+            return F.conv2d(x, self._weight, self._bias, padding="same")
+        images = x.permute(0, 2, 3, 1)
+        batch, height, width, _ = images.shape
         # A block is a band of whole tiles in a large image, or else several images.
-        block_rows = _BLOCK_VALUES // (width * self._weight.shape[1])
+        block_rows = _BLOCK_PIXELS // width
         count = max(1, block_rows // height)
         tile_height = _make_transforms(self._kernel_size[0]).step
         tile_rows = math.ceil(height / tile_height)
@@ -84,20 +84,19 @@ class Convolution(nn.Module):
         band_height = tile_height * math.ceil(tile_rows / band_count)
         if count >= batch and band_count == 1:
             return self._convolve_band(images, 0, height).permute(0, 3, 1, 2)
-        out = images[0].new_empty(batch, height, width, len(self._weight))
+        out = images.new_empty(batch, height, width, len(self._weight))
         for first in range(0, batch, count):
-            group = [image[first : first + count] for image in images]
+            group = images[first : first + count]
             for top in range(0, height, band_height):
                 band = out[first : first + count, top : top + band_height]
                 band.copy_(self._convolve_band(group, top, band.shape[1]))
         return out.permute(0, 3, 1, 2)
 
-    def _convolve_band(self, images: list[Tensor], top: int, height: int) -> Tensor:
-        """Return some rows of the convolution of `images`, all as (B, H, W, C)."""
+    def _convolve_band(self, images: Tensor, top: int, height: int) -> Tensor:
+        """Return some rows of the convolution of `images`, both as (B, H, W, C)."""
         border = self._kernel_size[0] // 2
         above = min(top, border)
-        bands = [image[:, top - above : top + height + border] for image in images]
-        x = bands[0] if len(bands) == 1 else torch.cat(bands, 3)
+        x = images[:, top - above : top + height + border]
         count, input_height, width, channels = x.shape
         input_sums, output_sums = _plan_band(
             self._kernel_size, (count, input_height, width), above, height
@@ -105,8 +104,7 @@ class Convolution(nn.Module):
         x = x.contiguous().view(-1, channels)
         for sums in input_sums:
             x = sums.compute(x)
-        x = x.view(-1, self._points * channels)
-        x = apply_linear(x, self._point_weights, self._point_biases, self._points)
+        x = self._multiply_points(x.view(-1, self._points * channels))
         x = x.view(-1, len(self._weight))
         for sums in output_sums:
             x = sums.compute(x)

@@ -11,12 +11,12 @@ from vsodpipe.flows.engines.raft import winograd
 @pytest.mark.parametrize("kernel", [(1, 5), (5, 1), (3, 3)])
 @pytest.mark.parametrize(
     ("size", "block"),
-    [((1, 1), 2**20), ((4, 9), 1), ((17, 13), 500), ((17, 13), 4000), ((17, 13), 2**20)],
+    [((1, 1), 2**20), ((4, 9), 1), ((17, 13), 60), ((17, 13), 500), ((17, 13), 2**20)],
 )
 def test_equal_to_the_direct_convolution(
     kernel: tuple[int, int], size: tuple[int, int], block: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(winograd, "_BLOCK_VALUES", block)
+    monkeypatch.setattr(winograd, "_BLOCK_PIXELS", block)
     torch.manual_seed(0)
     weight = torch.randn(20, 8, *kernel) / (8 * kernel[0] * kernel[1]) ** 0.5
     bias, x = torch.randn(20), torch.randn(3, 8, *size)
