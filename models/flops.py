@@ -28,6 +28,7 @@ from vsodpipe.runtime.devices import use_meta_device
 CONVENTION = "a multiply-add counts as two; with attention, without computing the flow"
 MAX_PIXELS = 2**27
 """Pixels in the frames of a sample, above which no inputs are made; a recipe may be corrupt."""
+_TORCH_LIBRARIES = ("aten", "mkldnn", "prim", "profiler")
 _COSTLY_FUNCTION = re.compile(
     r"lstm|gru|rnn_\w+|bilinear|[cp]dist|matmul|(add)?mv|addbmm|v?dot|conv_tbc|fft_\w*fft[2n]?"
     r"|inverse|(linalg_)?(svd|qr|eigh?|p?inv|solve|lstsq|cholesky)"
@@ -178,7 +179,7 @@ class _UncountedFunctions(TorchFunctionMode):
     ) -> Any:
         name = getattr(func, "__name__", "").partition(".")[0]
         package, _, library = str(getattr(func, "__module__", "")).rpartition(".")
-        is_foreign = package == "torch._ops" and library not in ("aten", "prim", "profiler")
+        is_foreign = package == "torch._ops" and library not in _TORCH_LIBRARIES
         before = self._get_total()
         result = func(*args, **(kwargs or {}))
         if (is_foreign or _COSTLY_FUNCTION.fullmatch(name)) and self._get_total() == before:
