@@ -56,6 +56,9 @@ def test_a_benchmark_is_not_mixed_with_a_copy_of_its_test_video():
     command = "manifest davis mine_train --name mix"
     error = refuse(command).error
     succeed(command + re.search(' --where ".*"', error)[0])
+    datasets = list_datasets(open_source("manifests/mix.json"))
+    videos = {dataset.name: [video.name for video in dataset.videos] for dataset in datasets}
+    assert videos == {"DAVIS_train": ["ant", "bee"], "DAVIS_test": ["cow"], "mine_train": ["puppy"]}
 
 
 def write_stores(frame_count, test_seed):

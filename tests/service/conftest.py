@@ -5,8 +5,17 @@ from collections.abc import Iterator
 
 import pytest
 
+from helpers.routed import settings_of
 from helpers.serving import Server, serving, write_data
 from vsodpipe.service.jobs.queue import OPEN
+
+
+@pytest.fixture
+def settings(tmp_path, monkeypatch):
+    """The settings of a service in the working directory."""
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.delenv("VSODPIPE_DATA", raising=False)
+    return settings_of(tmp_path)
 
 
 @pytest.fixture(scope="session")

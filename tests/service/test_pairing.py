@@ -12,7 +12,7 @@ pytest.importorskip("starlette", reason="the extra serve is not installed")
 import av
 
 import vsodpipe as vp
-from helpers.routed import connect, settings_of
+from helpers.routed import connect
 from helpers.serving import format_coco
 from helpers.uploading import make_masks, make_video, prepare, send
 from vsodpipe.service.data import pairing, pairing_process, removal, upload
@@ -22,13 +22,6 @@ pytestmark = pytest.mark.slow
 
 SOURCES = Path("datasets/.sources/toy")
 STORE = "datasets/toy.zarr"
-
-
-@pytest.fixture
-def settings(tmp_path, monkeypatch):
-    monkeypatch.chdir(tmp_path)
-    monkeypatch.delenv("VSODPIPE_DATA", raising=False)
-    return settings_of(tmp_path)
 
 
 @pytest.fixture

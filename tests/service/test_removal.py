@@ -11,7 +11,7 @@ pytest.importorskip("starlette", reason="the extra serve is not installed")
 
 
 import vsodpipe as vp
-from helpers.routed import connect, settings_of
+from helpers.routed import connect
 from helpers.videos import render_shot, write_file, write_masks
 from vsodpipe.manifest.source import read_outline
 from vsodpipe.resolve import compact
@@ -22,13 +22,6 @@ from vsodpipe.store.reader import Store
 SIZE = (36, 48)
 SOURCES = Path("datasets/.sources/toy")
 STORE = "datasets/toy.zarr"
-
-
-@pytest.fixture
-def settings(tmp_path, monkeypatch):
-    monkeypatch.chdir(tmp_path)
-    monkeypatch.delenv("VSODPIPE_DATA", raising=False)
-    return settings_of(tmp_path)
 
 
 @pytest.fixture

@@ -7,20 +7,13 @@ import pytest
 
 pytest.importorskip("starlette", reason="the extra serve is not installed")
 
-from helpers.routed import connect, settings_of
+from helpers.routed import connect
 from helpers.serving import format_coco
 from helpers.uploading import make_masks, make_video, make_zip, run_job, send
 from vsodpipe.io.files import write_bytes
 from vsodpipe.service.data import sorting, upload, watch
 
 MASKS = Path("datasets/.sources/toy/masks")
-
-
-@pytest.fixture
-def settings(tmp_path, monkeypatch):
-    monkeypatch.chdir(tmp_path)
-    monkeypatch.delenv("VSODPIPE_DATA", raising=False)
-    return settings_of(tmp_path)
 
 
 @pytest.fixture

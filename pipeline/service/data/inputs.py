@@ -9,11 +9,10 @@ A copy may be all that is left of its original. So it stays as it is while a job
 dataset that links to it gets the file itself before the copy is deleted or replaced.
 """
 
-import glob
 import os
 from contextlib import suppress
 from pathlib import Path
-from typing import Annotated, Any, Literal
+from typing import Annotated, Any
 
 from fastapi import APIRouter, Depends
 from pydantic import BaseModel, ConfigDict, Field
@@ -22,15 +21,10 @@ from starlette.exceptions import HTTPException
 from starlette.requests import Request
 from starlette.responses import FileResponse, Response
 
-from vsodpipe.datasets import catalogue
-from vsodpipe.datasets.discovery import patterns
-from vsodpipe.errors import UsageError, VsodpipeError
+from vsodpipe.errors import UsageError
 from vsodpipe.io.links import hand_over_files, share_file
-from vsodpipe.provenance.records.store_record import is_packed_from_files
-from vsodpipe.resolve.names import locate_datasets
-from vsodpipe.service.data import copies, copy_access, stores
+from vsodpipe.service.data import copies, copy_access
 from vsodpipe.service.input_files import TEMPORARY, InputFile, is_data_file, is_inner_path
-from vsodpipe.service.jobs.kinds import Rule, confine_value
 from vsodpipe.service.senders import Sender
 from vsodpipe.service.server import schemas
 from vsodpipe.service.server.settings import Settings
@@ -55,14 +49,6 @@ class InputBatch(InputList):
     folder: FolderName
 
 
-class NameList(BaseModel):
-    """Arguments of a command: only `paths`, or also the names of `datasets`."""
-
-    model_config = ConfigDict(extra="forbid")
-    names: list[str]
-    meaning: Literal["paths", "datasets"]
-
-
 def create_router(settings: Settings) -> APIRouter:
     """Return the routes. They read the disk in threads."""
     router = APIRouter()
@@ -71,33 +57,6 @@ def create_router(settings: Settings) -> APIRouter:
         copy_access.check_folder(folder, Sender.read_headers(request.headers), settings)
 
     for_sender = [Depends(check_sender)]
-
-    @router.post("/api/names")
-    async def find_names(
-        request: Request, asked: NameList, folder: FolderName | None = None
-    ) -> NameList:
-        """Return those of some names, paths, globs and patterns that exist on the server.
-
-        If the client has filled its `folder` of inputs for a store, it does not mean other stores.
-        """
-        has_sent = folder in request.app.state.jobs.queue.list_owners()
-        dataset = folder.rpartition("-")[0] if folder and has_sent else None
-        return await run_in_threadpool(select_known, asked, dataset)
-
-    def select_known(asked: NameList, sent_dataset: str | None) -> NameList:
-        known = set()
-        if asked.meaning == "datasets":
-            known = set(locate_datasets(settings.data))
-            plain_names = filter(catalogue.is_plain_name, asked.names)
-            known.update(name for name in plain_names if catalogue.list_group(name, settings.data))
-            if sent_dataset and _is_packed_from_files(settings.data / f"{sent_dataset}.zarr"):
-                known = {name for name in known if not (settings.data / f"{name}.zarr").exists()}
-        names = [
-            name
-            for name in asked.names
-            if name in known or _has_files(name, asked.meaning, settings)
-        ]
-        return NameList(names=names, meaning=asked.meaning)
 
     @router.get("/api/inputs", response_model=schemas.CopiesList)
     async def list_copies(request: Request) -> dict[str, Any]:
@@ -137,31 +96,7 @@ def create_router(settings: Settings) -> APIRouter:
         copy_access.claim_folder(folder, sender, settings)
         request.app.state.jobs.queue.set_owner(folder, sender)
         is_in_use = _is_in_use(request, folder)
-        return await run_in_threadpool(reuse_files, folder, wanted, sender, is_in_use)
-
-    def reuse_files(folder: str, wanted: InputList, sender: Sender, is_in_use: bool) -> InputList:
-        root = settings.inputs / folder
-        os.utime(root)  # its copies expire from now on
-        others = [
-            other
-            for other in settings.inputs.glob(f"*-{folder.rpartition('-')[2]}")
-            if copy_access.may_use(other.name, sender, settings)
-        ]
-        outdated = [root / f.path for f in wanted.files if not _is_copy(root / f.path, f)]
-        is_needed = is_in_use and not folder.startswith(TEMPORARY)  # `flow` changes its own files
-        if is_needed and any(os.path.isfile(file) and file.stat().st_size for file in outdated):
-            raise _make_busy_error()
-        try:
-            hand_over_files(settings.data, outdated)
-            return InputList(files=[f for f in wanted.files if not _reuse_file(f, root, others)])
-        except OSError as error:
-            raise UsageError(f"{error.filename}: cannot be written: {error.strerror}.") from None
-
-    def locate_file(folder: str, path: str) -> Path:
-        file = settings.inputs / folder / path
-        if not (is_inner_path(path) and is_data_file(path) and os.path.isfile(file)):
-            raise HTTPException(404, "no such file.")
-        return file
+        return await run_in_threadpool(_fill_folder, folder, wanted, sender, is_in_use, settings)
 
     @router.get(
         "/api/inputs/{folder}/{path:path}",
@@ -170,23 +105,16 @@ def create_router(settings: Settings) -> APIRouter:
     )
     def get_input(folder: FolderName, path: str) -> Response:
         """Return a file of a folder of inputs, such as a flow image."""
-        return FileResponse(locate_file(folder, path), media_type="application/octet-stream")
+        return FileResponse(
+            _locate_file(folder, path, settings), media_type="application/octet-stream"
+        )
 
     @router.delete("/api/inputs/{folder}/{path:path}", status_code=204, dependencies=for_sender)
     async def delete_input(request: Request, folder: FolderName, path: str) -> None:
         """Delete a file that the client no longer has. A dataset that links to it keeps it."""
         if _is_in_use(request, folder):
             raise _make_busy_error()
-        await run_in_threadpool(delete_file, folder, path)
-
-    def delete_file(folder: str, path: str) -> None:
-        with suppress(HTTPException):  # a repeated request
-            file = locate_file(folder, path)
-            hand_over_files(settings.data, [file])
-            file.unlink()
-        with suppress(OSError):  # it is not empty
-            for parent in Path(path).parents[:-1]:
-                (settings.inputs / folder / parent).rmdir()
+        await run_in_threadpool(_delete_file, folder, path, settings)
 
     return router
 
@@ -212,6 +140,45 @@ def add_batch(upload: Path, batch: InputBatch, settings: Settings) -> None:
         draft.replace(target)
 
 
+def _fill_folder(
+    folder: str, wanted: InputList, sender: Sender, is_in_use: bool, settings: Settings
+) -> InputList:
+    """Reuse the copies that `sender` has elsewhere; return the files that are still missing."""
+    root = settings.inputs / folder
+    os.utime(root)  # its copies expire from now on
+    others = [
+        other
+        for other in settings.inputs.glob(f"*-{folder.rpartition('-')[2]}")
+        if copy_access.may_use(other.name, sender, settings)
+    ]
+    outdated = [root / f.path for f in wanted.files if not _is_copy(root / f.path, f)]
+    is_needed = is_in_use and not folder.startswith(TEMPORARY)  # `flow` changes its own files
+    if is_needed and any(os.path.isfile(file) and file.stat().st_size for file in outdated):
+        raise _make_busy_error()
+    try:
+        hand_over_files(settings.data, outdated)
+        return InputList(files=[f for f in wanted.files if not _reuse_file(f, root, others)])
+    except OSError as error:
+        raise UsageError(f"{error.filename}: cannot be written: {error.strerror}.") from None
+
+
+def _locate_file(folder: str, path: str, settings: Settings) -> Path:
+    file = settings.inputs / folder / path
+    if not (is_inner_path(path) and is_data_file(path) and os.path.isfile(file)):
+        raise HTTPException(404, "no such file.")
+    return file
+
+
+def _delete_file(folder: str, path: str, settings: Settings) -> None:
+    with suppress(HTTPException):  # a repeated request
+        file = _locate_file(folder, path, settings)
+        hand_over_files(settings.data, [file])
+        file.unlink()
+    with suppress(OSError):  # it is not empty
+        for parent in Path(path).parents[:-1]:
+            (settings.inputs / folder / parent).rmdir()
+
+
 def _is_in_use(request: Request, folder: str) -> bool:
     return folder in copies.list_folders_in_use(request.app.state.jobs)
 
@@ -223,25 +190,8 @@ def _make_busy_error() -> UsageError:
     )
 
 
-def _is_packed_from_files(store: Path) -> bool:
-    with suppress(VsodpipeError, OSError):
-        return is_packed_from_files(stores.open_store(store))
-    return False
-
-
 def _is_copy(file: Path, entry: InputFile) -> bool:
     return os.path.isfile(file) and InputFile.describe(entry.path, file).is_copy_of(entry)
-
-
-def _has_files(name: str, meaning: str, settings: Settings) -> bool:
-    try:
-        is_manifest = name.endswith(".json") and meaning == "datasets"
-        path = confine_value(name, Rule.MANIFEST if is_manifest else Rule.SOURCE, settings)
-        if patterns.is_pattern(path):
-            return bool(patterns.PathPattern(path).files)
-        return os.path.exists(path) or any(glob.iglob(path, recursive=True))
-    except (VsodpipeError, OSError):
-        return False
 
 
 def _reuse_file(entry: InputFile, root: Path, others: list[Path]) -> bool:

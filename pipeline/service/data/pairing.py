@@ -70,7 +70,7 @@ class PairingTable(_Body):
     """Arguments of `pack` that precede `pack_arguments`, to bring back videos that were removed."""
 
 
-class StoredVideo(NamedTuple):
+class PackedUpload(NamedTuple):
     """A video of a store: its name, the number of frames with a mask, and the files of these."""
 
     name: str
@@ -142,13 +142,13 @@ def list_videos(folder: Path) -> list[Path]:
     return sorted(videos, key=lambda video: images.natural_key(video.name))
 
 
-def index_stored_videos(dataset: str, settings: Settings) -> dict[str, StoredVideo]:
+def index_packed_uploads(dataset: str, settings: Settings) -> dict[str, PackedUpload]:
     """Return the videos of a dataset's store by the names of their uploads. Raises DataError."""
     path = settings.data / f"{dataset}.zarr"
     if not stores.locate_metadata(path).is_file() or not stores.is_decoded(path):
         return {}
     return {
-        upload: StoredVideo(
+        upload: PackedUpload(
             video.name,
             masks=sum(video.list_present("gt")) if "gt" in video.labels.arrays else 0,
             files=list(map(Path, stores.list_label_files(video.labels))),
@@ -169,10 +169,10 @@ def describe_pairing(dataset: str, pairing: Pairing, settings: Settings) -> Pair
     """Return the table of a dataset. A stored video without uploaded masks keeps its own."""
     folder = settings.sources / dataset
     paired_videos = {video.path.name: video for video in pairing.videos}
-    stored_videos: dict[str, StoredVideo] = {}
+    stored_videos: dict[str, PackedUpload] = {}
     store = None
     with suppress(DataError, OSError):  # there is none, or the list of datasets reports its damage
-        stored_videos = index_stored_videos(dataset, settings)
+        stored_videos = index_packed_uploads(dataset, settings)
         store = stores.open_store(settings.data / f"{dataset}.zarr")
 
     def reword(text: str) -> str:

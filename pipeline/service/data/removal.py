@@ -26,7 +26,7 @@ from vsodpipe.provenance.records.converted_labels import CONVERTED_FOLDER
 from vsodpipe.resolve.compact import locate_store
 from vsodpipe.resolve.stores import describe_videos
 from vsodpipe.runtime import locks
-from vsodpipe.service.data.pairing import StoredVideo, index_stored_videos, list_videos
+from vsodpipe.service.data.pairing import PackedUpload, index_packed_uploads, list_videos
 from vsodpipe.service.data.pairing_process import Pairing
 from vsodpipe.service.data.sorting import LABEL_SUFFIXES, get_stem, list_files
 from vsodpipe.service.server.settings import MASKS, VIDEOS, Settings
@@ -80,7 +80,7 @@ def plan_removal(
 ) -> UploadRemoval:
     """Return what belongs to an upload. Raises DataError and UsageError if it cannot be removed."""
     root = settings.sources / dataset / MASKS
-    stored = index_stored_videos(dataset, settings)
+    stored = index_packed_uploads(dataset, settings)
     files_of = {path.name: set[Path]() for path in list_videos(root.parent)}
     files_of |= {video.path.name: set(video.files) for video in pairing.videos}
     files = files_of.pop(upload, set())
@@ -117,7 +117,7 @@ def plan_removal(
     )
 
 
-def _list_drawn_folders(videos: Sequence[StoredVideo], settings: Settings) -> list[str]:
+def _list_drawn_folders(videos: Sequence[PackedUpload], settings: Settings) -> list[str]:
     """Return the folders of converted masks, by which `pack` would still miss a video's labels."""
     parents = {file.parent.parent for video in videos for file in video.files}
     drawn = (path for path in parents if path.parent.parent == settings.data / CONVERTED_FOLDER)

@@ -19,7 +19,16 @@ from starlette.types import ASGIApp, Receive, Scope, Send
 
 from vsodpipe import __version__
 from vsodpipe.errors import VsodpipeError
-from vsodpipe.service.data import copies, copy_access, files, inputs, sources, state, upload
+from vsodpipe.service.data import (
+    copies,
+    copy_access,
+    files,
+    inputs,
+    known_names,
+    sources,
+    state,
+    upload,
+)
 from vsodpipe.service.data.watch import watch_folder
 from vsodpipe.service.jobs import routes as jobs_routes
 from vsodpipe.service.jobs.hub import UPLOADS, Hub
@@ -75,6 +84,7 @@ def create_app(settings: Settings, hub: Hub) -> guard.Guard:
         sources.create_router(settings),
         upload.create_router(settings),
         inputs.create_router(settings),
+        known_names.create_router(settings),
         router,
     )
     app.add_middleware(_announce_uploads, hub)
