@@ -147,7 +147,7 @@ def test_datasets_and_runs_are_listed(page: Any) -> None:
     open_step(page, "Train")
     networks = page.locator("#network option").all_inner_texts()
     assert networks[0].startswith("dbsnet: ") and all(": " in text for text in networks)
-    expect(page.locator("#epochs")).to_have_attribute("placeholder", "choose a recipe first")
+    expect(page.locator("#epochs")).to_have_attribute("placeholder", "as in the recipe")
     run, model, stages, _, size, scores, report = cells(page, "runs", 0)
     assert re.fullmatch(r"[1-9][\d.]* k?B", size)
     assert (run, model, stages, report) == ("mine unfinished", HOSTILE, "debug", "report.html")

@@ -164,9 +164,6 @@ const drawForm = ({ dataset }) => {
   const { byNetwork, fault } = findObstacles();
   const obstacle = offerRecipes(byNetwork);
   const stages = networks[at("network").value];
-  at("epochs").disabled = !at("stage").value; // of which stage would they be?
-  at("epochs").placeholder = at("epochs").disabled ? "choose a recipe first" : "as in the recipe";
-  at("epochs").title = at("epochs").disabled ? "The default may have several stages. Choose one as the recipe to set its epochs." : "";
   at("train").querySelector("button").disabled = !manifests.length || isPending || Boolean(obstacle);
   const isSlow = !hasGpu && !(at("stage").value ? /^(cpu|debug)/.test(at("stage").value) : stages.includes("cpu"));
   at("train-note").textContent = [
@@ -195,7 +192,7 @@ const startTraining = async () => {
   const stem = `${model}-${manifest.replace(/\.json$/, "")}`;
   let run = stem;
   for (let number = 2; taken.has(run); number++) run = `${stem}-${number}`;
-  const set = stage && at("epochs").value && [`epochs=${at("epochs").value}`];
+  const set = at("epochs").value && [`epochs=${at("epochs").value}`];
   await submitJobs(["train", { model, manifest, run: `runs/${run}`, ...(stage && { stage: [stage] }), ...(set && { set }) }]);
   chosenRun = run;
   await refresh();
