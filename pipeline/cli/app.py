@@ -277,15 +277,16 @@ def command(
             if as_json and "form" in options and not outcome_receiver.get():  # Python shows tables
                 options["form"] = "json"
             reporter = Reporter(quiet)
-            if job:
-                run_job, job_options = _load_job(name or function.__name__, job, options)
-                outcome = run_job(job_options, reporter)
-            else:
-                outcome = function(reporter=reporter, **options)
-            if not _leaves_output_to_rank_0(name or function.__name__):
-                print_outcome(outcome, reporter, as_json=as_json)
-            elif receive := outcome_receiver.get():  # a call from Python returns its result
-                receive(outcome, Reporter(quiet=True))
+            with reporter.hold_remarks():
+                if job:
+                    run_job, job_options = _load_job(name or function.__name__, job, options)
+                    outcome = run_job(job_options, reporter)
+                else:
+                    outcome = function(reporter=reporter, **options)
+                if not _leaves_output_to_rank_0(name or function.__name__):
+                    print_outcome(outcome, reporter, as_json=as_json)
+                elif receive := outcome_receiver.get():  # a call from Python returns its result
+                    receive(outcome, Reporter(quiet=True))
 
         signature = _build_signature(function)
         del run.__wrapped__  # typer would read the signature of the function itself

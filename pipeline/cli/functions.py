@@ -90,7 +90,8 @@ def call_job(command: str, job: Callable[[Reporter], Outcome], quiet: bool) -> A
     """Run a job in this process, with the output, result and errors of a command's function."""
     with _translate_messages(command), _translate_job_errors():
         reporter = Reporter(quiet)
-        return _report_outcome(job(reporter), reporter)
+        with reporter.hold_remarks():
+            return _report_outcome(job(reporter), reporter)
 
 
 @contextmanager

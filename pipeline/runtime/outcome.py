@@ -30,8 +30,9 @@ class Outcome:
             raise self.fault_type(self.fault)
 
     def print_summary(self, reporter: Reporter) -> None:
-        """Print the lines and the next step."""
+        """Print the lines, the notes and warnings that the reporter holds, and the next step."""
         for line in self.lines:
             reporter.say(line)
+        reporter.print_remarks()
         if self.next:
             reporter.say(f"Next: {self.next}")

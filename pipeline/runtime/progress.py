@@ -1,4 +1,7 @@
-"""Progress: a bar in a terminal or notebook, plain lines in a pipe, or JSON lines for programs."""
+"""The `Reporter`, through which all commands print their messages and their progress.
+
+Progress is a bar in a terminal or notebook, plain lines in a pipe, or JSON lines for programs.
+"""
 
 import html
 import json
@@ -21,13 +24,14 @@ from rich.text import Text
 
 from vsodpipe import environment
 from vsodpipe.redaction import redact
+from vsodpipe.runtime.remarks import NOTE, WARNING, Remarks
 from vsodpipe.runtime.task_messages import send_message
 from vsodpipe.runtime.wrapping import fit_to_terminal
 
-FIRST_PLAIN_SECONDS = 2.0
-"""Delay before the first plain line of a task."""
-PLAIN_SECONDS = 10.0
-"""Interval between two plain lines of a task."""
+LONG_SECONDS = 30.0
+"""Duration from which a task is long. A shorter one leaves no line in a terminal or pipe."""
+MAX_PLAIN_SECONDS = 600.0
+"""Longest interval between two plain lines of a task. Up to this, each interval doubles."""
 JSON_SECONDS = 0.2
 """Interval between two JSON lines of a task (VSODPIPE_PROGRESS=json)."""
 NOTEBOOK_SECONDS = 0.25
@@ -71,20 +75,34 @@ class Counter:
         self.show: Callable[[], None] = lambda: None
         self.every = math.inf
         """Seconds between two calls of `show`; 0 to call it for each change."""
+        self.while_long: Callable[[], None] = lambda: None
+        """Is called for each change, once the task is long."""
 
     def advance(self, units: int = 1, note: str = "") -> None:
         """Count `units` more as done."""
         self.done += units
         self.note = escape_unprintable(note)
+        if self.is_long:
+            self.while_long()
         is_due = time.monotonic() - self.printed >= self.every
         # the reporter shows the end
         if not self.every or (is_due and not 0 <= self.total <= self.done):
             self.show()
 
     @property
+    def elapsed(self) -> float:
+        """Seconds since the start of this run."""
+        return time.monotonic() - self.started
+
+    @property
+    def is_long(self) -> bool:
+        """Whether the task has run for `LONG_SECONDS`."""
+        return self.elapsed >= LONG_SECONDS
+
+    @property
     def rate(self) -> float:
         """Units per second since the start of this run."""
-        elapsed = time.monotonic() - self.started
+        elapsed = self.elapsed
         return (self.done - self.resumed_at) / elapsed if elapsed > 0 else 0.0
 
     def status(self) -> str:
@@ -109,7 +127,7 @@ class Counter:
             "done": self.done,
             "total": self.total,
             "resumed_at": self.resumed_at,
-            "elapsed": round(time.monotonic() - self.started, 1),
+            "elapsed": round(self.elapsed, 1),
             "rate": round(self.rate, 3),
             "unit": self.unit,
             "eta": None if seconds is None else round(seconds, 1),
@@ -128,27 +146,54 @@ class Reporter:
         )
         self._json = environment.PROGRESS.read() == "json"
         self._translate = translator.get()
+        self._remarks: Remarks | None = None
 
     def say(self, text: str) -> None:
         """Print a line, unless quiet. Paths below the working directory become relative."""
         if not self.quiet:
-            self.console.print(self._format_message(_shorten_paths(text)))
+            self._print_or_hold(_shorten_paths(text))
 
     def warn(self, text: str) -> None:
         """Print a warning, even when quiet."""
-        if send_message("warning", text):
-            return
-        message = self._format_message(f"warning: {text}")
-        message.stylize("yellow", 0, len("warning:"))
-        self.console.print(message)
+        if not send_message("warning", text):
+            self._print_or_hold(f"{WARNING}{text}")
 
-    def _format_message(self, text: str) -> Text:
-        return Text(fit_to_terminal(escape_unprintable(self._translate(text)), self.console.file))
+    @contextmanager
+    def hold_remarks(self) -> Iterator[None]:
+        """Keep the notes and warnings of a command for its end, where the user finds them.
+
+        They appear earlier while a task is long, so that the user can still stop it. A program that
+        reads JSON lines gets them at once.
+        """
+        self._remarks = None if self._json else Remarks()
+        try:
+            yield
+        finally:
+            self.print_remarks()
+            self._remarks = None
+
+    def print_remarks(self) -> None:
+        """Print the notes and warnings that `hold_remarks` has kept so far."""
+        for line in self._remarks.take_lines() if self._remarks else ():
+            self._print(line)
+
+    def _print_or_hold(self, line: str) -> None:
+        if self._remarks and line.startswith((NOTE, WARNING)):
+            self._remarks.add(line)
+        else:
+            self._print(line)
+
+    def _print(self, line: str) -> None:
+        text = Text(fit_to_terminal(escape_unprintable(self._translate(line)), self.console.file))
+        if line.startswith(WARNING):
+            text.stylize("yellow", 0, len(WARNING.rstrip()))
+        self.console.print(text)
 
     @contextmanager
     def task(self, title: str, total: int, unit: str, done: int = 0) -> Iterator[Counter]:
         """Yield a Counter of `total` units, of which `done` are already finished."""
         counter = Counter(title, total, unit, done)
+        counter.while_long = self.print_remarks
         if self.quiet:
             yield counter
         elif self._json or self._notebook:
@@ -170,11 +215,12 @@ class Reporter:
                 counter.show = lambda: bar.update(task, completed=counter.done)
                 counter.every = 0
                 yield counter
+                bar.live.transient = not counter.is_long
         else:
             counter.show = partial(_print_plain_line, counter)
-            counter.every = FIRST_PLAIN_SECONDS
+            counter.every = LONG_SECONDS
             yield counter
-            if counter.done > counter.resumed_at:
+            if counter.is_long and counter.done > counter.resumed_at:
                 counter.show()
 
 
@@ -227,7 +273,7 @@ def _print_json_line(counter: Counter) -> None:
 
 def _print_plain_line(counter: Counter) -> None:
     counter.printed = time.monotonic()
-    counter.every = PLAIN_SECONDS
+    counter.every = min(counter.elapsed, MAX_PLAIN_SECONDS)
     print(_format_plain_line(counter), file=sys.stderr, flush=True)
 
 

@@ -119,7 +119,7 @@ def test_three_jobs_survive_a_cancelled_task_and_a_requeue():
     Path("continue-flow").touch()
     wait_until(lambda: list_states(flow) == ["CANCELLED", "COMPLETED", "COMPLETED"], flow)
     assert len(read_text("calls")) == sum(LENGTHS) + PAUSED_CALL - CHECKPOINT_PAIRS
-    assert f"{sum(LENGTHS)}/{sum(LENGTHS)} frames" in read_text(f"slurm-{flow}_0.out")
+    assert f"{sum(LENGTHS)} frames" in read_text(f"slurm-{flow}_0.out")
     commands.flow(DATASET, engine="engine.py", data="alone")
     assert differences(tree(Path("datasets", DATASET)), tree(Path("alone", DATASET))) == []
 

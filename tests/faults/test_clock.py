@@ -155,7 +155,7 @@ def test_jobs_never_end_before_they_start(tmp_path: Path, clock: Clock) -> None:
 def test_progress_bars_ignore_clock_changes(
     clock: Clock, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(progress, "JSON_SECONDS", 0.0)
+    monkeypatch.setattr(progress, "LONG_SECONDS", 0.0)
     with Reporter().task("flow", 3, "frame") as counter:
         for _ in range(3):
             clock.ahead -= 24

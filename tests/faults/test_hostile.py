@@ -605,6 +605,7 @@ def test_a_recipe_that_asks_for_a_network_of_terabytes(
 def test_names_cannot_move_the_cursor(capsys: pytest.CaptureFixture[str]) -> None:
     reporter = Reporter()
     with reporter.task("flow of \x1b[2Jbear", 2, "frame") as counter:
+        counter.started -= 60
         counter.advance(2, "loss \x1b]0;x\x07")
     reporter.warn("\x1b[31m")
     printed = capsys.readouterr().err

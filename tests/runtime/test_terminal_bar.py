@@ -19,6 +19,7 @@ def test_a_training_takes_two_lines(width, monkeypatch):
     reporter = Reporter()
     reporter.console = Console(file=screen, force_terminal=True, width=width, soft_wrap=True)
     with reporter.task("train dbsnet finetune", 9000, "step") as counter:
+        counter.started -= 60
         counter.advance(4500, NOTE)
     last_drawn = screen.getvalue().rpartition("\x1b[2K")[2]
     bar, note = Text.from_ansi(last_drawn).plain.rstrip().splitlines()
@@ -27,3 +28,16 @@ def test_a_training_takes_two_lines(width, monkeypatch):
         assert bar.startswith("train dbsnet finetune ━") and "4500/9000" in bar
         assert bar.endswith("2.00 s/step, 2 h 30 min left")
         assert note.strip() == NOTE
+
+
+@pytest.mark.parametrize(("seconds", "stays"), [(0, False), (60, True)])
+def test_only_the_bar_of_a_long_task_stays(seconds, stays, monkeypatch):
+    monkeypatch.setenv("TERM", "xterm")
+    monkeypatch.setattr(Counter, "elapsed", seconds)
+    screen = io.StringIO()
+    reporter = Reporter()
+    reporter.console = Console(file=screen, force_terminal=True, width=80)
+    with reporter.task("flow", 9, "frame") as counter:
+        counter.advance(9)
+    assert "9/9" in screen.getvalue()
+    assert ("9/9" in screen.getvalue().rpartition("\x1b[2K")[2]) == stays

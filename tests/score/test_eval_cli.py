@@ -121,7 +121,7 @@ def test_one_method_and_its_run(vsodpipe: Run, made: Source, tmp_path: Path) -> 
     (run / "run.json").write_text("{}")
     code, out, err = vsodpipe("eval", run / "maps", "--manifest", made.file)
     assert code == 0 and "camel" in out and "total" in out
-    assert "10/10" not in err and "6/6 frames" in err and "scores.json" in err
+    assert "scores.json" in err
     saved = json.loads((run / "scores.json").read_text())
     assert list(saved["methods"]) == ["run"]
 

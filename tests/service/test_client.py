@@ -46,7 +46,6 @@ def test_commands_give_the_same_output_on_a_server(
     call = ("flow", "TINY_test", "--engine", "dis")
     code, out, err = vsodpipe(*call, "--server", server.url)
     assert (code, out) == (0, "")
-    assert "flow TINY_test: 5/5 frames" in err, "other progress than locally"
     shutil.rmtree(home / "datasets/TINY_test/dice/FLOW")
     monkeypatch.chdir(home)
     monkeypatch.setenv("VSODPIPE_DATA", str(home / "datasets"))
@@ -71,8 +70,8 @@ def test_commands_give_the_same_output_on_a_server(
 
 
 def test_a_task_seen_only_at_its_end_is_shown(capsys: pytest.CaptureFixture[str]) -> None:
-    """This happens for short tasks, slow connections and interrupted streams."""
-    about = {"total": 9, "unit": "frame", "elapsed": 1.0, "note": ""}
+    """This happens for slow connections and interrupted streams."""
+    about = {"total": 9, "unit": "frame", "elapsed": 60.0, "note": ""}
     ends = [{"label": label, "done": 9, "resumed_at": 4, **about} for label in ("one", "two")]
     before = {"label": "three", "done": 9, "resumed_at": 9, **about}
     with client._EventPrinter(Reporter(), "http://server", lines=True) as view:

@@ -362,8 +362,9 @@ def test_a_dataset_with_that_flow_is_packed_from_its_files(vsodpipe, with_flow, 
     ],
 )
 def test_only_the_flow_that_a_dataset_lacks_is_computed(
-    vsodpipe, data_root, computed, written, stored
+    vsodpipe, data_root, computed, written, stored, monkeypatch
 ):
+    monkeypatch.setattr("vsodpipe.runtime.progress.LONG_SECONDS", 0.0)
     shutil.copytree(data_root, "whole")
     flow = ("flow", "TINY_train", *ENGINE, *written)
     words = ("pack", "TINY_train", *NATIVE, *stored)
