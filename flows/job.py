@@ -91,13 +91,15 @@ def run(options: JobOptions, reporter: Reporter) -> Outcome:
         )
 
     # 4. Show the result.
-    text = review.format_summary(summary)
+    text = [review.format_summary(summary)]
     if options.preview is not None:
         flow_images = preview.find_flow_images(dataset, engine, options)
         with lock_path(options.preview, reporter.say):  # jobs that share the work end together
             preview.write_preview(options.preview, flow_images)
         text.append(f"Preview: {options.preview}")
-    next_command = "" if options.out else review.propose_next(options.names, options, root)
+    next_command = ""
+    if not (options.out or summary.is_unchanged):
+        next_command = review.propose_next(options.names, options, root)
     return Outcome({"dataset": dataset.name, **vars(summary)}, tuple(text), next_command)
 
 

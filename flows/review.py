@@ -23,7 +23,7 @@ from vsodpipe.flows.timing import advice, estimate
 from vsodpipe.io.files import is_read_only
 from vsodpipe.io.video.recording import read_exact_times
 from vsodpipe.runtime import cluster as clusters
-from vsodpipe.runtime.progress import Reporter, format_duration
+from vsodpipe.runtime.progress import Reporter
 
 
 @dataclass(frozen=True)
@@ -50,6 +50,11 @@ class FlowSummary:
     """Mean iterations of RAFT per computed flow field; None for other engines."""
     cuts: dict[str, list[str]] = field(default_factory=dict)
     """Computed videos with cuts -> the names of the frames that begin a new shot."""
+
+    @property
+    def is_unchanged(self) -> bool:
+        """Whether this run has found the flow of all videos finished."""
+        return self.kept == self.videos
 
 
 def summarise_job(
@@ -80,26 +85,15 @@ def summarise_job(
     )
 
 
-def format_summary(summary: FlowSummary) -> list[str]:
-    verb = "was" if summary.kept == 1 else "were"
-    unchanged = f", {counted(summary.kept, 'video')} {verb} already done" if summary.kept else ""
-    text = [f"{counted(summary.frames, 'frame')} of {counted(summary.videos, 'video')}{unchanged}"]
-    if summary.computed:
-        text.append(
-            f"Computed the flow of {counted(summary.computed, 'frame')} in "
-            f"{format_duration(summary.seconds)}; the largest motion is {summary.largest:.1f} px"
-        )
-    text.append(f"Engine: {flow_hints.name_engine(summary.record)}")
-    engine = summary.record["engine"]
-    if summary.iterations is not None and "tolerance" in engine:
-        limit = f", of at most {engine['updates']}" if "updates" in engine else ""
-        text.append(f"{summary.iterations:.1f} iterations per pair on average{limit}")
-    other_folders = len(summary.folders) - 1
-    text.append(
-        f"Flow is in {summary.folders[0]}"
-        + (f" and {counted(other_folders, 'more folder')}" if other_folders else "")
-    )
-    return text
+def format_summary(summary: FlowSummary) -> str:
+    """Return where the flow is, how much of it is new, and what has computed it."""
+    place = str(summary.folders[0])
+    if other_folders := len(summary.folders) - 1:
+        place += f" and {counted(other_folders, 'more folder')}"
+    amount = f"{counted(summary.frames, 'frame')} of {counted(summary.videos, 'video')}"
+    if summary.kept:
+        amount += " (up to date)" if summary.is_unchanged else f" ({summary.kept} already done)"
+    return f"{place}: {amount}, flow from {flow_hints.name_engine(summary.record)}"
 
 
 class ReadOnlyError(DataError):
@@ -193,7 +187,7 @@ def announce_duration(
     cluster: str | None,
     reporter: Reporter,
 ) -> None:
-    """Say how long RAFT will take on this machine, and what would be faster."""
+    """Say how long a long job of RAFT will take on this machine, and what would be faster."""
     local_worker_count = 1 if cluster is None else clusters.parse_local_workers(cluster)
     has_work = any(task.pending_outputs for task in tasks)
     if has_work and local_worker_count and advice.is_raft(engine) and not reporter.quiet:

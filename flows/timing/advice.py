@@ -62,13 +62,12 @@ def is_raft(engine: Engine) -> bool:
 def announce_duration(
     engine: Engine, work: Workload, say: Callable[[str], None], workers: int = 1
 ) -> None:
-    """Print the expected duration of a RAFT job: on a CPU for any job, on a GPU for a long one.
+    """Print the expected duration of a RAFT job, if that is long.
 
-    `workers` is the number of processes on this machine. Nothing is printed if the job is too short
-    to measure.
+    `workers` is the number of processes on this machine.
     """
     advice = estimate_and_advise(engine, work, workers=workers)
-    if advice is not None and (advice.seconds > LONG_SECONDS or _get_raft(engine).device == "cpu"):
+    if advice is not None and advice.seconds > LONG_SECONDS:
         say(advice.format_line())
 
 

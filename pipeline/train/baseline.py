@@ -18,7 +18,6 @@ def validate_initial_weights(run: StageRun, state: TrainState) -> None:
     job = run.job
     if run.data.validation and (job.init or checkpoint.locate_pretrained(run.stage)):
         metrics = validate.compute_metrics(job, state, run.data.validation, run.reporter.say)
-        run.reporter.say(f"before training: {validate.format_metrics(metrics)}")
         run_folder.record_initial_metrics(job, add_old_keys(metrics))
         state.best_metric = metrics[validate.get_key(run.stage)]
         run_folder.save_best(run, state, -1, add_old_keys(metrics))

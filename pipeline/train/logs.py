@@ -10,7 +10,6 @@ import importlib
 import json
 import re
 import secrets
-import statistics
 import sys
 import time
 from collections.abc import Callable, Iterable, Iterator, Sequence
@@ -23,9 +22,9 @@ import psutil
 import torch
 from torch import Tensor
 
-from vsodpipe.errors import UsageError, counted, unknown
+from vsodpipe.errors import UsageError, unknown
 from vsodpipe.io.image_arrays import Image
-from vsodpipe.runtime.progress import Counter, format_duration
+from vsodpipe.runtime.progress import Counter
 from vsodpipe.stream.loader import Sample
 from vsodpipe.train import checks
 from vsodpipe.train.settings import Position, StageRun
@@ -34,10 +33,6 @@ from vsodpipe.train.state import TrainState
 T = TypeVar("T")
 MEAN_DECAY = 0.95
 """Decay of the running means."""
-FORECAST_STEPS = 6
-"""Steps after which time and memory are forecast; the first one, which warms up, does not count."""
-FORECAST_SECONDS = 15.0
-"""Slow steps are forecast earlier: as soon as they have taken this long."""
 
 
 @dataclass(frozen=True)
@@ -87,9 +82,6 @@ class StepLog:
             logger.log_scalars(run.compute_global_step(position.epoch, position.step), row)
         note = f"loss {loss:.3f}, lr {row['lr']:.2g}, {self.throughput.describe()}"
         self.counter.advance(note=note)
-        remaining = run.clips.steps() * run.stage.epochs - self.counter.done
-        if forecast := self.throughput.forecast(remaining, run.later_steps):
-            run.reporter.say(f"stage {run.stage.name}: {forecast}")
 
     def write_event(self, epoch: int, step: int, row: dict[str, Any]) -> None:
         """Append `row` to events.jsonl."""
@@ -101,7 +93,7 @@ class Throughput:
     """Measures the steps of one stage.
 
     Iterate over `time_batches(loader)`, and call `measure_step` at the end of each step. `describe`
-    and `forecast` format the results.
+    formats the results.
     """
 
     def __init__(self, batch_size: int, device: torch.device) -> None:
@@ -111,8 +103,6 @@ class Throughput:
         self._wait_seconds = 0.0
         self._step_mean = 0.0
         self._wait_mean = 0.0
-        self._early_durations: list[float] | None = []
-        """Seconds of each step so far; None after the forecast."""
 
     def time_batches(self, batches: Iterable[T]) -> Iterator[T]:
         """Yield the batches, and measure the waiting time."""
@@ -125,8 +115,6 @@ class Throughput:
     def measure_step(self) -> dict[str, float]:
         """Return seconds and memory (GB) of the step that just ended."""
         seconds = time.monotonic() - self._step_started_at
-        if self._early_durations is not None:
-            self._early_durations.append(seconds)
         decay = MEAN_DECAY if self._step_mean else 0.0  # the first step initialises the means
         self._step_mean = decay * self._step_mean + (1 - decay) * seconds
         self._wait_mean = decay * self._wait_mean + (1 - decay) * self._wait_seconds
@@ -135,36 +123,6 @@ class Throughput:
             "data_wait": self._wait_seconds,
             "memory_gb": self._measure_peak_memory(),
         }
-
-    def forecast(self, steps: int, later_steps: int) -> str | None:
-        """Return a message with device, peak memory and remaining time.
-
-        The message comes once, as soon as enough steps are measured; all other calls return None.
-        `steps` remain in this stage, and `later_steps` in all later stages.
-        """
-        durations = self._early_durations
-        if not durations:
-            return None
-        if steps and len(durations) < FORECAST_STEPS and sum(durations) < FORECAST_SECONDS:
-            return None
-        self._early_durations = None
-        step_seconds = statistics.median(durations[1:] or durations)
-        memory = self._measure_peak_memory()
-        text = f"runs on {self._name_device()}, needs about {memory:.1f} GB of memory"
-        if steps:
-            duration = format_duration(max(1, step_seconds * steps))
-            text += f" and {duration} for {counted(steps, 'more step')}"
-        if later_steps:
-            later = format_duration(step_seconds * later_steps)
-            text += f", and the later stages about {later} at this rate"
-        return text
-
-    def _name_device(self) -> str:
-        if self._device.type == "cpu":
-            return f"cpu ({counted(torch.get_num_threads(), 'thread')})"
-        if self._device.type == "cuda":
-            return f"{self._device} ({torch.cuda.get_device_name(self._device)})"
-        return str(self._device)
 
     def describe(self) -> str:
         """Return throughput, share of waiting time and peak memory, for the progress bar."""

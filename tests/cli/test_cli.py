@@ -39,7 +39,7 @@ def test_the_commands_of_the_readme(vsodpipe: Run, data_root: Path, tmp_path: Pa
     assert vsodpipe("pack", "TINY_train", "--size", "32")[0] == 0
     call = ("train", "dbsnet", "--manifest", "manifests/tiny.json", *TINY, "--run", "runs/a")
     code, _, err = vsodpipe(*call, "--set", "data.source=store")
-    assert code == 0 and "train dbsnet debug: 4/4 steps" in err
+    assert code == 0 and "4 steps in " in err
     call = ("test", "dbsnet", "--checkpoint", "runs/a", "--manifest", "manifests/tiny.json")
     assert vsodpipe(*call)[0] == 0
     code, out, _ = vsodpipe("eval", "runs/a/maps", "--manifest", "manifests/tiny.json")
@@ -126,7 +126,7 @@ def test_flow_options(vsodpipe: Run, data_root: Path, tmp_path: Path) -> None:
     }
     assert {p.name for p in (tmp_path / "o/FLOW").iterdir()} == {"ball", "dice"}
     code, _, err = vsodpipe(*call, *only)
-    assert code == 0 and "10 frames of 2 videos, 2 videos were already done" in err
+    assert code == 0 and "10 frames of 2 videos (up to date)" in err and "Next:" not in err
 
 
 def test_no_weights_and_no_network(

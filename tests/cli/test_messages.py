@@ -48,9 +48,8 @@ def test_manifest_names_the_command_for_missing_flow_once(say, data_root):
 @pytest.mark.slow
 def test_flow_and_manifest_name_what_they_count(say, data_root):
     err = say("flow", "TINY_train", "--engine", "dis")
-    assert "Computed the flow of 9 frames in" in err and "and 1 more folder\n" in err
+    assert "and 1 more folder: 9 frames of 2 videos, flow from dis\n" in err
     assert "2 videos, 9 frames, flow from dis\n" in say("manifest", "TINY_train")
-    assert "compute frame statistics: 9/9" in say("stats", "TINY_train")
 
 
 def test_a_dry_run_says_that_it_leaves_out_maps(say, with_flow, tmp_path):

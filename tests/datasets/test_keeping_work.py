@@ -458,7 +458,7 @@ def test_an_idle_flow_keeps_unfinished_work(monkeypatch):
     record("a", 0, as_images=True)
     succeed(IMPORT), succeed(FLOW)
     interrupt_flow(monkeypatch, forced := f"{FLOW} --tail zero --force")
-    assert "already done" in succeed(FLOW).text
+    assert "(up to date)" in succeed(FLOW).text
     assert "continuing after 2 frames" in succeed(forced).text
     interrupt_flow(monkeypatch, f"{FLOW} --force")
     assert "discards the flow of 2 frames" in succeed(f"{FLOW} --tail none --force").text

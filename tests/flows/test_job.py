@@ -14,7 +14,6 @@ from vsodpipe import flows
 from vsodpipe.datasets import catalogue
 from vsodpipe.errors import DataError, UsageError
 from vsodpipe.flows import job as flow_job
-from vsodpipe.flows import review
 from vsodpipe.flows.colour import flow_to_picture
 from vsodpipe.flows.compute import video_plan as flow_video
 from vsodpipe.flows.engines.raft import weights
@@ -301,7 +300,6 @@ def test_the_summary_and_the_warning_of_still_frames(root: Path, quiet: Reporter
     dataset = catalogue.find("S", root)
     done = flow_job.compute_dataset_flow(dataset, Difference(), FlowOptions(), quiet)
     assert done.largest == pytest.approx(np.hypot(30, 100), abs=0.1) and done.still == 0
-    assert "the largest motion is 104.4 px" in review.format_summary(done)[1]
     assert not warned  # the two frames of b differ widely, but a pair has no cut
     rng = np.random.default_rng(0)
     noise = rng.integers(0, 255, (48, 64, 3), dtype=np.uint8)

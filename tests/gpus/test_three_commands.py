@@ -103,7 +103,7 @@ def test_raft_then_a_store_then_streaming_then_metrics(tmp_path, tmp_path_factor
     assert list(printed) == ["import", "flow", "manifest", "train", "test"]
     assert [path for path, _ in site.requests] == [f"/{raft_file}"] and hub.downloads == 1
     assert [name for name, text in printed.items() if USED_GPU in text] == ["flow", "train", "test"]
-    assert "Engine: raft_large" in printed["flow"]
+    assert "flow from raft_large" in printed["flow"]
     metadata = json.loads((run / "run.json").read_text())
     stages = ["pretrain", "finetune"]
     assert (metadata["device"], metadata["stages"]) == ("cuda", stages)

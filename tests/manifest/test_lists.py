@@ -113,7 +113,7 @@ def test_a_list_and_its_folder_share_their_flow(columns):
 def test_a_part_never_replaces_the_flow_of_the_whole(run, columns):
     Path("part.txt").write_text("".join(write_list(columns)[::2]))
     assert "4 frames that the list leaves out" in run("flow part.txt --engine dis")
-    assert "2 videos were already done" in run("flow ./pets --engine dis")
+    assert "2 videos (up to date)" in run("flow ./pets --engine dis")
     assert read_split("part.txt").videos[0].frames == read_split().videos[0].frames[::2]
     assert "skips frames of cat, dog" in run("pack part.txt --engine dis --dry-run")
 

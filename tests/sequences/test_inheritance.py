@@ -191,7 +191,7 @@ def test_a_split_trains_on_the_store_of_its_dataset(source: str) -> None:
     assert [path.name for path in Path("datasets").glob("*.zarr")] == ["A_train.zarr"]
     training, _ = json.loads(Path("manifests/split.json").read_text())["datasets"]
     assert len(training["videos"]) == 3
-    assert "12/12 steps" in said  # of two frames each
+    assert "12 steps in " in said  # of two frames each
 
     files.add_video("datasets/A_train", training["videos"][0]["name"], Video(20))
     succeed("flow A_train --engine dis")

@@ -68,9 +68,7 @@ def test_the_three_commands_survive_a_kill_and_lead_to_the_report(forks, data_ro
     assert ended.code == 0, ended.err
     first = ended.err.splitlines()[0]
     assert "stage cpu" in first and "--stage pretrain --stage finetune" in first
-    assert (
-        "streams from datasets/TINY_train.64x96.zarr" in ended.err and "GB of memory" in ended.err
-    )
+    assert "streams from datasets/TINY_train.64x96.zarr" in ended.err
     encoded = set(map(int, (tmp_path / "encoded.txt").read_text().split()))
     assert encoded == {0, 4, 5, 6, 7, 8}, "the missing shards, and one frame to compare"
     # The killed command has left only the empty folder that reserved its name.

@@ -106,7 +106,7 @@ def test_the_unused_layers_of_a_published_network_get_no_note_on_batch_norm(
     monkeypatch.setattr(train_job, "start_stage", lambda *arguments: sys.exit(0))
     settings = ["--set=data.source=files", "--set=network.width=2"]
     _, _, err = vsodpipe("train", "smcf", "--manifest", source.file, "--stage", "debug", *settings)
-    assert "run folder  " in err and "batch norm" not in err
+    assert ": trains smcf" in err and "batch norm" not in err
 
 
 def test_a_network_that_calls_view_is_trained_tested_and_measured(vsodpipe, source):

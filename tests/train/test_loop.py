@@ -625,7 +625,7 @@ def test_two_processes_train_as_one(source: Source, tmp_path: Path, forks: Zygot
     ranks = forks.at(tmp_path, plugin).ranks(2, *command, "--device", "cpu", *arguments)
     printed = "".join(rank.err for rank in ranks)
     assert [rank.code for rank in ranks] == [0, 0], printed
-    assert printed.count("run folder  ") == 1, "several processes print messages"
+    assert printed.count(": trains plainnet") == 1, "several processes print messages"
     one = train_job.train(job(source, tmp_path / "one", *settings), QUIET)
     assert len(losses(tmp_path / "two")) == 4, "several processes write events"
     assert losses(tmp_path / "two") == pytest.approx(losses(tmp_path / "one"), abs=1e-6)

@@ -72,7 +72,7 @@ def test_raft_then_a_store_then_streaming(vsodpipe, cached_weights, monkeypatch)
         code, out, err = vsodpipe(*words)
         assert code == 0, err
         printed[words[0]] = out + err
-    assert "Engine: raft_large" in printed["flow"] and "from raft_large" in printed["manifest"]
+    assert "from raft_large" in printed["flow"] and "from raft_large" in printed["manifest"]
     (run,) = Path("runs").iterdir()
     note = json.loads((run / "run.json").read_text())
     assert (note["device"], note["stages"], note["stages_from_files"]) == ("cpu", ["cpu"], [])
@@ -105,7 +105,7 @@ def test_a_cpu_is_offered_raft_and_dis_until_it_has_flow(vsodpipe, data_root, mo
     choice = hints.describe_cpu_engines()
     assert choice in out + err and choice in vsodpipe("manifest")[2]
     _, out, err = vsodpipe("flow", "mine", "--engine", "dis", "--preset", "ultrafast")
-    assert "Engine: dis --preset ultrafast" in out + err
+    assert "from dis --preset ultrafast" in out + err
     err = vsodpipe("manifest")[2]
     assert "raft" not in err and "from dis --preset ultrafast" in err
 

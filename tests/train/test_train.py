@@ -57,22 +57,17 @@ def test_a_run_folder_records_its_origin(source: Source, tmp_path: Path, monkeyp
     last = train_job.train(job(source, run, "epochs=2"), reporter)
     assert last == run / "checkpoints" / "last.pt" and (run / "checkpoints" / "debug.pt").is_file()
     assert len(losses(run)) == 2 * 4
-    packing, *block, forecast, training_j = printed
+    packing, schedule, data, training_j = printed
     assert training_j.startswith("J on 8 training frames: ")
     assert "packing TINY_train" in packing
-    assert re.fullmatch(r"store       streams from \S+\.zarr", block.pop(4))
-    assert block == [
-        f"network     {NETWORK}, stage debug",
-        "device      cpu, fp32",
-        "data        9 samples of TINY_train",
-        "            not in the manifest: DAVIS_train",
-        "validation  none, so no best.pt",
-        "            to add it in a new run: --set validate.split=train",
-        "steps       8 in 2 epochs, batch size 2",
-        "            an epoch takes 8 of the samples, at random",
-        "run folder  runs/a",
-    ]
-    assert re.search(r"runs on cpu \(1 thread\), needs about [\d.]+ GB .* more step", forecast)
+    assert schedule == (
+        f"runs/a: trains {NETWORK}, stage debug, on cpu, fp32: 8 steps in 2 epochs, batch size 2"
+    )
+    assert re.fullmatch(
+        r"data: 9 samples of TINY_train; not in the manifest: DAVIS_train; "
+        r"streams from \S+\.zarr; no validation",
+        data,
+    )
     note = json.loads((run / "run.json").read_text())
     assert {*note["trained_on"]["debug"]["TINY_train"]} == {"ball", "cube"}
     assert note["recipe_also_names"] == {"debug": ["DAVIS_train"]}

@@ -136,7 +136,6 @@ def test_flow_announces_its_duration_and_counts_iterations(state, tmp_path, monk
     outcome = flow_job.run(options, Reporter())
     assert outcome.value["iterations"] == refinement.MIN_ITERATIONS
     assert outcome.value["record"]["engine"]["tolerance"] == 1000
-    assert "3.0 iterations per pair on average, of at most 20" in outcome.lines
     said = " ".join(capsys.readouterr().err.split())
     assert "raft_small on this CPU will take about 2 h 0 min for 3 frames." in said
     assert "--engine raft_small --max-side 448 --tolerance 0.1 takes about 3 min." in said

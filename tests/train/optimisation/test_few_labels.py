@@ -14,6 +14,7 @@ from helpers import small_job
 from vsodpipe import models
 from vsodpipe.errors import DataError, UsageError
 from vsodpipe.models import checkpoint, choose, recipe, trained
+from vsodpipe.models.provenance import read_run_json
 from vsodpipe.report.runs import read_curves
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.train import epoch_loop, stage_data, validate
@@ -169,7 +170,7 @@ def test_repeats_add_no_validation_and_reach_the_learning_rate(source, tmp_path)
     (curves,) = read_curves(job.events)
     assert curves["lr"] == pytest.approx([0.01 / 3, 0.02 / 3, *[0.01] * 8])
     assert curves["proxies"]["step"] == [10], "random weights are not validated"
-    assert "repeats the samples" in said and "has only" not in said + warned
+    assert "10 steps in 1 epoch" in said and "has only" not in said + warned
 
 
 @pytest.mark.parametrize(
@@ -256,9 +257,9 @@ def test_a_run_with_the_keys_of_0_8_resumes(source, tmp_path, monkeypatch):
 def test_pretrained_weights_are_scored_and_empty_maps_named(source, tmp_path, monkeypatch, bias):
     job = make_job(source, tmp_path, "validate.split=TINY_test", "pretrained=first", bias=bias)
     monkeypatch.setattr(checkpoint, "SHIPPED", tmp_path)
-    said, warned = train(replace(job, init=()))
-    assert "before training: proxy j_mean" in said
-    assert ("before training: proxy j_mean 0.000" in said) == ("are empty" in warned) == (bias < 0)
+    _, warned = train(replace(job, init=()))
+    initial_j = read_run_json(job.run)["initial_metrics"]["j_mean"]
+    assert (initial_j == 0) == ("are empty" in warned) == (bias < 0)
 
 
 def test_the_first_validation_changes_no_training(source, tmp_path, monkeypatch):
@@ -282,7 +283,8 @@ def test_a_second_round_does_not_validate_on_what_the_first_has_seen(source, tmp
     with pytest.raises(DataError, match="no validation video is left"):
         train(replace(job, init=(first.run,)))
     job = make_job(source, tmp_path / "second", "steps_per_epoch=1", "validate.split=TINY_test")
-    assert "before training" in train(replace(job, init=(first.run,)))[0]
+    train(replace(job, init=(first.run,)))
+    assert "initial_metrics" in read_run_json(job.run)
 
 
 def test_a_missing_store_is_asked_for_with_its_vectors(source, tmp_path):

@@ -98,7 +98,7 @@ def test_checkpoints_record_their_progress(
 
 def told(source: Source, *assignments: str) -> str:
     (stage,) = stages(*assignments)
-    return "\n".join(overview.describe_validation(train_data.select_data(stage, source)))
+    return overview.describe_validation(train_data.select_data(stage, source))
 
 
 def test_best_weights_chosen_on_test_videos_are_reported(source: Source) -> None:
