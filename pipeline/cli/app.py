@@ -235,6 +235,12 @@ EvalWorkersOption = Annotated[
     int | None, Option("--workers", min=1, help="Number of processes (default: one per core).")
 ]
 ForceOption = Annotated[bool, Option("--force", help="Replace existing results.")]
+AllowOutdatedOption = Annotated[
+    bool,
+    Option(
+        "--allow-outdated", help="Use the data as it is stored, even if its sources have changed."
+    ),
+]
 JsonOption = Annotated[bool, Option("--json", help="Print the result as JSON.")]
 QuietOption = Annotated[bool, Option("--quiet", "-q", help="Print warnings and errors only.")]
 
