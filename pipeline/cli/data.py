@@ -266,7 +266,8 @@ def export(
     names: Annotated[
         list[str],
         Argument(
-            help="Datasets, groups, or .json manifests.", autocompletion=completion.suggest_datasets
+            help="Datasets, groups, stores, or .json manifests.",
+            autocompletion=completion.suggest_datasets,
         ),
     ],
     layout: Annotated[choices.Layout, Option(help="Published code base whose layout to write.")],
@@ -275,10 +276,9 @@ def export(
     *,
     reporter: Reporter,
 ) -> Outcome:
-    """Link datasets into the folder layout that a published code base expects."""
+    """Write datasets in the layout of a published code base, as a folder that can be sent."""
     from vsodpipe.curate import export as layouts_export
     from vsodpipe.datasets import catalogue
 
     exported = layouts_export.run(names, layout, out, catalogue.data_root(data), reporter)
-    next_step = f"train the published code on {out}, and evaluate its maps with vsodpipe eval"
-    return Outcome(asdict(exported), tuple(layouts_export.format_summary(exported, out)), next_step)
+    return Outcome(asdict(exported), layouts_export.format_summary(exported, out))

@@ -1,4 +1,4 @@
-"""`vsodpipe export`: link datasets into the folder layout of published code, such as DPA.
+"""`vsodpipe export`: write datasets in the folder layout of published code, such as DPA.
 
 `run` plans every file, checks the plan against the output folder, and only then writes. Names and
 files that the published data loader could not read are changed, with a note that says why.
@@ -9,24 +9,28 @@ import filecmp
 import io
 import os
 from collections import Counter
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
 import numpy as np
+from numpy.typing import NDArray
 from PIL import Image
 
 from vsodpipe.curate.export_plan import (
     ExportedFiles,
     ExportPlan,
     PlannedFile,
+    StoredImage,
     plan_export,
 )
 from vsodpipe.datasets.masks import mask_decoding
 from vsodpipe.datasets.naming import file_tree
 from vsodpipe.errors import DataError, UsageError, counted
 from vsodpipe.io import images
-from vsodpipe.io.files import link_or_copy, read_bytes, replace_atomically, write_bytes
+from vsodpipe.io.files import read_bytes, replace_atomically, write_bytes
+from vsodpipe.io.links import share_file
+from vsodpipe.manifest.layouts.table import MaskReading
 from vsodpipe.runtime.progress import Reporter
 
 
@@ -36,8 +40,9 @@ class ExportSummary:
 
     sets: dict[str, ExportedFiles]
     linked: int
+    """Hard links, or copies where these are impossible."""
     converted: int
-    """Masks converted to the form that the loader reads."""
+    """Masks converted to the form that the loader reads, and the images of stores."""
     lists: int
     kept: int
     """Files that already existed; not counted elsewhere."""
@@ -47,13 +52,14 @@ class ExportSummary:
 def run(
     names: Sequence[str], layout: str, out: Path, root: Path, reporter: Reporter
 ) -> ExportSummary:
-    """Link datasets into a folder in a published layout. Files of an equal export are kept.
+    """Write datasets into a folder in a published layout. Files of an equal export are kept.
 
+    The folder has no symbolic links, so it can be archived or moved.
     Masks that the published loader would misread are converted: to PNG with the grey levels 0 and
     255, or with the palette indices 0 and 1.
 
     Args:
-        names: Manifests, or datasets or groups of the data root.
+        names: Manifests, stores, or datasets or groups of the data root.
         layout: A key of `LAYOUTS`.
         out: The output folder.
         root: The data root.
@@ -82,10 +88,15 @@ def run(
             f"{counted(counts['indexed'], 'mask', 'are')} converted to the palette indices 0 and "
             "1, because the loader takes 255 for void"
         )
+    if counts:
+        for note in plan.notes:
+            reporter.say(f"note: {note}")
+    for warning in plan.warnings:
+        reporter.warn(warning)
     return ExportSummary(
         sets=plan.datasets,
         linked=counts["linked"],
-        converted=counts["converted"] + counts["indexed"],
+        converted=counts["converted"] + counts["indexed"] + counts["stored"],
         lists=counts["lists"],
         kept=len(existing),
         notes=tuple(plan.notes),
@@ -105,17 +116,17 @@ def _list_reusable_files(out: Path, plan: ExportPlan) -> set[str]:
         raise DataError(f"{out}: is a file. Choose another folder with --out.")
     tree = file_tree.scan_folder(out) if out.exists() else {}
     existing = {folder + file for folder, files in tree.items() for file in files}
+    existing -= plan.folder_records.keys()
     for path in sorted(existing):
         planned = plan.files.get(path)
-        if planned and _matches_planned_file(out / path, planned):
-            continue
-        if planned and _is_misread_mask(out / path, planned):
-            existing.remove(path)
-        else:
+        is_equal = planned and _matches_planned_file(out / path, planned)
+        if not (is_equal or (planned and _is_misread_mask(out / path, planned))):
             raise DataError(
                 f"{out} has other files: {path}. Choose a new folder with --out, and export "
                 "all its datasets in one command."
             )
+        if not is_equal or (out / path).is_symlink():
+            existing.remove(path)
     return existing
 
 
@@ -127,32 +138,34 @@ def _write_files(
     counts = Counter[str]()
     with reporter.task(f"export to {out}", len(todo), "file") as counter:
         for path in todo:
-            source, _, reading = plan.files[path]
-            data = _render_content(plan.files[path])
-            if data is not None:
-                (out / path).unlink(missing_ok=True)  # it may be a link to the user's own mask
-                write_bytes(out / path, data)
-                mask_kind = "indexed" if reading == "indices" else "converted"
-                counts["lists" if isinstance(source, str) else mask_kind] += 1
-            else:
+            planned = plan.files[path]
+            data = _render_content(planned, Path(path).suffix)
+            (out / path).unlink(missing_ok=True)  # it may be a link to the user's own file
+            if data is None:
                 with replace_atomically(out / path) as partial:
-                    link_or_copy(Path(source), partial)
-                counts["linked"] += 1
+                    share_file(os.path.realpath(str(planned.source)), partial)
+            else:
+                write_bytes(out / path, data)
+            counts["linked" if data is None else _name_rendering(planned)] += 1
             counter.advance()
     return counts
 
 
-def format_summary(summary: ExportSummary, out: Path) -> Iterator[str]:
-    """Yield the result as lines of text."""
-    for dataset, files in summary.sets.items():
-        size = f"{counted(files.videos, 'video')}, {counted(files.frames, 'frame')}"
-        yield f"{dataset}: {size} in {out / files.folder}"
-    for note in summary.notes:
-        yield f"  note: {note}"
-    existing = f", {summary.kept} already existed" if summary.kept else ""
-    yield (
-        f"{out}: {counted(summary.linked, 'link')}, {counted(summary.converted, 'mask')} and "
-        f"{counted(summary.lists, 'list')} written{existing}"
+def _name_rendering(planned: PlannedFile) -> str:
+    """Return the kind under which a file that is no link is counted."""
+    if isinstance(planned.source, Path):
+        return "indexed" if planned.reading == "indices" else "converted"
+    return "lists" if isinstance(planned.source, str) else "stored"
+
+
+def format_summary(summary: ExportSummary, out: Path) -> tuple[str, ...]:
+    """Return a line for each dataset, or a single one if nothing had to be written."""
+    if not (summary.linked or summary.converted or summary.lists):
+        return (f"{out} is up to date",)
+    return tuple(
+        f"{dataset}: {counted(files.videos, 'video')}, {counted(files.frames, 'frame')} in "
+        f"{out / files.folder}"
+        for dataset, files in summary.sets.items()
     )
 
 
@@ -167,21 +180,30 @@ def _matches_planned_file(target: Path, planned: PlannedFile) -> bool:
     source = planned.source
     if isinstance(source, Path) and not (target.exists() and source.exists()):
         return False
-    data = _render_content(planned)
+    data = _render_content(planned, target.suffix)
     if data is not None:
         return read_bytes(target) == data
-    return os.path.samefile(target, source) or filecmp.cmp(target, source, shallow=False)
+    return target.samefile(str(source)) or filecmp.cmp(target, str(source), shallow=False)
 
 
-def _render_content(planned: PlannedFile) -> bytes | None:
-    """Return the content of a list, or of a mask that needs converting; None for files to link."""
+def _render_content(planned: PlannedFile, suffix: str) -> bytes | None:
+    """Return the content of a file with this `suffix`; None if its source can be linked."""
     source, encoding, reading = planned
     if isinstance(source, str):
         return source.encode()
+    if isinstance(source, StoredImage):
+        if source.kind == "gt":
+            return _encode_mask(source.dataset.read_mask(source.frame), reading)
+        image = source.dataset.read_image(source.frame, source.kind)
+        return images.encode_jpeg(image) if suffix == ".jpg" else images.encode_png(image)
     expects_same_levels = reading == "grey" and encoding == mask_decoding.WHITE_ON_BLACK
     if encoding is None or (expects_same_levels and mask_decoding.is_grey_png(source)):
         return None
-    mask = mask_decoding.read_mask(source, encoding).astype(np.uint8)
+    return _encode_mask(mask_decoding.read_mask(source, encoding), reading)
+
+
+def _encode_mask(foreground: NDArray[np.bool_], reading: MaskReading) -> bytes:
+    mask = foreground.astype(np.uint8)
     if reading == "grey":
         return images.encode_png(mask * 255)
     image = Image.fromarray(mask)

@@ -172,7 +172,7 @@ def apply_split(
 ) -> Source:
     """Return the manifest in which the videos `held_out` of each dataset are validation data.
 
-    The manifest records `option` as the cause, and the message on each dataset ends with `remark`.
+    The manifest records `option` as the cause, and the message on each dataset has the `remark`.
     """
     splits: list[Split] = []
     roots: dict[str, str] = {}
@@ -181,14 +181,25 @@ def apply_split(
         parts: Sequence[Split] = [split]
         if (videos := held_out.get(split.dataset)) is not None:
             parts = _split_dataset(split, videos, option)
+            names = few(sorted(videos)) if videos else "none"
+            masks = ", ".join(map(_describe_masks, parts))
             reporter.say(
                 f"{split.dataset}: {len(videos)} of {counted(len(split.videos), 'video')} held out "
-                f"as {name_train_and_val(split.dataset)[1]}{remark}"
+                f"as {name_train_and_val(split.dataset)[1]}{remark}: {names}; {masks}"
             )
         splits += parts
         roots |= {part.dataset: dataset.root for part in parts}
     manifest = source.manifest.model_copy(update={"datasets": tuple(splits)})
     return replace(source, manifest=manifest, roots=roots if source.roots else {})
+
+
+def _describe_masks(side: Split) -> str:
+    """Return a text such as `val has 3 masks in 1 video`."""
+    counts = [int(video.list_present("gt").sum()) for video in side.videos]
+    if not any(counts):
+        return f"{side.split} has no masks"
+    videos = counted(sum(map(bool, counts)), "video")
+    return f"{side.split} has {counted(sum(counts), 'mask')} in {videos}"
 
 
 def choose_videos(

@@ -33,7 +33,7 @@ from vsodpipe.io import remote
 from vsodpipe.io.files import read_json
 from vsodpipe.io.validation import valid
 from vsodpipe.manifest.extent import Extent, Span, measure_span
-from vsodpipe.manifest.schema import Name, Selection, Split, Text, Video
+from vsodpipe.manifest.schema import Frame, Name, Selection, Split, Text, Video
 from vsodpipe.runtime.python_call import spell_options
 
 METADATA_KEY = "part"
@@ -204,12 +204,12 @@ def _is_readable(file: str) -> bool:
 def list_time_folders(image: str) -> list[str]:
     """Return the folders whose record may have the time of an image, given as a path or URL.
 
-    `import` keeps the times with the frames that it decodes. `unpack` writes them one level above
-    `RGB`, since other programs take each entry of that folder for a frame.
+    `import` keeps the times with the frames that it decodes. `unpack` and `export` write them one
+    level above a folder such as `RGB`, since other programs take each of its entries for a frame.
     """
     folder = os.path.dirname(image)
     video_folder, name = os.path.split(folder)
-    return [folder, video_folder or "."] if name == TABLE["img"].folder else [folder]
+    return [folder, video_folder or "."] if name.lower() in TABLE["img"].folder_names else [folder]
 
 
 def find_times(
@@ -224,7 +224,7 @@ def find_times(
         return next((r for r in map(read_record, list_time_folders(image)) if r.times), None)
 
     record = find_record(images[0])
-    if not record and os.path.islink(images[0]):  # as after `import` or `export`
+    if not record and os.path.islink(images[0]):  # as after `import`
         images = [os.path.realpath(image) for image in images]
         record = find_record(images[0])
     if not record:
@@ -250,7 +250,14 @@ def find_pixel_ratio(
 def apply_records(split: Split, root: Path) -> Split:
     """Return `split` with the metadata from the records in its frame folders below `root`."""
     read_once = cache(read_folder_record)
-    records = [read_once((root / video.frames[0].img).parent) for video in split.videos]
+
+    def find_record(frame: Frame) -> FolderRecord:
+        """An export keeps it with the masks if its loader would take it for a frame."""
+        record = read_once((root / frame.img).parent)
+        is_elsewhere = frame.gt and not record.model_fields_set
+        return read_once((root / str(frame.gt)).parent) if is_elsewhere else record
+
+    records = [find_record(video.frames[0]) for video in split.videos]
     videos = tuple(
         _apply_record(_restore_extent(video, root, record, read_once), record)
         for video, record in zip(split.videos, records, strict=True)

@@ -33,7 +33,13 @@ def write_dataset(folder, names):
         ("a2s", "MCL_test/a", "f.1.JPEG f.6.JPEG", "vsod/MCL_test/JPEGImages/a/{}.jpg", "f-1 f-6"),
         ("ianet", "MCL_test/a b", "9.png 10.png", "dataset/test/MCL/a-b/img/{}.png", "00009 00010"),
         ("ianet", "my set/a", "1.png", "dataset/test/my-set/a/img/{}.png", "1"),
-        ("dpa", "my_train/a_b", "9.jpg 100000.jpg", "my_train/RGB/a-b_{}.jpg", "000009 100000"),
+        (
+            "dpa",
+            "my_train/a_b",
+            "7.jpg 8.jpg 9.jpg 100000.jpg",
+            "my_train/RGB/a-b_{}.jpg",
+            "000007 000008 000009 100000",
+        ),
         ("smcf", "my_train/a", "1.jpg 6.jpg", "TrainSet_RGB/Imgs/a_{}.jpg", "00001 00006"),
     ],
 )

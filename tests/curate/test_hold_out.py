@@ -165,3 +165,12 @@ def test_video_files_lead_to_pack(vsodpipe, name):
     Path("clips/cat.mp4").touch()
     with pytest.raises(UsageError, match=r"vsodpipe pack .* --engine \w+ --out datasets/\w+\.zarr"):
         VideoDataset(name)
+
+
+def test_a_split_says_which_masks_each_side_has(vsodpipe):
+    for seed, (video, masks) in enumerate({"ant": 3, "bee": 0, "cow": 2, "doe": 4}.items()):
+        write_video(Path("datasets/lab_train", video), seed, 4)
+        for mask in sorted(Path("datasets/lab_train", video).glob("GT/*"))[masks:]:
+            mask.unlink()
+    said = vsodpipe("manifest", "lab_train", "--hold-out", 'video == "ant" or video == "bee"')[2]
+    assert ": ant, bee; train has 6 masks in 2 videos, val has 3 masks in 1 video" in said

@@ -13,7 +13,7 @@ from vsodpipe.manifest.layouts.table import LAYOUTS
 from vsodpipe.resolve.names import open_source
 from vsodpipe.score import match_maps
 
-NUMBERS = (1, 6, 10)
+NUMBERS = (1, 6, 8, 10)
 VIDEOS = {
     "DAVIS_train": "bear",
     "DAVIS_test": "dog",

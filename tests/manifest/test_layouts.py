@@ -10,7 +10,6 @@ import pytest
 from PIL import Image
 
 from helpers import number_of, require_sample
-from helpers.systems import HAS_LINKS
 from vsodpipe.curate import export as layouts_export
 from vsodpipe.datasets import catalogue
 from vsodpipe.datasets.masks import mask_decoding
@@ -63,7 +62,10 @@ def write_set(root: Path, name: str, videos: dict[str, list[str]], every: int = 
 def awkward(tmp_path: Path) -> Path:
     """A data root with two splits: underscores, various number lengths, sparse masks, stills."""
     root = tmp_path / "datasets"
-    train = {"bird_of_paradise": ["00000", "00001"], "a.b_2": ["0745", "0746", "0750"]}
+    train = {
+        "bird_of_paradise": ["00000", "00001", "00002", "00003"],
+        "a.b_2": ["0745", "0746", "0750", "0751"],
+    }
     write_set(root, "ODD_train", train)
     write_set(root, "ODD_test", {"red_fox": [f"red_fox_{n}" for n in (8, 9, 10, 11)]}, every=3)
     for n, stem in enumerate(("ILSVRC2012_test_00000004", "sun_aaaa")):
@@ -141,8 +143,7 @@ def test_export_and_read_back(layout: str, awkward: Path, tmp_path: Path, quiet:
     made = layouts_read.read_layout(out, None, quiet)
     assert read_back(made) == expected(layout, before)
     ours = {s.dataset: s.flow["fingerprint"] for s in made.datasets if s.flow}
-    # only a symbolic link leads to the metadata of its flow
-    assert all(value.startswith("published") != HAS_LINKS for value in ours.values())
+    assert not any(value.startswith("published") for value in ours.values())
     again = layouts_export.run(names, layout, out, awkward, quiet)
     assert (again.linked, again.converted, again.lists) == (0, 0, 0)
     assert again.kept == done.linked + done.converted + done.lists > 0
@@ -169,18 +170,18 @@ def test_files_that_the_loaders_look_for(awkward: Path, tmp_path: Path, quiet: R
         "a frame without a mask was exported"
     )
     rows = (tmp_path / "ianet" / "dataset/train/ODD_train/train.txt").read_text().splitlines()
-    assert len(rows) == 5 and all(len(row.split(" ")) == 3 for row in rows)
+    assert len(rows) == 8 and all(len(row.split(" ")) == 3 for row in rows)
     assert {row.split()[0].split("/")[-3] for row in rows} == {"bird_of_paradise", "a.b_2"}
     stills = (tmp_path / "ianet" / "dataset/train/DUTS-TR/train.txt").read_text().splitlines()
     assert len(stills) == 2 and all(len(row.split(" ")) == 2 for row in stills)
     assert all((tmp_path / "ianet" / file).is_file() for row in rows for file in row.split())
     flat = sorted(f for f in files["smcf"] if f.startswith("TrainSet_Flow/Imgs"))
-    flows = sorted(f for f in files["smcf"] if f.startswith("TrainSet_Flow/Flow"))
+    flows = sorted(f for f in files["smcf"] if Path(f).match("TrainSet_Flow/Flow/*.jpg"))
     gts = sorted(f for f in files["smcf"] if f.startswith("TrainSet_Flow/ground-truth"))
     assert [Path(f).stem for f in flat] == [Path(f).stem for f in flows]
     assert [Path(f).stem for f in flat] == [Path(f).stem for f in gts]
     first = sum(f.startswith("TrainSet_RGB/Imgs") for f in files["smcf"])
-    assert first == 5 + 2, "stage 1 needs frames and still images"
+    assert first == 8 + 2, "stage 1 needs frames and still images"
     # text order is the order of the frames: 8, 9, 10 are padded
     test = sorted(f for f in files["smcf"] if f.startswith("TestSet/ODD_test/red_fox/Frame"))
     assert [number_of(Path(f).stem) for f in test] == [8, 9, 10, 11]
@@ -488,7 +489,6 @@ def test_masks_are_what_the_loaders_expect(tmp_path: Path, quiet: Reporter) -> N
     done = layouts_export.run(["TOY_test"], "dpa", out, root, quiet)
     assert done.converted == 4
     written = [out / "TOY_test" / "v" / "GT" / f"v_{n:05d}.png" for n in range(4)]
-    assert not any(file.is_symlink() for file in written)
     grey = [images.read_map(file) for file in written]
     assert all(mask_decoding.is_grey_png(file) for file in written)
     assert [int((g == 255).sum()) for g in grey] == [64] * 4
@@ -526,7 +526,6 @@ def test_file_systems_without_links(
     def refuse(*_: object) -> None:
         raise OSError("no links here")
 
-    monkeypatch.setattr(os, "symlink", refuse)
     layouts_export.run(["ODD_test"], "davsod", tmp_path / "hard", awkward, quiet)
     monkeypatch.setattr(os, "link", refuse)
     layouts_export.run(["ODD_test"], "davsod", tmp_path / "copy", awkward, quiet)

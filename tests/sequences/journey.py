@@ -581,8 +581,9 @@ class Journey:
             self.stores.pop(MAIN, None)
             self.sources[MAIN] = "copy"
             annotated = self.files[MAIN].apply(lambda all: [f for f in all if "gt" in f.arrays])
+            long_enough = {name: f for name, f in annotated.videos.items() if len(f) >= 4}
             self.files[MAIN] = replace(
-                annotated, videos=_rename_for_dpa(annotated.videos), knows_ends=False
+                annotated, videos=_rename_for_dpa(long_enough), knows_ends=False
             )
             self.originals[MAIN] = _rename_for_dpa(self.originals[MAIN])
 

@@ -304,8 +304,8 @@ def test_void_in_the_commands_that_keep_no_reading(lab):
 def test_txt_rows_come_with_a_way_to_plain_masks(lab):
     lab.add_video("a")
     said = lab.run("manifest --class 2")
-    lab.run(said.partition("For plain masks, run: vsodpipe ")[2].splitlines()[0])
-    (file,) = (f for f in Path("plain_masks").rglob("*00001.png") if not f.is_symlink())
+    lab.run(said.partition("For such loaders, run: vsodpipe ")[2].splitlines()[0])
+    (file,) = Path().glob("*-davsod/**/ground-truth/*00001.png")
     assert np.array_equal(cv2.imread(str(file), 0), (lab.labels["a", 1] == 2) * 255)
 
 

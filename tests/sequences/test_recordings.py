@@ -213,15 +213,14 @@ def test_a_removed_video_stays_out_of_write_store():
 
 def test_every_kind_of_copy_keeps_the_extents():
     record(*NAMES[:2])
-    write_table("parts.csv", [("hall", 2, 5, "a"), ("hall", 7, 9, "b"), ("park", 3, 6, "c")])
+    write_table("parts.csv", [("hall", 1, 5, "a"), ("hall", 6, 10, "b"), ("park", 3, 7, "c")])
     succeed(f"{PACK} --segments parts.csv --engine dis")
     expected = list_extents("parts.zarr")
     succeed("unpack parts.zarr --out files")
     succeed("manifest files/parts --name plain")
     succeed("export manifests/plain.json --layout davsod --out exported")
     shutil.copytree("files/parts", "files/parts_train")  # whose videos DPA has in one folder
-    succeed("export files/parts_train --layout dpa --out linked")
-    shutil.copytree("linked", "flat")  # without links, which would lead to the extents too
+    succeed("export files/parts_train --layout dpa --out flat")
     succeed("pack files/parts --stride 1 --engine dis --out decoded.zarr")
     succeed("import --own imported files/parts")
     for copy in ("manifests/plain.parts.txt", "exported", "flat", "decoded.zarr", "imported"):

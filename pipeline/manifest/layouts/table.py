@@ -48,6 +48,8 @@ class PathScheme:
     """The loader opens each frame by its number alone, with five digits."""
     every_mask: bool = True
     """The loader needs a mask for every frame."""
+    min_frames: int = 1
+    """The loader fails on a video with fewer frames."""
     rows: str | None = None
     """The path pattern of a txt file whose rows `img gt flow` define the dataset, if any."""
     lists: Mapping[str, str] = field(default_factory=dict)
@@ -88,6 +90,8 @@ class Layout:
     """Characters that the loader does not support in file names."""
     why_forbidden: str = ""
     """Why the loader does not support these characters, for the note about renamed videos."""
+    lists_all_files: bool = False
+    """The loader takes every file in a folder of frames for a frame, even a hidden one."""
 
 
 _TABLE = read_toml(Path(__file__).with_name("layouts.toml"))

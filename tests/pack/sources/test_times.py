@@ -143,11 +143,7 @@ def test_copies_have_times_but_only_frames_in_their_folders_of_frames(run):
     masks = np.broadcast_to(np.tri(*SIZE, -8, dtype=bool), (len(FRAMES), *SIZE))
     write({"time": TIMES, "gt": masks}, "s_test.zarr")
     run("unpack", "s_test.zarr", "--out", "datasets")
-    assert "hidden" not in run("export", "s_test", "--layout", "davsod", "--out", "theirs")
-    run("manifest", "s_test", "--where", "frame != 5", "--name", "gap")
-    said = run("export", "manifests/gap.json", "--layout", "davsod", "--out", "with_gap")
-    (record,) = Path("with_gap").rglob(record_files.INHERITED)
-    assert record.relative_to("with_gap").as_posix() in said, "a gap needs one, so it is named"
+    run("export", "s_test", "--layout", "davsod", "--out", "theirs")
     (exported,) = Path("theirs").rglob("Imgs")
     for number, folder in enumerate([Path("datasets/s_test/v/RGB"), exported]):
         assert len(list(folder.iterdir())) == len(FRAMES)
