@@ -749,10 +749,10 @@ def export(
     data: str | Path | None = None,
     quiet: bool = False,
 ) -> dict[str, Any]:
-    """Link datasets into the folder layout that a published code base expects.
+    """Write datasets in the layout of a published code base, as a folder that can be sent.
 
     Args:
-        names: Datasets, groups, or .json manifests.
+        names: Datasets, groups, stores, or .json manifests.
         layout: Published code base whose layout to write.
         out: Output folder: new, or of an earlier export.
         data: Data root (default: $VSODPIPE_DATA or ./datasets).
