@@ -273,6 +273,7 @@ def export(
     layout: Annotated[choices.Layout, Option(help="Published code base whose layout to write.")],
     out: Annotated[Path, Option(help="Output folder: new, or of an earlier export.")],
     data: app.DataOption = None,
+    allow_outdated: app.AllowOutdatedOption = False,
     *,
     reporter: Reporter,
 ) -> Outcome:
@@ -280,5 +281,6 @@ def export(
     from vsodpipe.curate import export as layouts_export
     from vsodpipe.datasets import catalogue
 
-    exported = layouts_export.run(names, layout, out, catalogue.data_root(data), reporter)
+    root = catalogue.data_root(data)
+    exported = layouts_export.run(names, layout, out, root, reporter, allow_outdated=allow_outdated)
     return Outcome(asdict(exported), layouts_export.format_summary(exported, out))

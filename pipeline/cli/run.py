@@ -90,6 +90,7 @@ def run(
     device: app.DeviceOption = "auto",
     data: app.DataOption = None,
     cuts: app.CutsOption = None,
+    allow_outdated: app.AllowOutdatedOption = False,
 ) -> None:
     """Go from a download to a table: import, flow, train, test and compare networks.
 

@@ -53,6 +53,7 @@ def test(
     ] = "auto",
     network: app.NetworkOption = None,
     force: app.ForceOption = False,
+    allow_outdated: app.AllowOutdatedOption = False,
 ) -> None:
     """Run inference on a manifest: saliency maps for all its datasets but the training sets."""
 
@@ -162,6 +163,7 @@ def eval_(
     ] = False,
     classes: app.ClassOption = None,
     void: app.VoidOption = None,
+    allow_outdated: app.AllowOutdatedOption = False,
 ) -> None:
     """Evaluate saliency maps or optical flow of one or more methods, per video and in total."""
 
@@ -188,6 +190,7 @@ def report(
     partial: app.PartialOption = False,
     workers: app.EvalWorkersOption = None,
     quoted: QuotedOption = None,
+    allow_outdated: app.AllowOutdatedOption = False,
 ) -> None:
     """Write an HTML report that compares runs: metrics, curves, example frames, training."""
 

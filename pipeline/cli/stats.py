@@ -45,6 +45,7 @@ def stats(
     classes: app.ClassOption = None,
     void: app.VoidOption = None,
     cuts: app.CutsOption = None,
+    allow_outdated: app.AllowOutdatedOption = False,
 ) -> None:
     """Measure motion, image quality and masks, and find duplicates.
 

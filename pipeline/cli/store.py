@@ -215,6 +215,7 @@ def pack(
     classes: app.ClassOption = None,
     void: app.VoidOption = None,
     cuts: app.CutsOption = None,
+    allow_outdated: app.AllowOutdatedOption = False,
 ) -> None:
     """Pack videos or a dataset, with masks and flow, into a zarr store."""
 

@@ -133,6 +133,7 @@ def train(
             help="Dask cluster for packing stores and features: local:N or tcp://SCHEDULER:PORT.",
         ),
     ] = None,
+    allow_outdated: app.AllowOutdatedOption = False,
 ) -> None:
     """Train a network with its built-in recipe or your own. Multi-GPU (DDP) with torchrun.
 
@@ -162,5 +163,6 @@ def pseudo_labels(
     batch: app.BatchOption = 0,
     device: app.DeviceOption = "auto",
     force: app.ForceOption = False,
+    allow_outdated: app.AllowOutdatedOption = False,
 ) -> None:
     """Generate pseudo-labels with a trained a2s network, for stage 2 of A2S-v2."""

@@ -100,7 +100,7 @@ def _check_training_values(
 
 def warn_of_unknown_subjects(source: Source, name: str, reporter: Reporter) -> None:
     """Warn of videos without a subject, such as those of a dataset that is joined to a split."""
-    attributes = VideoAttributes(list_datasets(source), Reporter(quiet=True))
+    attributes = VideoAttributes(list_datasets(source))
     splits = source.manifest.datasets
     if lacking := _list_videos_without(splits, find_subjects(splits, name, attributes)):
         reporter.warn(

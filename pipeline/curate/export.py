@@ -50,7 +50,13 @@ class ExportSummary:
 
 
 def run(
-    names: Sequence[str], layout: str, out: Path, root: Path, reporter: Reporter
+    names: Sequence[str],
+    layout: str,
+    out: Path,
+    root: Path,
+    reporter: Reporter,
+    *,
+    allow_outdated: bool = False,
 ) -> ExportSummary:
     """Write datasets into a folder in a published layout. Files of an equal export are kept.
 
@@ -64,6 +70,7 @@ def run(
         out: The output folder.
         root: The data root.
         reporter: Receives progress and warnings.
+        allow_outdated: Whether to export data whose sources have changed.
 
     Raises UsageError for unknown names and unsupported datasets. Raises DataError for missing
     files, conflicting names, and foreign files in `out`.
@@ -71,7 +78,7 @@ def run(
     real_out = Path(os.path.realpath(out))
     if Path(os.path.realpath(root)) in (real_out, *real_out.parents):
         raise UsageError(f"{out} is inside the data root. Choose another folder.")
-    plan = plan_export(names, layout, root, reporter)
+    plan = plan_export(names, layout, root, reporter, allow_outdated)
     _require_sources(plan)
     existing = _list_reusable_files(out, plan)
     # The records are written first, so that no frame is ever without its record.

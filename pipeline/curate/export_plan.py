@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from vsodpipe import record_files
+from vsodpipe.arrays import USUAL_MAPS
 from vsodpipe.datasets import catalogue
 from vsodpipe.datasets.card import Card, find_card_among
 from vsodpipe.datasets.masks import mask_decoding
@@ -19,10 +20,11 @@ from vsodpipe.datasets.naming import frame_names
 from vsodpipe.errors import DataError, UsageError, counted, few
 from vsodpipe.flows.records import record as flow_record
 from vsodpipe.io import images
-from vsodpipe.manifest import freshness, inheritance
+from vsodpipe.manifest import inheritance
 from vsodpipe.manifest.layouts.table import LAYOUTS, Layout, MaskReading, PathScheme
 from vsodpipe.manifest.schema import Frame, Split, Video
 from vsodpipe.provenance import readings
+from vsodpipe.provenance.outdated import require_current
 from vsodpipe.resolve.dataset import Dataset, list_datasets
 from vsodpipe.resolve.names import open_source
 from vsodpipe.runtime.progress import Reporter
@@ -81,14 +83,18 @@ class ExportPlan:
     """Messages on the videos that are left out."""
 
 
-def plan_export(names: Sequence[str], layout: str, root: Path, reporter: Reporter) -> ExportPlan:
+def plan_export(
+    names: Sequence[str], layout: str, root: Path, reporter: Reporter, allow_outdated: bool
+) -> ExportPlan:
     """Return all files of an export, without writing any."""
     plan = ExportPlan()
     cards = catalogue.load_cards(root)
     for name in names:
         source = open_source(name, reporter, data=root)
-        freshness.warn_or_raise_if_outdated(source, reporter)
-        for dataset in list_datasets(source):
+        datasets = list_datasets(source)
+        keys = ("gt", "flow", *USUAL_MAPS)
+        require_current(datasets, keys, reporter.warn, allow_outdated=allow_outdated)
+        for dataset in datasets:
             split = dataset.split
             if dataset.is_remote and not dataset.is_stored:
                 raise UsageError(

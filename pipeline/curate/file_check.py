@@ -125,8 +125,8 @@ def check_manifests(
                     fault_kinds.add(fault.kind)
             # missing and corrupt files are already reported
             if not fault_kinds & {"missing", "damaged", "size", "flow"}:
-                if reason := freshness.describe_outdated(source, [split.dataset]):
-                    verdict.add(Fault("outdated", split.dataset, reason.removesuffix(".")))
+                if fault := freshness.find_fault(source, [split.dataset]):
+                    verdict.add(Fault("outdated", split.dataset, str(fault).removesuffix(".")))
     return verdict
 
 

@@ -24,6 +24,7 @@ from vsodpipe.manifest import freshness, subset
 from vsodpipe.manifest.arguments import parse_old_command, read_arguments
 from vsodpipe.manifest.schema import Manifest
 from vsodpipe.manifest.source import Source, read_outline
+from vsodpipe.provenance.outdated import require_current_attributes
 from vsodpipe.resolve.dataset import list_datasets
 from vsodpipe.resolve.names import (
     locate_datasets,
@@ -54,7 +55,7 @@ def build_mixture(
 
     @cache
     def open_attributes() -> VideoAttributes:
-        return VideoAttributes(list_datasets(subset.join_sources(open_parts(), name)), reporter)
+        return VideoAttributes(list_datasets(subset.join_sources(open_parts(), name)))
 
     # A faulty expression is refused before the data is opened, unless it names an attribute.
     expression = held_out = None
@@ -66,8 +67,8 @@ def build_mixture(
     for part in parts:
         if part.is_built:  # just built from the files, so it cannot be outdated
             continue
-        freshness.warn_or_raise_if_outdated(part, reporter)
         for dataset in list_datasets(part):
+            freshness.check_listed_files(part, dataset.split, lambda _: True, reporter.warn)
             dataset.open_store()  # raises if the store has changed
     source = subset.join_sources(parts, name)
     if not options.selects_subset and _is_whole_group(source, root):
@@ -93,6 +94,8 @@ def build_mixture(
     if options.by is not None:
         open_attributes().require_name("--by", options.by)
         used_names.append(options.by)
+    if used_names:
+        require_current_attributes((d for part in parts for d in list_datasets(part)), used_names)
     hashes = _inherit_hashes(
         parts, open_attributes().hash_columns(used_names) if used_names else {}
     )

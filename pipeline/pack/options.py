@@ -53,6 +53,7 @@ class PackOptions(FrameSelection, MaskOptions, EngineOptions):
     data: Path | None = None
     """The data root; None for the default."""
     force: bool = False
+    allow_outdated: bool = False
 
     @property
     def names(self) -> tuple[str, ...]:

@@ -135,6 +135,7 @@ class TestOptions:
     network: Sequence[str] = ()
     """Python files of the user's own networks."""
     force: bool = False
+    allow_outdated: bool = False
     owns_out: bool = False
     """Whether maps of other weights in `out` may go, as in a folder of a run."""
 
@@ -169,6 +170,7 @@ def test(options: TestOptions, reporter: Reporter) -> Outcome:
         crf=options.crf,
         force=options.force or options.owns_out or options.out is None,
         anew=options.force,
+        allow_outdated=options.allow_outdated,
     )
     value = {"maps": str(out), "weights": str(saved.file), "datasets": datasets}
     lines = [f"maps: {folder}" for folder in folders]

@@ -18,6 +18,7 @@ from pathlib import Path
 from typing import Any
 
 from vsodpipe import models, record_files
+from vsodpipe.arrays import VECTOR_ARRAYS
 from vsodpipe.datasets.catalogue import FrameFiles, VideoFiles, data_option, data_root
 from vsodpipe.datasets.hints import manifest_commands
 from vsodpipe.datasets.naming import folders
@@ -44,7 +45,8 @@ from vsodpipe.predict.inference.frame_pass import NetworkTask
 from vsodpipe.predict.inputs import scene, video_source
 from vsodpipe.predict.inputs.scene_check import SceneLog
 from vsodpipe.predict.predictor import Predictor
-from vsodpipe.provenance import changes, remedies
+from vsodpipe.provenance import remedies
+from vsodpipe.provenance.outdated import require_current
 from vsodpipe.redaction import redact
 from vsodpipe.resolve.dataset import Dataset, list_datasets
 from vsodpipe.runtime import devices, locks, torch_threads
@@ -88,6 +90,7 @@ def predict(
     crf: str | None = None,
     force: bool = False,
     anew: bool = False,
+    allow_outdated: bool = False,
 ) -> list[Path]:
     """Write the maps of `datasets` to folders in `out`; return these folders.
 
@@ -96,12 +99,16 @@ def predict(
     `vsodpipe.predict.crf`. Existing maps are kept if frames, flow and code are unchanged, unless
     `anew`.
 
-    Raises DataError if the manifest is outdated, if the network would misread its flow or was
+    Raises DataError if the data is outdated, if the network would misread its flow or was
     trained on a test video, if a folder has other files or, unless `force`, maps of other weights,
     and for frames that cannot be decoded.
     """
-    changes.warn_of_changes(source, datasets, reporter.warn)
-    _check_manifest(saved, list_datasets(source, datasets))
+    for dataset in list_datasets(source, datasets):
+        _check_manifest(saved, dataset)
+        keys = set(saved.stage.data.input_arrays)
+        if not (dataset.is_stored or loader.needs_flow(saved.stage, dataset.split)):
+            keys -= set(VECTOR_ARRAYS)  # its flow files are not read
+        require_current([dataset], keys, reporter.warn, allow_outdated=allow_outdated)
     seen = {d.name: _find_seen_videos(saved, d, reporter) for d in list_datasets(source, datasets)}
     if changed_code := _describe_code_change(saved):
         reporter.warn(
@@ -191,21 +198,18 @@ def _report_reuse(split: Split, new_videos: int, model: str, reporter: Reporter)
         )
 
 
-def _check_manifest(saved: checkpoint.Checkpoint, datasets: Sequence[Dataset]) -> None:
-    """Raise DataError if required flow is missing, or the manifest is outdated."""
-    for dataset in datasets:
-        source, split = dataset.source, dataset.split
-        if source.store is not None and not dataset.is_remote:
-            dataset.open_store()
-        if loader.needs_flow(saved.stage, split):
-            if split.flow is None and not split.is_still:
-                remedy = explain_unlisted_flow(split.original_name, source.root, source.local_file)
-                remedy = remedy or _suggest_flow_commands(saved, source, split.original_name)
-                if remedy:
-                    raise DataError(f"{dataset.name} has no flow in its manifest. {remedy}")
-            dataset.require_flow()
-    for dataset in datasets:
-        dataset.check_up_to_date(with_flow=loader.needs_flow(saved.stage, dataset.split))
+def _check_manifest(saved: checkpoint.Checkpoint, dataset: Dataset) -> None:
+    """Raise DataError if required flow is missing, or a store has changed since its manifest."""
+    source, split = dataset.source, dataset.split
+    if source.store is not None and not dataset.is_remote:
+        dataset.open_store()
+    if loader.needs_flow(saved.stage, split):
+        if split.flow is None and not split.is_still:
+            remedy = explain_unlisted_flow(split.original_name, source.root, source.local_file)
+            remedy = remedy or _suggest_flow_commands(saved, source, split.original_name)
+            if remedy:
+                raise DataError(f"{dataset.name} has no flow in its manifest. {remedy}")
+        dataset.require_flow()
 
 
 def _suggest_flow_commands(

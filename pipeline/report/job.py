@@ -14,7 +14,7 @@ from vsodpipe.datasets.naming.folders import find_run_folder
 from vsodpipe.errors import DataError, check_suffix, few
 from vsodpipe.io.files import shorten_path, write_bytes
 from vsodpipe.manifest.source import Source
-from vsodpipe.provenance import changes
+from vsodpipe.provenance import readings
 from vsodpipe.report import page, reproduce, training_data
 from vsodpipe.report import runs as report_runs
 from vsodpipe.report import scores as report_scores
@@ -31,7 +31,7 @@ from vsodpipe.score import (
     run_inputs,
     significance,
 )
-from vsodpipe.score.evaluate import EvalOptions
+from vsodpipe.score.evaluate import EvalOptions, require_current_masks
 from vsodpipe.score.match_maps import Folder
 from vsodpipe.score.protocols import METRICS
 from vsodpipe.score.results import DatasetResult, EvalResult, RunComparison
@@ -70,6 +70,7 @@ def run(options: ReportOptions, reporter: Reporter) -> Outcome:
         replace(folder, method=options.names.get(folder.path.resolve(), folder.method))
         for folder in folders
     ]
+    require_current_masks(folders, options, reporter)
     quoted = {}
     if options.quoted:
         evaluated = [folder.dataset for folder in folders]
@@ -85,9 +86,8 @@ def run(options: ReportOptions, reporter: Reporter) -> Outcome:
     for name, rows in quoted.items():
         datasets[escape_unprintable(name)]["quoted"] = rows
     warnings = _warn_of_older_data(runs, reporter)
-    folder_by_dataset = {folder.dataset.name: folder for folder in folders}
-    for dataset, folder in folder_by_dataset.items():
-        changes.warn_of_changes(folder.dataset.source, [dataset], warnings.append)
+    for dataset in {folder.dataset.name: folder.dataset for folder in folders}.values():
+        readings.warn_of_other_readings(dataset, warnings.append)
 
     title_names = list(evaluation["methods"]) if folders else [str(run) for run in runs]
     # `report.js` renders these keys. "less" means that lower values of a metric are better.

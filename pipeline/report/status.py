@@ -306,7 +306,7 @@ def _add_manifest(status: Status, file: Path) -> None:
             if dataset.open_store() is None:
                 sources.append(Path(dataset.root, dataset.split.original_name))
         available = [dataset for dataset in local_datasets if dataset.is_available()]
-        fault = freshness.describe_outdated(source, [dataset.name for dataset in available])
+        fault = str(freshness.find_fault(source, [d.name for d in available]) or "") or None
         if fault and any(freshness.find_flow_fault(d.split, d.root, source) for d in available):
             # `_add_dataset` proposes new flow for folders. For txt lists, that is done here.
             for frame_list in source_files.open_lists(source):

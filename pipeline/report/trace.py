@@ -240,7 +240,7 @@ def _trace_weights(file: Path, expected_sha256: str | None = None) -> Iterator[S
 def _trace_dataset(dataset: Dataset) -> Iterator[Step]:
     """Yield the manifest, flow and frames of a dataset."""
     source, split = dataset.source, dataset.split
-    fault = freshness.describe_outdated(source, [split.dataset])
+    fault = str(freshness.find_fault(source, [split.dataset]) or "") or None
     about = f"{split.dataset}: {counted(len(split.videos), 'video')}"
     yield Step("manifest", str(source.file), about, fault)
     if split.flow is not None:

@@ -465,12 +465,6 @@ class Dataset:
         """Raise DataError unless every frame has a flow image."""
         require_flow(self.split, self.root, self.source.local_file)
 
-    def check_up_to_date(self, *, with_flow: bool = True) -> None:
-        """Raise DataError if the manifest no longer matches the files of this dataset."""
-        split = self.split if with_flow else self.split.model_copy(update={"flow": None})
-        manifest = self.source.manifest.model_copy(update={"datasets": (split,)})
-        freshness.check_up_to_date(replace(self.source, manifest=manifest))
-
     def is_encoding_known(self) -> bool:
         """Return whether an earlier command has reported the mask encoding."""
         return mask_encodings.is_encoding_known(self.source, self.split)

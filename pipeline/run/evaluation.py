@@ -52,7 +52,11 @@ def evaluate_maps(
     if evaluations := load_evaluations(method, places, source, options, reporter):
         return evaluations
     job = score_job.ScoreOptions(
-        folders=places, manifest=[str(source.file)], form="json", workers=options.workers
+        folders=places,
+        manifest=[str(source.file)],
+        form="json",
+        workers=options.workers,
+        allow_outdated=True,  # `job.run` has checked
     )
     result: EvalResult = score_job.run(job, reporter).value
     write_bytes(locate_scores(method, options), json.dumps(result, indent=1).encode() + b"\n")

@@ -47,5 +47,6 @@ def write_maps(
         out=network.maps,
         device=options.device,
         force=options.force,
+        allow_outdated=True,  # `job.run` has checked
     )
     predict_job.test(job, reporter)

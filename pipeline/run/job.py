@@ -19,8 +19,9 @@ from vsodpipe.errors import DataError, Interrupted, VsodpipeError
 from vsodpipe.flows import job as flow_job
 from vsodpipe.io.files import remove, write_bytes
 from vsodpipe.manifest.source import Source
+from vsodpipe.provenance.outdated import require_current
 from vsodpipe.report import job as report_job
-from vsodpipe.resolve.dataset import Dataset
+from vsodpipe.resolve.dataset import Dataset, list_datasets
 from vsodpipe.run import baselines, inference, manifests, papers, plan, table, training
 from vsodpipe.run.datasets import Splits, find_splits
 from vsodpipe.run.evaluation import Evaluation, evaluate_maps
@@ -59,6 +60,7 @@ def run(options: RunOptions, reporter: Reporter) -> Outcome:
     source = manifests.find_manifest(options, splits, networks)
     source = source or manifests.write_manifest(options, splits, reporter)
     splits = splits.follow(source)
+    _check_current(source, splits, networks, options, reporter)
 
     evaluations: list[Evaluation] = []
     rows: list[table.ResultRow] = []
@@ -100,6 +102,20 @@ def _import_download(options: RunOptions, reporter: Reporter) -> None:
         )
         for line in import_job.run(job, reporter).lines:
             reporter.say(line)
+
+
+def _check_current(
+    source: Source,
+    splits: Splits,
+    networks: Sequence[Network],
+    options: RunOptions,
+    reporter: Reporter,
+) -> None:
+    """Raise DataError for outdated test data, and for training data unless all runs have begun."""
+    starts_training = any(n.run and training.read_origin(n) is None for n in networks)
+    datasets = list_datasets(source, None if starts_training else splits.test_names)
+    keys = {"gt", "flow"}.union(*(stage.data.input_arrays for n in networks for stage in n.stages))
+    require_current(datasets, keys, reporter.warn, allow_outdated=options.allow_outdated)
 
 
 def _run_network(
@@ -155,6 +171,7 @@ def _write_report(
         quoted=quoted if quotes else None,
         names={e.folder.path.resolve(): e.method for e in evaluations},
         scores={e.folder.path.resolve(): e.scores for e in evaluations},
+        allow_outdated=True,  # `run` has checked
     )
     report_job.run(job, reporter)
     return job.out

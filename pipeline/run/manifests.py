@@ -51,7 +51,6 @@ def find_manifest(
     The files that the runs began with come first, whatever their names.
     """
     if (named := _find_named_manifest(splits)) is not None:
-        freshness.check_up_to_date(named)
         return named
     for file in _list_candidates(options, splits, networks):
         with suppress(DataError):  # missing or corrupt
@@ -105,7 +104,7 @@ def _is_current(source: Source, splits: Splits, root: Path) -> bool:
     return (
         set(source.names()) == {dataset.name for dataset in splits.datasets}
         and all(_is_complete(source, member, splits, root) for member in splits.members)
-        and freshness.describe_outdated(source) is None
+        and freshness.find_fault(source) is None
     )
 
 

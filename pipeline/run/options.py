@@ -61,6 +61,7 @@ class RunOptions(EngineOptions):
     dry_run: bool = False
     force: bool = False
     cuts: Cuts | None = None
+    allow_outdated: bool = False
 
     @property
     def root(self) -> Path:

@@ -205,5 +205,6 @@ def train(network: Network, source: Source, options: RunOptions, reporter: Repor
         run=network.run,
         device=options.device,
         cluster=options.cluster,
+        allow_outdated=True,  # `job.run` has checked
     )
     train_job.run(job, reporter)

@@ -21,7 +21,8 @@ from vsodpipe.datasets.masks.mask_values import compute_stats
 from vsodpipe.errors import DataError, counted, few, use_slashes
 from vsodpipe.io.images import sample_evenly
 from vsodpipe.manifest.schema import Frame, Video
-from vsodpipe.provenance import changes
+from vsodpipe.provenance import readings
+from vsodpipe.provenance.outdated import require_current
 from vsodpipe.redaction import redact
 from vsodpipe.runtime.cores import choose_processes
 from vsodpipe.runtime.progress import Reporter
@@ -61,6 +62,7 @@ class EvalOptions:
     """Evaluate only the existing maps if some are missing."""
     skip_void: bool = False
     """Leave void pixels out; by default, the protocol decides."""
+    allow_outdated: bool = False
 
     @property
     def words(self) -> list[str]:
@@ -72,6 +74,7 @@ class EvalOptions:
             *(["--resize"] if self.resize else []),
             *(["--partial"] if self.partial else []),
             *(["--skip-void"] if self.skip_void else []),
+            *(["--allow-outdated"] if self.allow_outdated else []),
         ]
 
     def of(self, folder: Folder) -> Protocol:
@@ -85,6 +88,15 @@ class EvalOptions:
             sizes=sizes,
             skips_void=self.skip_void or protocol.skips_void,
         )
+
+
+def require_current_masks(
+    folders: Sequence[Folder], options: EvalOptions, reporter: Reporter, *attributes: str
+) -> None:
+    """Raise DataError if the ground truth of `folders`, or one of the `attributes`, is outdated."""
+    datasets = {folder.dataset.name: folder.dataset for folder in folders}.values()
+    keys = ("gt", *attributes)
+    require_current(datasets, keys, reporter.warn, allow_outdated=options.allow_outdated)
 
 
 def evaluate(folders: Sequence[Folder], options: EvalOptions, reporter: Reporter) -> EvalResult:
@@ -109,7 +121,7 @@ def collected(
         method = result["methods"].setdefault(folder.method, empty)
         method["datasets"][folder.dataset.name] = scored[folder.path]
     for folder in {folder.dataset.name: folder for folder in folders}.values():
-        changes.warn_of_changes(folder.dataset.source, [folder.dataset.name], reporter.warn)
+        readings.warn_of_other_readings(folder.dataset, reporter.warn)
         if count := saved.count_official_videos(folder):
             dataset = folder.dataset.name
             is_manifest = Path(folder.dataset.source.file).name != dataset

@@ -232,7 +232,7 @@ def find_common_subjects(
     datasets = [*training, *evaluated]
     all_arguments = (dataset.source.manifest.arguments for dataset in datasets)
     for name in dict.fromkeys(given.by for given in all_arguments if given and given.by):
-        attributes = VideoAttributes(datasets, Reporter(quiet=True))
+        attributes = VideoAttributes(datasets)
         subjects = find_subjects((dataset.split for dataset in datasets), name, attributes)
         owners = {
             subjects[dataset.name, video.name]: (dataset.split, video)

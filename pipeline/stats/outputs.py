@@ -99,7 +99,7 @@ def write_csv(file: Path, table: FrameTable, reporter: Reporter) -> None:
 
     The attributes of each frame's video follow the columns of the table.
     """
-    attributes = VideoAttributes([*dict.fromkeys(dataset for dataset, _ in table.videos)], reporter)
+    attributes = VideoAttributes([*dict.fromkeys(dataset for dataset, _ in table.videos)])
     columns = (*COLUMNS, *attributes.list_names())
 
     def format_column(name: str) -> Iterator[str]:

@@ -6,9 +6,7 @@ from functools import cached_property
 from vsodpipe import attribute_names
 from vsodpipe.attribute_table import AttributeTable, Kind, Value, unify_kinds
 from vsodpipe.errors import UsageError, unknown
-from vsodpipe.provenance import attribute_changes
 from vsodpipe.resolve.dataset import Dataset
-from vsodpipe.runtime.progress import Reporter
 
 
 class VideoAttributes:
@@ -17,21 +15,13 @@ class VideoAttributes:
     A dataset is known by its name, so a part of it has the same attributes.
     """
 
-    def __init__(self, datasets: Sequence[Dataset], reporter: Reporter) -> None:
+    def __init__(self, datasets: Sequence[Dataset]) -> None:
         self._datasets = datasets
-        self._reporter = reporter
         self._kinds: dict[str, Kind] = {}
 
     @cached_property
     def _tables(self) -> dict[str, AttributeTable]:
-        warnings: list[str] = []
-        tables = {
-            dataset.name: attribute_changes.read_attributes(dataset, None, warnings.append)
-            for dataset in self._datasets
-        }
-        for warning in dict.fromkeys(warnings):
-            self._reporter.warn(warning)
-        return tables
+        return {dataset.name: dataset.read_attributes() for dataset in self._datasets}
 
     def list_names(self) -> list[str]:
         return list(dict.fromkeys(n for table in self._tables.values() for n in table.kinds))

@@ -14,7 +14,9 @@ from vsodpipe import attribute_names
 from vsodpipe.arrays import is_own_key
 from vsodpipe.attribute_table import AttributeTable, Kind, unify_kinds
 from vsodpipe.errors import UsageError, counted, few, names_of, unknown
-from vsodpipe.provenance import attribute_changes
+from vsodpipe.provenance.outdated import require_current
+from vsodpipe.resolve.dataset import Dataset
+from vsodpipe.store.reader import Store
 from vsodpipe.store.video_attributes import DTYPES, FILL_VALUES
 from vsodpipe.stream import arguments
 from vsodpipe.stream.reading.readers import Reader
@@ -119,24 +121,36 @@ def read_attributes(readers: Sequence[Reader], keys: Sequence[str] | None) -> Sa
     wanted = keys and [
         n for key in keys for n in (key, key.removeprefix(attribute_names.FLAG_PREFIX))
     ]
-    tables = [
-        attribute_changes.read_attributes(
-            reader.store if isinstance(reader, StoreReader) else reader.origin, wanted, _warn_once
-        )
-        for reader in readers
-    ]
+    tables = [_read_table(_get_data(reader), wanted) for reader in readers]
     kinds = unify_kinds(tables, [reader.dataset for reader in readers])
     return SampleAttributes({n: kinds[n] for n in wanted or kinds if n in kinds}, tables)
 
 
+def _get_data(reader: Reader) -> Dataset | Store:
+    return reader.store if isinstance(reader, StoreReader) else reader.origin
+
+
+def _read_table(data: Dataset | Store, names: Sequence[str] | None) -> AttributeTable:
+    if isinstance(data, Dataset) and not data.is_stored:
+        return data.read_attributes(names)
+    store = data if isinstance(data, Store) else data.store
+    return store.open_current().read_attribute_table(names)
+
+
 def list_attributes(
-    readers: Sequence[Reader], rows: NDArray[np.int64], of_samples: SampleAttributes
+    readers: Sequence[Reader],
+    rows: NDArray[np.int64],
+    of_samples: SampleAttributes,
+    allow_outdated: bool,
 ) -> dict[str, list[Any]]:
     """Return the name and all attributes of the video in each row of (reader, video).
 
     The attributes `of_samples` keep the values that they had when the dataset was created.
+    Raises DataError if one of the others is outdated.
     """
     attributes = read_attributes(readers, None)
+    if others := attributes.kinds.keys() - of_samples.kinds.keys():
+        require_current(map(_get_data, readers), others, _warn_once, allow_outdated=allow_outdated)
     videos = [(index, name) for index, reader in enumerate(readers) for name in reader.videos]
     starts = np.cumsum([0, *(len(reader.videos) for reader in readers)])
     positions = (starts[rows[:, 0]] + rows[:, 1]).tolist()

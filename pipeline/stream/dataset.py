@@ -143,13 +143,15 @@ class VideoDataset(Dataset[Any]):
             have `frame_index` (T,) and the list `frame_names`, and repeated frames are valid.
         without_flow: "zero" gives still images a flow of 0, also after `transform`, so that they
             mix with videos. Videos always need flow.
+        allow_outdated: Read the data as it is stored. By default, its sources are compared once,
+            and the dataset raises if they have changed for a key and a video that it reads.
 
     Attributes:
         videos: The names of the videos, as DATASET/VIDEO.
 
     Raises:
         UsageError: If an argument is invalid.
-        DataError: If a file is invalid, or if a manifest or store no longer matches its files.
+        DataError: If a file is invalid, or if the data is outdated.
 
     Note:
         A transform may add keys. Return a new key as `tv_tensors.Mask` or `tv_tensors.Image`, and
@@ -200,6 +202,7 @@ class VideoDataset(Dataset[Any]):
         check_transform: bool = True,
         clip_sampler: clip_samplers.ClipSampler | None = None,
         without_flow: Literal["refuse", "zero"] = "refuse",
+        allow_outdated: bool = False,
     ) -> None:
         arguments.check_output(transform, dtype)
         arguments.check_optional_flags(turn_flow=turn_flow, normalize_flow=normalize_flow)
@@ -224,6 +227,7 @@ class VideoDataset(Dataset[Any]):
                 as_tuple=as_tuple,
                 clip_sampler=clip_sampler,
                 without_flow=without_flow,
+                allow_outdated=allow_outdated,
             )
         data = spec.stage.data
         if normalize_flow:
@@ -277,6 +281,7 @@ class VideoDataset(Dataset[Any]):
             self._table.warn_of_unused_videos()
 
     @classmethod
+    @name_keywords()
     def from_recipe(
         cls,
         model: str,
@@ -286,6 +291,7 @@ class VideoDataset(Dataset[Any]):
         stage: str | None = None,
         settings: Sequence[str] | Mapping[str, Any] = (),
         videos: Sequence[str] | None = None,
+        allow_outdated: bool = False,
     ) -> Self:
         """Return the samples of `source` as `vsodpipe train` loads them for a network.
 
@@ -301,6 +307,7 @@ class VideoDataset(Dataset[Any]):
             stage: A stage of the recipe; by default the first.
             settings: Changes of the recipe as for `--set`, such as {"data.size": (192, 320)}.
             videos: As for the constructor.
+            allow_outdated: As for the constructor.
 
         Returns:
             The dataset.
@@ -314,7 +321,7 @@ class VideoDataset(Dataset[Any]):
             >>> clips = vp.VideoDataset.from_recipe("dbsnet", "DEMO_train", stage="debug")
             >>> loader = vp.VideoLoader(clips, batch_size=2, shuffle=True)
         """
-        return cls(specify_recipe(model, source, split, stage, settings, videos))
+        return cls(specify_recipe(model, source, split, stage, settings, videos, allow_outdated))
 
     def __setattr__(self, name: str, value: Any) -> None:
         """Set an attribute. A new `transform` is checked again, and searched for generators."""
@@ -412,6 +419,7 @@ class VideoDataset(Dataset[Any]):
                 return self._read_samples(indices)
         raise UsageError(f"video: expected a name, such as {self.videos[0]!r}, got {video!r}.")
 
+    @name_keywords(advises_command=True)
     def read_attributes(self) -> dict[str, list[Any]]:
         """Return all attributes of all samples, such as labels, without reading a frame.
 
@@ -421,6 +429,7 @@ class VideoDataset(Dataset[Any]):
 
         Raises:
             UsageError: If a dataset has a weight such as 0.5, so that an index has no fixed sample.
+            DataError: If an attribute is older than its table, unless `allow_outdated` was passed.
 
         Examples:
             >>> import vsodpipe as vp
@@ -439,7 +448,7 @@ class VideoDataset(Dataset[Any]):
             [np.tile(p, (int(w), 1)) for p, w in zip(parts, weights, strict=True)]
         )
         readers = self._spec.attribute_readers or self.readers
-        return list_attributes(readers, rows, self._spec.attributes)
+        return list_attributes(readers, rows, self._spec.attributes, self._spec.allow_outdated)
 
     def _read_video(self, name: str, frames: whole_video.FrameChoice) -> Any:
         """Read and transform frames of the video `name`, and return them as one sample."""

@@ -70,6 +70,7 @@ class DatasetSpec:
     """Those that samples have."""
     attribute_readers: Sequence[Reader] = ()
     """The datasets as the user has named them, which own the attributes; by default `readers`."""
+    allow_outdated: bool = False
     warns_of_unused_videos: bool = True
     is_resumed: bool = False
     """Whether a training continues, which gets the samples that it began with, unchecked."""
@@ -125,6 +126,7 @@ def specify_recipe(
     stage: str | None,
     settings: Sequence[str] | Mapping[str, Any],
     videos: Sequence[str] | None,
+    allow_outdated: bool,
 ) -> DatasetSpec:
     """Check the arguments of `VideoDataset.from_recipe`, and open its source."""
     network = own_file.register_network(model)
@@ -135,18 +137,21 @@ def specify_recipe(
     recipe = override(stages[stage_name], list_assignments(settings))
     recipe = replace(recipe, data=replace(recipe.data, features=False))
     data = recipe.data
-    readers = sources.open_readers(source, split)
+    named = sources.open_readers(source, split)
+    readers = list(named)
     if data.needs_vectors:
         readers = [sources.choose_vectors(reader) for reader in readers]
     for reader in readers:
         _check_recipe_inputs(reader, data)
     weights = [reader.weight for reader in readers]
     held_out = arguments.exclude_videos(readers, videos)
-    return specify_stage(readers, recipe, weights, held_out, get_data_hooks(network, recipe))
+    spec = specify_stage(readers, recipe, weights, held_out, get_data_hooks(network, recipe))
+    sources.check_current(named, readers, (*spec.keys, *data.aux_inputs), held_out, allow_outdated)
+    return replace(spec, allow_outdated=allow_outdated)
 
 
 def _check_recipe_inputs(reader: Reader, data: Data) -> None:
-    """Raise an error if a dataset lacks an input of the recipe, or its manifest is outdated."""
+    """Raise an error if a dataset lacks an input of the recipe."""
     required_keys = [key for key in arguments.KEYS if key in data.inputs or key == "img"]
     required_keys = [key for key in required_keys if not is_zero_flow(key, reader, data)]
     if "flow" in required_keys and reader.is_still and not reader.holds("flow"):
@@ -155,7 +160,6 @@ def _check_recipe_inputs(reader: Reader, data: Data) -> None:
             'pass settings={"data.without_flow": "zero"}.'
         )
     arguments.choose_keys([reader], required_keys, data.flow)  # raises if a key is missing
-    reader.check_current(with_flow=True)
 
 
 def specify_arguments(
@@ -176,6 +180,7 @@ def specify_arguments(
     as_tuple: Sequence[str] | None,
     clip_sampler: ClipSampler | None,
     without_flow: Literal["refuse", "zero"],
+    allow_outdated: bool,
 ) -> DatasetSpec:
     """Check these arguments of `VideoDataset`, and open its source."""
     arguments.check_clips(frames_per_clip, step_between_clips)
@@ -184,13 +189,15 @@ def specify_arguments(
     arguments.check_without_flow(without_flow)
     arguments.check_optional_flags(compose_flow=compose_flow)
     arguments.check_flag("weighted", weighted)
+    arguments.check_flag("allow_outdated", allow_outdated)
     arguments.check_direction(direction)
     resizing = None if size is None else PackSettings(size=arguments.parse_size(size))
     flow_form, adds_vectors = arguments.parse_flow(flow)
     tuple_names = arguments.parse_tuple(as_tuple, keys)
 
     # Open the data, and see which keys it has.
-    named_readers = sources.open_readers(source, split)
+    named = sources.open_readers(source, split)
+    named_readers = list(named)
     attributes, keys = choose_attributes(named_readers, keys, tuple_names)
     readers, chosen_keys = sources.provide_keys(
         named_readers,
@@ -219,6 +226,8 @@ def specify_arguments(
     sizes = None if resizing is None else [_list_sizes(reader, resizing) for reader in readers]
     distinct_sizes = {size for by_video in sizes or () for size in by_video}
     held_out = arguments.exclude_videos(readers, videos)
+    read_keys = (*chosen_keys, *attributes.kinds)
+    sources.check_current(named, readers, read_keys, held_out, allow_outdated)
     if array_keys != chosen_keys:
         _require_times(readers, held_out)
     attributes.warn_of_gaps(named_readers, held_out)
@@ -240,6 +249,7 @@ def specify_arguments(
         tuple_names=tuple_names,
         attributes=attributes,
         attribute_readers=named_readers,
+        allow_outdated=allow_outdated,
     )
 
 

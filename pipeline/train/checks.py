@@ -16,13 +16,13 @@ from vsodpipe.datasets.masks import mask_decoding
 from vsodpipe.errors import DataError, UsageError, VsodpipeError, counted, shell
 from vsodpipe.flows.records.remedy import format_flow_remedy
 from vsodpipe.io.files import shorten_location, write_bytes
-from vsodpipe.manifest import freshness, mask_encodings
-from vsodpipe.manifest.source import Source
+from vsodpipe.manifest import mask_encodings
 from vsodpipe.models import contract, data_hooks, recipe
 from vsodpipe.models.optimisers import SCHEDULES
 from vsodpipe.models.recipe import Stage
+from vsodpipe.provenance.outdated import require_current
 from vsodpipe.resolve.choice import choose_store
-from vsodpipe.resolve.dataset import Dataset
+from vsodpipe.resolve.dataset import Dataset, list_datasets
 from vsodpipe.resolve.differences import Kind, StoreRequirements
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.runtime.python_call import spell_options
@@ -120,14 +120,22 @@ def _require_flow(dataset: Dataset) -> None:
     dataset.require_flow()
 
 
-def check_current(source: Source, stages: Sequence[StageData]) -> None:
-    """Raise DataError if the manifest is outdated for the data in use."""
-    names = {name for data in stages for name in data.datasets}
-    names |= {dataset.name for data in stages for dataset in data.validation}
-    available_names = [
-        name for name in sorted(names) if Dataset.from_name(source, name).is_available()
-    ]
-    freshness.check_up_to_date(source, available_names)
+def check_current(
+    job: Job, stages: Sequence[StageData], reporter: Reporter, *, is_resumed: bool
+) -> None:
+    """Raise DataError if data in use is outdated. A resumed run keeps the data that it began with.
+
+    Only rank 0 compares the sources. Each rank checks its own copy of the listed files.
+    """
+    names, keys = set(), set()
+    for data in stages:
+        names |= {dataset.name for dataset in (*data.training, *data.validation)}
+        keys |= {*data.stage.data.input_arrays, *data.stage.data.aux_inputs}
+        if data.stage.data.labels or data.validation:
+            keys.add("gt")
+    is_allowed = job.allow_outdated or is_resumed or not job.ranks.is_main
+    datasets = list_datasets(job.source, sorted(names))
+    require_current(datasets, keys, reporter.warn, allow_outdated=is_allowed)
 
 
 def check_stored_maps(stage: Stage, datasets: Sequence[Dataset], readers: Sequence[Reader]) -> None:

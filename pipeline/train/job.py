@@ -191,8 +191,7 @@ def _select_data(job: Job, reporter: Reporter, resume: bool) -> list[StageData]:
     held_out = job.ranks.run_on_main(lambda: run_folder.read_held_out(job.run)) if resume else {}
     with job.ranks.fail_together():
         data = select_all(held_out)
-        review.warn_of_changed_sources(job, data, reporter)
-        checks.check_current(job.source, data)
+        checks.check_current(job, data, reporter, is_resumed=resume)
     run_provenance.check_same_data(job, data)
     if resume:
         return data

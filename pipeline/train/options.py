@@ -79,6 +79,7 @@ class TrainOptions:
     device: str = "auto"
     cluster: str | None = None
     """Where stores are packed and features computed; see `runtime.cluster`."""
+    allow_outdated: bool = False
 
     @property
     def names_datasets(self) -> bool:
@@ -202,6 +203,7 @@ def prepare_job(
         logs=tuple(options.log),
         strict_data=options.strict_data or (options.names_datasets and not is_started),
         compiled=options.compiled,
+        allow_outdated=options.allow_outdated,
         # workers choose their own device for auto
         compute=ComputeResources(options.device if options.cluster else device, options.cluster),
         cache=options.cache_dir,

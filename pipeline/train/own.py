@@ -65,6 +65,7 @@ def fit(
     threads: int = 2,
     settings: Sequence[str] | Mapping[str, Any] = (),
     quiet: bool = False,
+    allow_outdated: bool = False,
 ) -> Path:
     """Train your own network on a manifest, store or VideoDataset; return the run folder.
 
@@ -94,13 +95,14 @@ def fit(
         threads: Data loading threads.
         settings: Other recipe keys, such as `{"augment.flip": 0.5}` or `["ema=0.99"]`.
         quiet: Print only warnings.
+        allow_outdated: Train on the data as it is stored, even if its sources have changed.
 
     Returns:
         The run folder.
 
     Raises:
         UsageError: If the network is unsuitable, or if no dataset has the given name.
-        DataError: If data of a dataset is missing.
+        DataError: If data of a dataset is missing or outdated.
 
     Examples:
         >>> import torch
@@ -142,6 +144,7 @@ def fit(
         from_python=True,
         workers=threads,
         device=device,
+        allow_outdated=allow_outdated,
     )
     reporter = Reporter(quiet or read_launch().rank > 0)
     try:

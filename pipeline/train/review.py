@@ -17,7 +17,7 @@ from vsodpipe.models import variants
 from vsodpipe.models.optimisers import find_group, find_group_module
 from vsodpipe.models.provenance import TrainingProvenance
 from vsodpipe.models.recipe import Data, Optim, Stage
-from vsodpipe.provenance import changes
+from vsodpipe.provenance import readings
 from vsodpipe.resolve.dataset import list_datasets
 from vsodpipe.runtime import torch_precision
 from vsodpipe.runtime.progress import Reporter
@@ -43,17 +43,11 @@ WATCHED_STEPS = 3
 """Steps after which a parameter must have had a gradient; a branch may be skipped in some."""
 
 
-def warn_of_changed_sources(job: Job, data: Sequence[StageData], reporter: Reporter) -> None:
-    """Warn if something has changed from which a dataset in use was made."""
-    if job.ranks.is_main:
-        names = [name for stage_data in data for name in stage_data.datasets]
-        names += [dataset.name for stage_data in data for dataset in stage_data.validation]
-        changes.warn_of_changes(job.source, names, reporter.warn)
-
-
 def review_new_run(job: Job, data: Sequence[StageData], reporter: Reporter) -> None:
     """Say what the user may want to change before the run has cost any time."""
     report_missing_datasets(job, data, reporter)
+    for dataset in data[0].training if job.ranks.is_main else ():
+        readings.warn_of_other_readings(dataset, reporter.warn)
     propose_fine_tuning(job, data[0], reporter)
     _note_unused_void(job, data, reporter)
     _propose_tf32(job, reporter)

@@ -42,6 +42,8 @@ class Job:
     """Fail if the manifest lacks a dataset of the recipe."""
     compiled: bool = False
     """Use torch.compile."""
+    allow_outdated: bool = False
+    """Train on the data as it is stored, even if its sources have changed."""
     cache: Path | None = None
     """Local cache for remote stores."""
     cache_bytes: int = CACHE_BYTES

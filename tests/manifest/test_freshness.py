@@ -29,7 +29,7 @@ def test_a_copy_and_other_times_change_nothing(source: Source, tmp_path: Path) -
         for name in names:
             os.utime(Path(folder, name))
     moved = read_manifest(copy / "manifests" / Path(source.file).name)
-    assert freshness.describe_outdated(source) is None is freshness.describe_outdated(moved)
+    assert freshness.find_fault(source) is None is freshness.find_fault(moved)
     assert [hashing.fingerprint_videos(moved, split) for split in moved.manifest.datasets] == held
 
 
@@ -77,7 +77,7 @@ def test_added_and_deleted_files(source: Source, vsodpipe: Run, change: str) -> 
 def test_frames_of_another_size(source: Source) -> None:
     for file in Path(source.path("TINY_test/dice/RGB")).iterdir():
         file.write_bytes(images.encode_jpeg(np.zeros((50, 60, 3), np.uint8)))
-    with pytest.raises(DataError, match="TINY_test/dice have changed their size since it was"):
+    with pytest.raises(DataError, match="TINY_test/dice have changed their size"):
         freshness.check_up_to_date(source)
 
 
@@ -132,7 +132,7 @@ def test_files_outside_the_data_root_use_the_record_of_the_manifest(
     remote = replace(source, root="https://example.org/data")
     assert vsodpipe("manifest")[0] == 0
     written = replace(read_manifest(source.file), root=remote.root)
-    assert freshness.describe_outdated(written) is None
+    assert freshness.find_fault(written) is None
     assert hashing.fingerprint_videos(written, written.manifest.datasets[0]) == here
     names = hashing.fingerprint_videos(remote, source.manifest.datasets[0])
     assert names.keys() == here.keys() and names["cube"]["img"] != names["ball"]["img"]

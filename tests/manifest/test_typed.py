@@ -47,7 +47,7 @@ def test_accents_however_they_are_composed(vsodpipe: Run, tmp_path: Path) -> Non
     split = source.split(f"{mac}_train")
     assert [video.name for video in split.videos] == [typed]
     assert Path(source.path(split.videos[0].frames[0].img)).is_file()
-    assert freshness.describe_outdated(source) is None
+    assert freshness.find_fault(source) is None
     write_video(tmp_path / f"maps/{typed}", 1, 2)
     shutil.rmtree(tmp_path / f"maps/{typed}/RGB")
     found = match_maps.match_frames(tmp_path / "maps", split)

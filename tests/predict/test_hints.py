@@ -14,7 +14,6 @@ from vsodpipe.io.derived import Record
 from vsodpipe.io.files import write_bytes
 from vsodpipe.predict import job, manifest_maps
 from vsodpipe.predict.flow import settings as flow_settings
-from vsodpipe.resolve.dataset import Dataset
 from vsodpipe.runtime.progress import Reporter
 
 RAFT = {"engine": "raft_large", "weights": "C_T_SKHT_V2", "updates": 20, "precision": "fp32"}
@@ -117,7 +116,7 @@ def test_without_masks_there_is_nothing_to_evaluate(weightless, source, tmp_path
 def test_repeated_frames_beside_stored_flow_are_named(
     weightless, source, tmp_path, capsys, monkeypatch
 ):
-    monkeypatch.setattr(Dataset, "check_up_to_date", lambda *_, **__: None)  # of the changed frames
+    monkeypatch.setattr(manifest_maps, "require_current", lambda *_, **__: None)  # frames change
     source = with_frames(source, lambda f: (f[0], replace(f[1], img=f[0].img), *f[2:]))
     manifest_maps.predict(weightless, source, ["TINY_test"], tmp_path / "m", "cpu", Reporter(True))
     assert "TINY_test: bars or repeated frames in dice" in capsys.readouterr().err

@@ -120,7 +120,7 @@ def test_a_store_and_a_recipe_do_not_turn_them_either(supply):
 
 
 def test_a_training_that_has_begun_resumes_with_the_samples_that_it_had(supply):
-    readers = sources.open_readers(supply("swapped"))
+    readers = list(sources.open_readers(supply("swapped")))
     stage = override(models.stages("dbsnet")["debug"], ["augment.flip=1"])
     with pytest.raises(DataError, match="red and blue swapped"):
         Clips(readers, stage)

@@ -31,8 +31,8 @@ from vsodpipe.pack.sources.dataset import screening
 from vsodpipe.pack.sources.decoded import listing
 from vsodpipe.pack.sources.decoded.decoded_source import DecodedSource
 from vsodpipe.pack.transaction import destination
-from vsodpipe.provenance import changes
 from vsodpipe.provenance.origin_changes import compute_origin_path
+from vsodpipe.provenance.outdated import require_current
 from vsodpipe.provenance.records.store_record import (
     DecodeSettings,
     list_stored_names,
@@ -53,11 +53,15 @@ def plan_copies(command: PackCommand) -> list[PackPlan]:
     if command.stage is not None:
         datasets = for_stage.select_training_data(datasets)
     if options.out and len(datasets) > 1:
+        stored_name = Target.inspect(options.out).metadata.get("dataset")
+        datasets = [dataset for dataset in datasets if dataset.name == stored_name] or datasets
+    if options.out and len(datasets) > 1:
         raise UsageError(
             f"--out names one store, but {options.name} has {len(datasets)} datasets: "
             f"{few([dataset.name for dataset in datasets])}. Pack them one by one; to select "
             "one from a manifest, use vsodpipe manifest with --split and --name."
         )
+    require_current(datasets, None, command.reporter.warn, allow_outdated=options.allow_outdated)
     plans = [_plan_copy(command, dataset, bad_videos[dataset]) for dataset in datasets]
     if not options.remove or len(plans) < 2:
         return plans
@@ -92,14 +96,9 @@ def _open_datasets(command: PackCommand) -> dict[Dataset, dict[str, BadVideo]]:
     # Ambiguous masks open only with the reading of their store. A manifest has its own encoding.
     reading = options.reading if options.name.endswith(".json") else command.update_reading()
     listed = names.open_source(options.name, reporter, data=options.data, reading=reading)
-    for change in changes.find_changes(listed, None, reporter.warn):
-        reporter.warn(str(change))
     for dataset in list_datasets(listed):
         good_part, bad = screening.screen_listed(dataset) if options.skip_bad else (dataset, {})
         datasets[good_part] = bad
-    if str(listed.file).endswith(".json"):
-        readable = listed.manifest.model_copy(update={"datasets": [d.split for d in datasets]})
-        freshness.warn_or_raise_if_outdated(replace(listed, manifest=readable), reporter)
     return datasets
 
 
@@ -167,6 +166,7 @@ def _plan_copy(command: PackCommand, dataset: Dataset, unreadable: dict[str, Bad
 
 def plan_completion(command: PackCommand, options: PackOptions, flow_kind: Any) -> PackPlan:
     """Return the plan that writes a dataset's missing flow files with the engine of `options`."""
+    review.check_dataset_is_current(command)
     missing = command.flow_files.plan_completion(flow_kind, to_flow_options(options))
     files, reporter = command.screened.dataset, command.reporter
     # Only the names of the videos decide the path of the store.
@@ -285,7 +285,7 @@ def _choose_manifest_argument(
             lacks_flow = has_flow and any(split.flow is None for split in splits)
             is_alike = all(split.chosen_reading.reads_like(reading) for split in splits)
             if is_alike and not (
-                lacks_flow or freshness.describe_outdated(listed, [s.dataset for s in splits])
+                lacks_flow or freshness.find_fault(listed, [s.dataset for s in splits])
             ):
                 return str(file)
     return str(Path(dataset.root, name)) if catalogue.data_option(dataset.root) else name

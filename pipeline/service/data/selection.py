@@ -120,7 +120,7 @@ def create_router(settings: Settings, inventory: Inventory) -> APIRouter:
         @cache
         def open_attributes() -> VideoAttributes:
             videos = datasets.get_statistics(dataset, version).table.videos
-            return VideoAttributes([*dict.fromkeys(d for d, _ in videos)], Reporter(quiet=True))
+            return VideoAttributes([*dict.fromkeys(d for d, _ in videos)])
 
         expression = where.Expression("", ())
         if text.strip():

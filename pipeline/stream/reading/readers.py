@@ -273,10 +273,6 @@ class Reader(ClipReader, Protocol):
         """Warn if the download cache is too small for shuffling `window` shards together."""
         return None
 
-    def check_current(self, *, with_flow: bool) -> None:
-        """Raise DataError if the manifest is outdated. `with_flow` includes its flow files."""
-        return None
-
     def check_flow(self, flow: str) -> None:
         """Raise an error unless all frames have flow of this form."""
 
@@ -475,10 +471,6 @@ class FileReader(Reader):
     @property
     def weight(self) -> float:
         return get_weight(self.split)
-
-    def check_current(self, *, with_flow: bool) -> None:
-        if self.origin.is_available():
-            self.origin.check_up_to_date(with_flow=with_flow)
 
     def check_flow(self, flow: str) -> None:
         if flow == "vectors":

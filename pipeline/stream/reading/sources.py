@@ -1,7 +1,8 @@
 """Open the argument `source` of `VideoDataset` as one `Reader` per dataset (`open_readers`).
 
 A source is a manifest, a store, a folder, the name of a dataset, or a list of these.
-`provide_keys` then checks that the datasets have the requested arrays, such as flow.
+`provide_keys` then checks that the datasets have the requested arrays, such as flow, and
+`check_current` that these are not outdated.
 
 A dataset of image files may be read from a store that was packed from these files. `choose_fastest`
 switches only if every sample stays the same, bit for bit. Flow vectors exist only in stores, so
@@ -10,7 +11,7 @@ switches only if every sample stays the same, bit for bit. Flow vectors exist on
 
 import logging
 import os
-from collections.abc import Callable, Collection, Sequence
+from collections.abc import Callable, Collection, Container, Iterable, Mapping, Sequence
 from dataclasses import replace
 from functools import cache
 from typing import Any
@@ -19,7 +20,8 @@ from vsodpipe.datasets import catalogue
 from vsodpipe.errors import DataError, UsageError
 from vsodpipe.io.files import shorten_location
 from vsodpipe.models.recipe import Data
-from vsodpipe.provenance import changes, remedies
+from vsodpipe.provenance import readings, remedies
+from vsodpipe.provenance.outdated import require_current
 from vsodpipe.resolve import names, stores
 from vsodpipe.resolve.choice import (
     ACCEPTS_ANY_FLOW,
@@ -43,16 +45,16 @@ log = logging.getLogger(__name__)
 
 def open_readers(
     source: NameOrPath | Store | Sequence[Any], split: str | None = None
-) -> list[Reader]:
-    """Return a reader for each dataset of `source`.
+) -> dict[Reader, Dataset | Store]:
+    """Return a reader for each dataset of `source`, with the data as the user has named it.
 
     See `VideoDataset` for `source` and `split`. Raises UsageError if the split is missing, or not
-    given although there are several, and DataError if the files of a store have changed.
+    given although there are several.
     """
     if isinstance(source, (list, tuple)):
         if not source:
             raise UsageError("source: expected at least one dataset, got an empty list.")
-        return [reader for part in source for reader in open_readers(part, split)]
+        return dict(pair for part in source for pair in open_readers(part, split).items())
     if not isinstance(source, (str, os.PathLike, Store)):
         raise UsageError(
             "source: expected a manifest, a store, a folder or the name of a dataset, got "
@@ -63,17 +65,17 @@ def open_readers(
     splits_and_readers = _open_splits(source)
     title = source.url if isinstance(source, Store) else source
     contents = ", ".join(
-        f"{reader.dataset} (split {split_name})" for split_name, reader in splits_and_readers
+        f"{reader.dataset} (split {split_name})" for split_name, reader, _ in splits_and_readers
     )
-    if split is None and len({split_name for split_name, _ in splits_and_readers}) > 1:
-        splits = [split_name for split_name, _ in splits_and_readers if split_name]
+    if split is None and len({split_name for split_name, *_ in splits_and_readers}) > 1:
+        splits = [split_name for split_name, *_ in splits_and_readers if split_name]
         example = "train" if "train" in splits else splits[0]
         raise UsageError(f"{title}: holds {contents}. Choose one, such as split={example!r}.")
-    split_readers = [
-        reader
-        for split_name, reader in splits_and_readers
+    split_readers = {
+        reader: data
+        for split_name, reader, data in splits_and_readers
         if split in (None, split_name, reader.dataset)
-    ]
+    }
     if not split_readers:
         raise UsageError(f"split={split!r}: {title} holds only {contents}.")
     return split_readers
@@ -100,46 +102,45 @@ def provide_keys(
 
     Raises:
         UsageError: For an invalid argument.
-        DataError: If a dataset lacks a key, or its manifest is outdated.
+        DataError: If a dataset lacks a key.
     """
     if with_backward or arguments.may_read_vectors(keys, flow):
         # Only stores have flow vectors, so switch from image files to their store.
-        for reader in readers:
-            reader.check_current(with_flow=False)
         readers = [choose_vectors(reader) for reader in readers]
         for store in (reader.store for reader in readers if isinstance(reader, StoreReader)):
             if warning := describe_mixed_flow(store.metadata):
                 _warn_once(warning)
     chosen_keys = arguments.choose_keys(readers, keys, flow, with_backward, zero_flow=zero_flow)
-    for reader in readers:
-        reader.check_current(with_flow="flow" in chosen_keys)
     return readers, chosen_keys
 
 
-def _open_splits(source: NameOrPath | Store) -> list[tuple[str | None, Reader]]:
-    """Return (split name, reader) for each dataset of a single source.
+def check_current(
+    named: Mapping[Reader, Dataset | Store],
+    readers: Iterable[Reader],
+    keys: Collection[str],
+    held_out: Container[tuple[str, str]],
+    allow_outdated: bool,
+) -> None:
+    """Raise DataError if `keys` are outdated in the `named` data, or in the stores of `readers`."""
+    stores = [r.store for r in readers if r not in named and isinstance(r, StoreReader)]
+    datasets = [*named.values(), *stores]
+    require_current(datasets, keys, log.warning, allow_outdated=allow_outdated, unused=held_out)
+    for dataset in named.values():
+        if isinstance(dataset, Dataset):
+            readings.warn_of_other_readings(dataset, log.warning)
 
-    Warns if source files have changed, and raises DataError if that makes a store wrong.
-    """
+
+def _open_splits(source: NameOrPath | Store) -> list[tuple[str | None, Reader, Dataset | Store]]:
+    """Return the name of the split, the reader and the data of each dataset of a single source."""
     store = source if isinstance(source, Store) else names.find_store(source)
     if store is not None:
-        try:
-            change = changes.find_earliest_change(store, log.warning)
-        except DataError as error:  # a store is readable even if its list of sources is not
-            change = changes.describe_failed_check(store.url, error)
-        if change is not None:
-            if change.contradicts_folder:
-                raise DataError(str(change))
-            log.warning(str(change))
-        return [(stores.find_split_name(store, catalogue.data_root(None)), StoreReader(store))]
+        split = stores.find_split_name(store, catalogue.data_root(None))
+        return [(split, StoreReader(store), store)]
     assert not isinstance(source, Store)
-    manifest_source = names.open_source(source, say=_warn_once)
-    changes.warn_of_changes(manifest_source, None, log.warning)
-    readers = []
-    for dataset in list_datasets(manifest_source):
-        data = dataset.open_store() or FileReader(dataset)
-        readers.append((dataset.split.split, wrap_store(data)))
-    return readers
+    return [
+        (dataset.split.split, wrap_store(dataset.open_store() or FileReader(dataset)), dataset)
+        for dataset in list_datasets(names.open_source(source, say=_warn_once))
+    ]
 
 
 def wrap_store(data: Reader | Store) -> Reader:
@@ -227,9 +228,11 @@ def find_vectors(dataset: Dataset, data: Data) -> Store | None:
 
 def open_both_directions(dataset: Dataset, open_url: Callable[[str], Store] = Store) -> Store:
     """Return the store with the backward flow of a dataset. Raises DataError if there is none."""
-    store = _open_with_flow(dataset, "flow_backward", open_url).store
+    store, accepted, _ = _open_with_flow(dataset, "flow_backward", open_url)
     if store is None:
         raise DataError(remedies.explain_missing_backward_flow(dataset))
+    if changes := [change for change in accepted if change.kind is Kind.OTHER_VECTORS]:
+        raise DataError(remedies.explain_refusal(Candidate(store.url, store, changes), dataset))
     return store
 
 
@@ -245,10 +248,6 @@ def _open_with_flow(
     for candidate in choice.refused:
         if Kind.LACKS not in candidate.kinds:
             raise DataError(remedies.explain_refusal(candidate, dataset))
-    changes = [change for change in choice.accepted if change.kind is Kind.OTHER_VECTORS]
-    if choice.store is not None and changes:
-        outdated = Candidate(choice.store.url, choice.store, changes)
-        _warn_once(remedies.explain_refusal(outdated, dataset))
     return choice
 
 

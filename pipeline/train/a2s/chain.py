@@ -12,11 +12,12 @@ separate command (train, pseudo-labels, pack, test, eval). Repeating a call resu
 """
 
 import json
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
 
 from vsodpipe import record_files
+from vsodpipe.arrays import USUAL_MAPS
 from vsodpipe.errors import Interrupted, UsageError, VsodpipeError, WeightsError
 from vsodpipe.io.files import read_json, remove, write_bytes
 from vsodpipe.manifest.schema import Split, Video
@@ -28,6 +29,7 @@ from vsodpipe.models.networks import _a2s_tasks as a2s_tasks
 from vsodpipe.pack import job as pack_job
 from vsodpipe.predict import job as predict_job
 from vsodpipe.provenance import remedies
+from vsodpipe.provenance.outdated import require_current
 from vsodpipe.resolve.choice import choose_store
 from vsodpipe.resolve.dataset import Dataset, list_datasets
 from vsodpipe.resolve.differences import StoreRequirements
@@ -120,6 +122,7 @@ def _run_in_folder(
         train_network,
         tuple(options.log),
         options.cluster,
+        options.allow_outdated,
     )
     if not (options.resume or options.run) and (interrupted := find_interrupted_chain(chain)):
         options.warn_of_interrupted_run(interrupted, reporter)
@@ -181,6 +184,7 @@ def run_parts(chain: Chain, reporter: Reporter) -> dict[str, TaskScores]:
     pseudo_labels.check_local_files(chain.source)
     for letter, names in tasks.items():
         check_second_input(chain, letter, names)
+    _check_current(chain, tasks, reporter)
     is_new = create_or_check_run(chain)
     try:
         teacher = _train_stage(chain, "a2s", stage1, chain.source, chain.run / "stage1", reporter)
@@ -193,6 +197,16 @@ def run_parts(chain: Chain, reporter: Reporter) -> dict[str, TaskScores]:
         scores[letter] = _run_task(chain, letter, names, teacher, stage2_by_task[letter], reporter)
     write_bytes(chain.run / record_files.SCORES, json.dumps(scores, indent=1).encode() + b"\n")
     return scores
+
+
+def _check_current(chain: Chain, tasks: Mapping[str, Sequence[str]], reporter: Reporter) -> None:
+    """Raise DataError if a new run would read outdated data. Its steps then need not check."""
+    names = {name for training_sets in tasks.values() for name in training_sets}
+    for letter, training_sets in tasks.items():
+        names.update(task_data.list_test_sets(chain.source, letter, training_sets))
+    datasets = list_datasets(chain.source, sorted(names.intersection(chain.source.names())))
+    is_allowed = chain.allow_outdated or (chain.run / record_files.A2S_CHAIN).is_file()
+    require_current(datasets, ("gt", "flow", *USUAL_MAPS), reporter.warn, allow_outdated=is_allowed)
 
 
 def _run_task(
@@ -213,6 +227,7 @@ def _run_task(
         out=label_dir,
         dataset=datasets,
         device=chain.device,
+        allow_outdated=True,
     )
     outcome = pseudo_labels.run(options, reporter)
     pseudo_source = read_manifest(Path(outcome.value["manifest"]))
@@ -273,6 +288,7 @@ def _train_stage(
         workers=chain.workers,
         cluster=chain.cluster,
         device=chain.device,
+        allow_outdated=True,
     )
     chain.train_network(options, reporter)
     return checkpoint.read(run, model)
@@ -318,7 +334,13 @@ def _evaluate_task(
     if tests:
         folders["stage 2"] = run / "maps"
         options = predict_job.TestOptions(
-            student, source, dataset=tests, out=run / "maps", device=chain.device, owns_out=True
+            student,
+            source,
+            dataset=tests,
+            out=run / "maps",
+            device=chain.device,
+            allow_outdated=True,
+            owns_out=True,
         )
         predict_job.test(options, reporter)
     else:

@@ -49,6 +49,7 @@ class Chain:
     logs: tuple[str, ...] = ()
     cluster: str | None = None
     """Where the stages pack their stores and compute features."""
+    allow_outdated: bool = False
 
 
 def parse_options(options: TrainOptions) -> ChainOptions:

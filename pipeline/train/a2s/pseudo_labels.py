@@ -56,6 +56,7 @@ class LabelOptions:
     batch: int = 0
     device: str = "auto"
     force: bool = False
+    allow_outdated: bool = False
 
 
 def run(options: LabelOptions, reporter: Reporter) -> Outcome:
@@ -134,6 +135,7 @@ def _write_labels(
         crf=options.crf,
         batch=options.batch,
         device=options.device,
+        allow_outdated=options.allow_outdated,
         owns_out=True,
     )
     predict_job.test(test_options, reporter)
