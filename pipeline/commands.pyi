@@ -223,6 +223,7 @@ def train(
     cache_size: float = 16.0,
     device: str | Iterable[str] = "auto",
     cluster: str | Path | None = None,
+    allow_outdated: bool = False,
     quiet: bool = False,
 ) -> dict[str, Any]:
     """Train a network with its built-in recipe or your own. Multi-GPU (DDP) with torchrun. On a
@@ -250,6 +251,7 @@ def train(
         cache_size: Maximum size of the cached shards.
         device: auto, cpu, cuda, cuda:1, xpu or mps.
         cluster: Dask cluster for packing stores and features: local:N or tcp://SCHEDULER:PORT.
+        allow_outdated: Use the data as it is stored, even if its sources have changed.
         quiet: Print warnings and errors only.
 
     Returns what `vsodpipe train --json` prints. Raises VsodpipeError.
@@ -267,6 +269,7 @@ def test(
     device: str | Iterable[str] = "auto",
     network: str | Path | Iterable[str | Path] | None = None,
     force: bool = False,
+    allow_outdated: bool = False,
     quiet: bool = False,
 ) -> dict[str, Any]:
     """Run inference on a manifest: saliency maps for all its datasets but the training sets.
@@ -282,6 +285,7 @@ def test(
         device: auto, cpu, cuda, or a list for multi-GPU inference: cuda:0,cuda:1.
         network: Python file of your own network, if the run used one.
         force: Replace existing results.
+        allow_outdated: Use the data as it is stored, even if its sources have changed.
         quiet: Print warnings and errors only.
 
     Returns what `vsodpipe test --json` prints. Raises VsodpipeError.
@@ -318,6 +322,7 @@ def eval(
     percent: bool = False,
     class_: str | Path | Iterable[str | Path] | None = None,
     void: str | Path | Iterable[str | Path] | None = None,
+    allow_outdated: bool = False,
     quiet: bool = False,
 ) -> dict[str, Any]:
     """Evaluate saliency maps or optical flow of one or more methods, per video and in total.
@@ -344,6 +349,7 @@ def eval(
         class_: The foreground: a number or R,G,B in mask images, or a class of exported labels; or
             a list.
         void: Unlabelled pixels: a number or R,G,B in mask images, or none; or a list.
+        allow_outdated: Use the data as it is stored, even if its sources have changed.
         quiet: Print warnings and errors only.
 
     Returns what `vsodpipe eval --json` prints. Raises VsodpipeError.
@@ -371,6 +377,7 @@ def report(
     partial: bool = False,
     workers: int | None = None,
     quoted: str | Path | None = None,
+    allow_outdated: bool = False,
     quiet: bool = False,
 ) -> dict[str, Any]:
     """Write an HTML report that compares runs: metrics, curves, example frames, training.
@@ -386,6 +393,7 @@ def report(
         partial: Evaluate even if some saliency maps are missing.
         workers: Number of processes (default: one per core).
         quoted: CSV file of published results to show beside yours; see docs/formats.md.
+        allow_outdated: Use the data as it is stored, even if its sources have changed.
         quiet: Print warnings and errors only.
 
     Returns what `vsodpipe report --json` prints. Raises VsodpipeError.
@@ -442,6 +450,7 @@ def pack(
     class_: str | Path | Iterable[str | Path] | None = None,
     void: str | Path | Iterable[str | Path] | None = None,
     cuts: Literal["auto", "none"] | None = None,
+    allow_outdated: bool = False,
     quiet: bool = False,
 ) -> dict[str, Any]:
     """Pack videos or a dataset, with masks and flow, into a zarr store.
@@ -505,6 +514,7 @@ def pack(
         void: Unlabelled pixels: a number or R,G,B in mask images, or none; or a list.
         cuts: none: the videos have no cuts, however much two frames differ, as in a time lapse
             (default: as in the existing result, else auto, which detects cuts).
+        allow_outdated: Use the data as it is stored, even if its sources have changed.
         quiet: Print warnings and errors only.
 
     Returns what `vsodpipe pack --json` prints. Raises VsodpipeError.
@@ -645,6 +655,7 @@ def run(
     device: str | Iterable[str] = "auto",
     data: str | Path | None = None,
     cuts: Literal["auto", "none"] | None = None,
+    allow_outdated: bool = False,
     quiet: bool = False,
 ) -> dict[str, Any]:
     """Go from a download to a table: import, flow, train, test and compare networks. Of a dataset
@@ -683,6 +694,7 @@ def run(
         data: Data root (default: $VSODPIPE_DATA or ./datasets).
         cuts: none: the videos have no cuts, however much two frames differ, as in a time lapse
             (default: as in the existing result, else auto, which detects cuts).
+        allow_outdated: Use the data as it is stored, even if its sources have changed.
         quiet: Print warnings and errors only.
 
     Returns what `vsodpipe run --json` prints. Raises VsodpipeError.
@@ -714,6 +726,7 @@ def stats(
     class_: str | Path | Iterable[str | Path] | None = None,
     void: str | Path | Iterable[str | Path] | None = None,
     cuts: Literal["auto", "none"] | None = None,
+    allow_outdated: bool = False,
     quiet: bool = False,
 ) -> dict[str, Any]:
     """Measure motion, image quality and masks, and find duplicates. Motion is in percent of the
@@ -737,6 +750,7 @@ def stats(
         void: Unlabelled pixels: a number or R,G,B in mask images, or none; or a list.
         cuts: none: the videos have no cuts, however much two frames differ, as in a time lapse
             (default: as in the existing result, else auto, which detects cuts).
+        allow_outdated: Use the data as it is stored, even if its sources have changed.
         quiet: Print warnings and errors only.
 
     Returns what `vsodpipe stats --json` prints. Raises VsodpipeError.
@@ -747,6 +761,7 @@ def export(
     layout: Literal["dpa", "tmo", "ianet", "a2s", "smcf", "davsod"],
     out: str | Path,
     data: str | Path | None = None,
+    allow_outdated: bool = False,
     quiet: bool = False,
 ) -> dict[str, Any]:
     """Write datasets in the layout of a published code base, as a folder that can be sent.
@@ -756,6 +771,7 @@ def export(
         layout: Published code base whose layout to write.
         out: Output folder: new, or of an earlier export.
         data: Data root (default: $VSODPIPE_DATA or ./datasets).
+        allow_outdated: Use the data as it is stored, even if its sources have changed.
         quiet: Print warnings and errors only.
 
     Returns what `vsodpipe export --json` prints. Raises VsodpipeError.
@@ -823,6 +839,7 @@ def pseudo_labels(
     batch: int = 0,
     device: str | Iterable[str] = "auto",
     force: bool = False,
+    allow_outdated: bool = False,
     quiet: bool = False,
 ) -> dict[str, Any]:
     """Generate pseudo-labels with a trained a2s network, for stage 2 of A2S-v2.
@@ -837,6 +854,7 @@ def pseudo_labels(
         batch: Batch size; 0 means 8 frames on CUDA, else 1 frame or clip.
         device: auto, cpu, cuda, cuda:1, xpu or mps.
         force: Replace existing results.
+        allow_outdated: Use the data as it is stored, even if its sources have changed.
         quiet: Print warnings and errors only.
 
     Returns what `vsodpipe pseudo-labels --json` prints. Raises VsodpipeError.
