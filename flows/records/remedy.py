@@ -51,9 +51,9 @@ def format_flow_remedy(
     if txt_lists:
         manifest_command = manifest_commands.format_conversion(txt_lists[:1])
     elif manifest is None:
-        manifest_command = manifest_commands.propose_update([dataset], dataset_root)
+        manifest_command = shell("vsodpipe", "manifest", *data_option(dataset_root))
     else:
-        manifest_command = manifest_commands.format_update(manifest, dataset_root)
+        manifest_command = manifest_commands.format_command(manifest)
     engine_advice = flow_hints.describe_choice(dataset, dataset_root)
     # No full stop after an argument, where it would be copied with the command.
     end = "." if manifest_command == "vsodpipe manifest" else ""
@@ -70,7 +70,7 @@ def explain_unlisted_flow(dataset: str, root: str | Path, manifest: Path | None)
         return None
     with suppress(DataError):  # `flow` will name the faulty file
         if next_step.inspect_folder(dataset, Path(root)).flow == "images":
-            command = manifest_commands.format_update(manifest, Path(root))
+            command = manifest_commands.format_command(manifest)
             return f"Its flow is newer than the manifest. Run: {command}"
     return None
 

@@ -1,25 +1,13 @@
-"""Propose the command that a user should run next on the datasets of a manifest.
-
-`propose_after` summarises how far each dataset is prepared (masks, flow, store), and lets
-`next_step.propose_command` choose the command.
-"""
+"""How far a dataset of a manifest is prepared, from which `next_step` chooses a command."""
 
 from dataclasses import replace
 from pathlib import Path
 
-from vsodpipe.datasets import catalogue
-from vsodpipe.datasets.hints import manifest_commands, next_step
-from vsodpipe.datasets.hints.next_step import DatasetProgress, ManifestProgress
-from vsodpipe.errors import shell
+from vsodpipe.datasets.hints import next_step
+from vsodpipe.datasets.hints.next_step import DatasetProgress
 from vsodpipe.io.files import shorten_location, shorten_path
 from vsodpipe.manifest.schema import Split
 from vsodpipe.manifest.source import Source
-
-
-def propose_after(source: Source) -> str:
-    """Return the next shell command for the data of a manifest."""
-    datasets = [inspect_dataset(source, split) for split in source.manifest.datasets]
-    return next_step.propose_command(datasets, inspect_manifest(source))
 
 
 def inspect_dataset(source: Source, split: Split) -> DatasetProgress:
@@ -49,15 +37,3 @@ def inspect_dataset(source: Source, split: Split) -> DatasetProgress:
         if folder_progress.flow == "vectors":
             return replace(progress, flow="vectors")
     return replace(progress, flow="none")
-
-
-def inspect_manifest(source: Source) -> ManifestProgress:
-    """Return the manifest's name on a command line, and the command that rewrites its file."""
-    file = Path(source.file)
-    if source.is_built or "://" in source.root or file.suffix != ".json":
-        return ManifestProgress(str(source.file))  # not a saved JSON manifest of local files
-    if recorded_command := manifest_commands.format_rewrite(file):
-        return ManifestProgress(str(source.file), recorded_command, is_selection=True)
-    out_option = manifest_commands.list_out_option(file.parent)
-    command = shell("vsodpipe", "manifest", *out_option, *catalogue.data_option(source.root))
-    return ManifestProgress(str(source.file), command)

@@ -224,7 +224,7 @@ def _suggest_flow_commands(
     flow = shell("vsodpipe", "flow", dataset, *data)
     update = shell("vsodpipe", "manifest", *data)
     if source.local_file is not None:
-        update = manifest_commands.format_update(source.local_file, root)
+        update = manifest_commands.format_command(source.local_file) or update
     return f"Run: {flow}{options}{' --force' if force else ''}, then {update}"
 
 

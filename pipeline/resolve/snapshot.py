@@ -35,8 +35,8 @@ def check_videos(
     """Raise DataError if `describe_changes` finds any. `file` is the manifest, if it is local."""
     if changes := describe_changes(store, fingerprint, split):
         remedy = "Write that again, with the same vsodpipe manifest or vsodpipe pack command."
-        if file is not None and (commands := manifest_commands.list_commands(file)):
-            remedy = f"Run: {' && '.join(commands)}"
+        if file is not None and (command := manifest_commands.format_command(file)):
+            remedy = f"Run: {command}"
         raise DataError(
             f"{store.url}: has changed since {file or 'its manifest'} was written: {changes}. "
             f"{remedy}"
@@ -90,8 +90,8 @@ def describe_unlisted(
     if not unlisted:
         return ""
     location = shorten_location(store.url)
-    commands = [] if "://" in str(file) else manifest_commands.list_commands(Path(file))
-    command = " && ".join(commands) or shell("vsodpipe", "manifest", location)
+    command = "" if "://" in str(file) else manifest_commands.format_command(Path(file))
+    command = command or shell("vsodpipe", "manifest", location)
     has_selected_input = any(map(read_arguments, arguments.list_input_manifests()))
     if arguments.where or arguments.sample or has_selected_input:  # only the command can tell
         return f"{location} was updated since {file} was selected. To select again, run: {command}"

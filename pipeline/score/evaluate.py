@@ -281,7 +281,7 @@ def _require_known_ends(folder: Folder) -> None:
     """Raise DataError for a selection of a release that did not record the ends of its videos."""
     dataset = folder.dataset
     if dataset.split.is_filtered and all(video.ends is None for video in dataset.videos):
-        command = manifest_commands.format_rewrite(Path(dataset.source.file))
+        command = manifest_commands.format_command(Path(dataset.source.file))
         raise DataError(
             f"{dataset.source.file}: does not say where its videos begin and end, so the protocol "
             f"would skip other frames. Use --frames all, or select again"

@@ -386,7 +386,8 @@ def _propose_test(model: str, job: Job) -> str:
         if not loader.needs_flow(stage, split):
             dataset = replace(dataset, flow="images")  # so that no `flow` command is proposed
         datasets.append(dataset)
-    manifest = progress.inspect_manifest(job.source)
     network = ("--network", model) if own_code.parse_file_spec(model) else ()
     arguments = (job.run, *network, *run_inputs.list_manifest_option(job.run, job.source))
-    return next_step.propose_test(datasets, manifest, shell("vsodpipe", "test", *arguments))
+    return next_step.propose_test(
+        datasets, job.source.local_file, shell("vsodpipe", "test", *arguments)
+    )

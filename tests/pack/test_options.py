@@ -31,6 +31,7 @@ HARMLESS = {
     **dict.fromkeys(("dry_run", "as_json", "quiet"), "changes only what is printed"),
     "skip_bad": "the skipped videos are listed, and each update tries them again",
     "force": "rebuilds the store",
+    "allow_outdated": "only skips a check of the source",
 }
 CHANGES_PIXELS = {"size": "16x24", "compression": "jpeg"}
 """The options that can change images or masks, each with a value that does."""
@@ -49,6 +50,7 @@ NOT_IN_WRITE_STORE = {
     **dict.fromkeys(("masks_as", "class", "void", "unlabelled"), "arrays need no decoding"),
     **dict.fromkeys(("segments", "fps"), "the caller slices the arrays"),
     "json": "it returns the result",
+    "allow_outdated": "arrays have no source that could have changed",
 }
 
 

@@ -1,11 +1,7 @@
-"""Reconstruct the `vsodpipe manifest` command that rewrites a manifest, for hints in messages.
+"""The command that a manifest has recorded, which is the remedy whenever it is outdated.
 
-A selection (a manifest of `--name`, with some videos or several datasets) records its commands in
-`made_by`, and a manifest of txt lists in `converted_by`. For any other manifest, the command
-follows from its name and root. `list_commands` handles all three cases.
-
-`format_update` and `format_rewrite` join these commands to one shell line. `propose_update` starts
-from datasets instead of a manifest, and `format_conversion` from txt lists.
+A selection has its commands in `made_by`, and a manifest of lists or of a published layout in
+`converted_by`. For whole datasets and stores, `name` and `root` are the arguments of the command.
 
 `flows` needs these hints but may not import `manifest`, so this module reads the JSON itself.
 """
@@ -14,7 +10,7 @@ import json
 import os
 import re
 import shlex
-from collections.abc import Collection, Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
 from itertools import groupby, takewhile
 from pathlib import Path
@@ -105,26 +101,14 @@ def split_commands(made_by: object) -> list[list[str]]:
     return []
 
 
-def format_rewrite(file: Path) -> str:
-    """Return the shell line that rewrites a selection; empty if `file` is not a selection."""
-    if not split_commands(read_head(file).get("made_by")):
-        return ""
-    return " && ".join(list_commands(file))
-
-
 def list_commands(file: Path) -> list[str]:
     """Return the commands that rewrite the input manifests of `file`, and then `file` itself."""
     return list(_walk_commands(file, visited=set()))
 
 
-def format_update(file: Path, root: Path) -> str:
-    """Return a shell line that rewrites any manifest whose datasets are in the data root `root`."""
-    out_option = list_out_option(file.parent) if file.suffix == ".json" else ()
-    if "converted_by" in read_head(file):
-        return " && ".join(list_commands(file))
-    return format_rewrite(file) or shell(
-        *_MANIFEST_COMMAND, *out_option, *catalogue.data_option(root)
-    )
+def format_command(file: Path) -> str:
+    """Return these commands as one shell line; empty if `file` is no manifest."""
+    return " && ".join(list_commands(file))
 
 
 def format_conversion(lists: Sequence[Path]) -> str:
@@ -156,7 +140,7 @@ def _walk_commands(file: Path, visited: set[str]) -> Iterator[str]:
             for input_file in find_manifests(names):
                 yield from _walk_commands(input_file, visited)
             yield shell(*words, *out_option)
-    elif conversions := split_commands(head.get("converted_by")):  # made from txt lists
+    elif conversions := split_commands(head.get("converted_by")):  # made from lists or a layout
         for words in conversions:
             yield shell(*words, *out_option)
     elif "store" in head:  # the manifest of a store, whose root is that store
@@ -184,36 +168,3 @@ def _locate_root(file: Path, head: ManifestHead) -> str:
     """Return the URL or path of a manifest's `root`, which is recorded relative to its `file`."""
     root: str = head["root"]
     return root if "://" in root else str(shorten_path(Path(os.path.realpath(file.parent / root))))
-
-
-def propose_update(datasets: Collection[str], root: Path) -> str:
-    """Return the command that puts the new flow of `datasets` in `root` into a manifest.
-
-    If the newest manifest of these datasets is a selection, the command rewrites that selection,
-    since the user is probably working with it.
-    """
-    times_and_files = []
-    for file in MANIFESTS.glob("*.json"):
-        with suppress(OSError):  # a dangling link
-            times_and_files.append((file.stat().st_mtime_ns, file))
-    selection_command = ""
-    for _, file in sorted(times_and_files, reverse=True):
-        if has_any_dataset(file, datasets, root):
-            selection_command = format_rewrite(file)
-            break
-    return selection_command or shell(*_MANIFEST_COMMAND, *catalogue.data_option(root))
-
-
-def has_any_dataset(file: Path, datasets: Collection[str], root: Path) -> bool:
-    """Return whether a manifest has files of any of `datasets` in the data root `root`."""
-    head = read_head(file)
-    if not head or "store" in head:
-        return False
-    manifest_root = os.path.realpath(file.parent / head["root"])
-    if not Path(os.path.realpath(root)).is_relative_to(manifest_root):
-        return False
-    with suppress(OSError, ValueError, RecursionError, KeyError, TypeError, AttributeError):
-        splits = json.loads(file.read_bytes())["datasets"]
-        # A hold-out split has its own name; `origin` is the dataset that has its files.
-        return any((split.get("origin") or split["dataset"]) in datasets for split in splits)
-    return False

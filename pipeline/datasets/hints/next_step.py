@@ -51,18 +51,6 @@ class DatasetProgress:
         return self.has_videos and self.flow in ("none", "vectors")
 
 
-@dataclass(frozen=True)
-class ManifestProgress:
-    """The manifest of the datasets."""
-
-    name: str
-    """The manifest's name or path, as the value of `--manifest`."""
-    command: str = ""
-    """The command that rewrites the manifest; empty if unknown."""
-    is_selection: bool = False
-    """Whether it is a selection, hold-out or mixture. `pack` then takes it, not a dataset."""
-
-
 def inspect_folder(name: str, root: Path) -> DatasetProgress:
     """Return the progress of a folder in the data root."""
     videos = catalogue.find(name, root).videos
@@ -91,7 +79,7 @@ def _all_have_vectors(videos: Sequence[file_model.VideoFiles]) -> bool:
 
 def propose_command(
     datasets: Sequence[DatasetProgress],
-    manifest: ManifestProgress | None = None,
+    manifest: str | None = None,
     *,
     network: Sequence[str] = (),
 ) -> str:
@@ -102,16 +90,16 @@ def propose_command(
 
     Args:
         datasets: The datasets that a command has worked on.
-        manifest: Their manifest, if it is known.
+        manifest: The value of `--manifest` for them, if they have one.
         network: The user's arguments for `train`, if any, such as `("dbsnet", "--stage", "debug")`.
     """
     if not network and any(dataset.lacks_flow for dataset in datasets):
         return _propose_missing_flow([d for d in datasets if d.lacks_flow], manifest)
     if manifest is None:
-        return _propose_manifest(datasets)
+        return shell("vsodpipe", "manifest", *_list_data_option(datasets[0]))
     network = network or _choose_train_arguments(datasets)
     if network:
-        return shell("vsodpipe", "train", *network, "--manifest", manifest.name)
+        return shell("vsodpipe", "train", *network, "--manifest", manifest)
     for dataset in datasets:  # nothing can be trained
         if command := _propose_viewing(dataset):
             return command
@@ -123,31 +111,19 @@ def _list_data_option(dataset: DatasetProgress) -> tuple[str, ...]:
     return () if dataset.root is None else catalogue.data_option(dataset.root)
 
 
-def _propose_manifest(datasets: Sequence[DatasetProgress]) -> str:
-    """Return the `vsodpipe manifest` command that lists the current files of `datasets`."""
-    root = datasets[0].root or catalogue.data_root(None)
-    return manifest_commands.propose_update([dataset.name for dataset in datasets], root)
-
-
-def _propose_missing_flow(
-    datasets: Sequence[DatasetProgress], manifest: ManifestProgress | None
-) -> str:
+def _propose_missing_flow(datasets: Sequence[DatasetProgress], manifest: str | None) -> str:
     """Return the command that gives `datasets` flow that a training can read."""
     first = datasets[0]
     if first.root is None:  # `vsodpipe flow` cannot find this dataset by its name
         return _propose_viewing(first)
     if first.flow == "vectors":
-        if manifest is not None and manifest.is_selection:
-            return shell("vsodpipe", "pack", manifest.name, "--flow", "vectors")
+        if manifest and "made_by" in manifest_commands.read_head(Path(manifest)):  # a selection
+            return shell("vsodpipe", "pack", manifest, "--flow", "vectors")
         return shell("vsodpipe", "pack", first.name, "--flow", "vectors", *_list_data_option(first))
     folders = {d.name: d.root / d.name for d in datasets if d.root is not None}
     if read_only := {name: [str(path)] for name, path in folders.items() if is_read_only(path)}:
         return propose_import(read_only)
-    flow_command = _propose_flow(datasets, first.root)
-    # `vsodpipe flow` proposes the manifest command itself. Append it only if it has other options.
-    if manifest is None or manifest.command in ("", _propose_manifest(datasets)):
-        return flow_command
-    return f"{flow_command} && {manifest.command}"
+    return _propose_flow(datasets, first.root)
 
 
 def propose_import(sources_by_name: Mapping[str, Sequence[str]]) -> str:
@@ -221,7 +197,7 @@ def _propose_viewing(dataset: DatasetProgress) -> str:
 
 
 def propose_test(
-    datasets: Sequence[DatasetProgress], manifest: ManifestProgress, test_command: str
+    datasets: Sequence[DatasetProgress], manifest: Path | None, test_command: str
 ) -> str:
     """Return the `test_command` of a finished run, with what else it needs.
 
@@ -234,7 +210,7 @@ def propose_test(
     without_flow = [
         d for d in test_sets if d.lacks_flow and d.flow == "none" and d.root is not None
     ]
-    if not without_flow or not manifest.command or without_flow[0].root is None:
+    if not without_flow or manifest is None or without_flow[0].root is None:
         return test_command
     flow_command = _propose_flow(without_flow, without_flow[0].root)
-    return f"{flow_command} && {manifest.command} && {test_command}"
+    return f"{flow_command} && {manifest_commands.format_command(manifest)} && {test_command}"

@@ -158,7 +158,6 @@ def _plan_copy(command: PackCommand, dataset: Dataset, unreadable: dict[str, Bad
         notes=notes,
         warnings=warnings,
         manifest=_choose_manifest_argument(command, dataset, target, has_images),
-        weight=split.weight,
         root=Path(dataset.root) if dataset.has_local_files else None,
         is_disposable=stage is not None and options.out is None,
     )
@@ -278,14 +277,17 @@ def _choose_manifest_argument(
     # Prefer the dataset's manifest file to its name, if that file is up to date.
     group, _ = catalogue.get_group_and_split(card.load_cards(command.root), name)
     file = manifest_commands.MANIFESTS / f"{group}.json"
-    if manifest_commands.has_any_dataset(file, [name], command.root):
-        with suppress(DataError):
+    if "store" not in manifest_commands.read_head(file):
+        with suppress(DataError):  # there is no such file
             listed = read_manifest(file)
             splits = [split for split in listed.manifest.datasets if split.original_name == name]
             lacks_flow = has_flow and any(split.flow is None for split in splits)
             is_alike = all(split.chosen_reading.reads_like(reading) for split in splits)
-            if is_alike and not (
-                lacks_flow or freshness.find_fault(listed, [s.dataset for s in splits])
+            is_listed = bool(splits) and listed.root == os.path.realpath(command.root)
+            if (
+                is_listed
+                and is_alike
+                and not (lacks_flow or freshness.find_fault(listed, [s.dataset for s in splits]))
             ):
                 return str(file)
     return str(Path(dataset.root, name)) if catalogue.data_option(dataset.root) else name
