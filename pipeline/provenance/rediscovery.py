@@ -20,9 +20,9 @@ from pathlib import Path
 from vsodpipe import record_files
 from vsodpipe.datasets.catalogue import DatasetFolder
 from vsodpipe.datasets.discovery import locations, patterns, search
+from vsodpipe.datasets.discovery.default_sources import list_default_sources
 from vsodpipe.datasets.discovery.found import FoundVideo
 from vsodpipe.datasets.discovery.mask_source import MaskRequest
-from vsodpipe.datasets.discovery.nearby_masks import NearbyMasks
 from vsodpipe.datasets.importing import source_record
 from vsodpipe.datasets.importing.annotations import annotation_masks
 from vsodpipe.datasets.naming import folders
@@ -211,14 +211,14 @@ class Rediscovery:
 
     def _list_nearby_mask_paths(self) -> set[Path]:
         """Return the folders and label files near the videos that may hold their masks."""
-        nearby = NearbyMasks()
         local_urls = (url for url in self._urls if "://" not in url)
         # one video file stands for all in its folder
         examples = {
             os.path.dirname(video_url) if _is_video_file(video_url) else video_url: video_url
             for video_url in local_urls
         }
-        return {path for url in examples.values() for path in nearby.list_sources(Path(url))}
+        sources = list_default_sources(map(Path, examples.values()))
+        return {path for paths in sources.values() for path in paths}
 
 
 def _is_video_file(path: str) -> bool:

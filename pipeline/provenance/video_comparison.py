@@ -11,7 +11,7 @@ from itertools import chain
 from typing import NamedTuple
 
 from vsodpipe.datasets import owners
-from vsodpipe.datasets.discovery import locations, mask_folders
+from vsodpipe.datasets.discovery import locations
 from vsodpipe.datasets.discovery.found import FoundVideo
 from vsodpipe.datasets.masks.mask_decoding import MaskEncoding
 from vsodpipe.datasets.masks.void_masks import find_void_masks
@@ -84,7 +84,7 @@ class VideoSources:
         if self.mask_root is None or os.path.dirname(self._mask_folders[-1]) == self.mask_root:
             return []
         parent, name = os.path.split(self._mask_folders[-1])
-        return [parent] if mask_folders.is_object_folder(name) else []
+        return [parent] if locations.is_object_folder(name) else []
 
     @cached_property
     def _exclusive_mask_folders(self) -> list[str]:
@@ -121,7 +121,7 @@ class VideoSources:
         exists = list(map(os.path.isfile, self._mask_files))
         if all(exists):
             return False
-        return any(exists) or any(map(mask_folders.read_mask_stamps, self._exclusive_mask_folders))
+        return any(exists) or any(map(locations.read_mask_stamps, self._exclusive_mask_folders))
 
     def describe_change(self, files: list[str]) -> ChangedVideo:
         """Return the change in these `files`, with the options that pack the video again."""
@@ -203,7 +203,7 @@ class VideoSources:
         )
         # a later folder may have replaced masks of an earlier one, which are still there
         is_countable = is_skipped_count_known and (len(self._mask_folders) < 2 or has_object_files)
-        counts = {folder: len(mask_folders.read_mask_stamps(folder)) for folder in folders}
+        counts = {folder: len(locations.read_mask_stamps(folder)) for folder in folders}
         if is_countable and sum(counts.values()) > len(set(self._mask_files)) + skipped_count:
             return [folder for folder, count in counts.items() if count]
         return []

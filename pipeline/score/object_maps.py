@@ -8,7 +8,7 @@ import numpy as np
 
 from vsodpipe import arrays
 from vsodpipe.datasets import array_files
-from vsodpipe.datasets.discovery.mask_folders import is_object_folder
+from vsodpipe.datasets.discovery.locations import is_object_folder
 from vsodpipe.datasets.masks import mask_decoding, objects
 from vsodpipe.errors import DataError
 from vsodpipe.io import images

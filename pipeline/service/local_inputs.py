@@ -44,7 +44,8 @@ from vsodpipe.service.input_files import (
 )
 from vsodpipe.service.server.settings import INPUTS
 from vsodpipe.service.targets import name_target
-from vsodpipe.service.used_files import Kind, find_used_files, match_paths
+from vsodpipe.service.used_datasets import Kind
+from vsodpipe.service.used_files import find_used_files, match_paths
 
 _VIDEO_OPTIONS = {"pack": ("name", "more"), "import": ("source",), "flow": ("names",)}
 _LABEL_OPTIONS = ("masks", "map", "segments", "attributes")

@@ -4,9 +4,10 @@ Read `search.py` first: `discover_videos` is the entry point for all commands, a
 the types of its results. Discovery has four steps:
 
 1. `local_videos`, `video_patterns` and `video_lists` find and name the videos.
-2. `mask_finder`, `mask_patterns` and `map_folders` find the files that belong to each video.
-3. `infer` settles one pattern of file names and one encoding for each source of masks or maps, or
-   takes them from the record of the dataset or store.
+2. `mask_source` and `map_folders` list the files of a source, and `folder_forms` gives them to
+   their videos by one pattern of folders. `default_sources` says which sources need no option.
+3. `infer` settles one pattern of file names and one encoding for each source. Like step 2, it takes
+   the record of the dataset or store, if there is one. A user's own pattern replaces both steps.
 4. `matching` assigns the files to frames by that pattern. That needs the length of a video file, so
    commands call it once they have decoded the video.
 

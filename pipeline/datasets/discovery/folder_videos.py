@@ -8,16 +8,20 @@ import re
 from collections.abc import Collection, Sequence
 from contextlib import suppress
 from dataclasses import replace
+from itertools import islice
 from pathlib import Path
 
 from PIL import ExifTags, Image
 
 from vsodpipe.datasets import catalogue, scanning, video_layouts
-from vsodpipe.datasets.discovery import advice, mask_siblings, roboflow
+from vsodpipe.datasets.discovery import advice, locations, roboflow
 from vsodpipe.datasets.file_model import DatasetFolder
+from vsodpipe.datasets.masks.mask_values import compute_stats
 from vsodpipe.datasets.naming import flat, folders
+from vsodpipe.datasets.pixels import pixel_measures
 from vsodpipe.errors import DataError, counted, few
 from vsodpipe.io import images
+from vsodpipe.io import video as video_decoding
 from vsodpipe.io.video import stacks
 from vsodpipe.runtime.progress import Reporter
 
@@ -29,6 +33,7 @@ _ALBUM = re.compile(r"[1-9][0-9]{2}[A-Z_][0-9A-Z_]{4}|THMBNL|Screenshots")
 """A camera's folder of photos, such as 100MEDIA, of thumbnails, or of screenshots."""
 _CARD_FOLDERS = frozenset({"DCIM", "PRIVATE", "AVCHD", "BDMV", "M4ROOT"})
 """The folders of a camera's card that lie above those with its videos."""
+_MASK_NAME = re.compile(r"(.+)(?:[_-]masks?|_gt|_GT)")
 _SAMPLED_IMAGES = 3
 
 
@@ -233,11 +238,39 @@ def has_video_files(folder: Path, depth: int = 1) -> bool:
 
 
 def select_and_report_masks(paths: Sequence[Path], reporter: Reporter) -> set[Path]:
-    """Return and report the `paths` that are masks of another path, as `cat_mask` of `cat`."""
-    masks = mask_siblings.select_masks(paths)
+    """Return and report the result of `select_masks`."""
+    masks = select_masks(paths)
     if masks:
         reporter.say(f"note: these are masks, not videos: {few(sorted(p.name for p in masks))}")
     return masks
+
+
+def select_masks(paths: Collection[Path]) -> set[Path]:
+    """Return the `paths` that are masks of another path, as `cat_mask` of `cat`."""
+    videos = set(map(locations.strip_video_suffix, paths))
+    return {path for path in paths if locate_masked_video(path) in videos and shows_masks(path)}
+
+
+def locate_masked_video(path: Path) -> Path | None:
+    """Return `cat` for a path such as `cat_mask` or `cat_gt.mp4`; None for other names."""
+    match = _MASK_NAME.fullmatch(locations.strip_video_suffix(path).name)
+    return path.parent / match[1] if match else None
+
+
+def shows_masks(path: Path) -> bool:
+    """Return whether a folder or video has few grey levels or transparent parts, as masks have.
+
+    The name does not tell, because `face_mask` may well be a real video.
+    """
+    files = images.sample_evenly(sorted(folders.list_images(path)), _SAMPLED_IMAGES)
+    is_video = path.suffix.lower() in images.VIDEO_SUFFIXES
+    with suppress(DataError):  # reported when it is read as a video
+        frames = video_decoding.frames(path) if is_video else map(images.read_image, files)
+        counts = [pixel_measures.count_levels(frame) for frame in islice(frames, _SAMPLED_IMAGES)]
+        if counts and None not in counts:  # None: too many levels for a mask
+            return True
+        return any(len(compute_stats(file).get_histogram("alpha").codes) > 1 for file in files)
+    return False
 
 
 def is_still_image(path: Path) -> bool:

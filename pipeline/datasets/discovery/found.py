@@ -13,7 +13,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path, PurePath
 
-from vsodpipe.datasets.discovery import locations, mask_folders
+from vsodpipe.datasets.discovery import locations
 from vsodpipe.datasets.discovery.patterns import PatternFile
 from vsodpipe.datasets.file_model import FrameFiles, VideoFiles
 from vsodpipe.datasets.masks.mask_options import MaskReading
@@ -21,6 +21,7 @@ from vsodpipe.datasets.naming import folders
 from vsodpipe.errors import DataError, UsageError
 from vsodpipe.io import conversion_loss
 from vsodpipe.io.text import make_name_key
+from vsodpipe.redaction import redact
 from vsodpipe.runtime.progress import Reporter
 
 _SHAPE_SUFFIXES = (".json", ".xml", ".txt")
@@ -40,8 +41,8 @@ class FileSet:
     """Files that are already assigned to a frame and an object, as by a pattern."""
     source: str = ""
     """The folder, file or pattern where the files were found; empty in a known layout."""
-    root: str = field(default="", compare=False)
-    """The folder with the masks of all videos: `source`, or what it was unpacked into."""
+    folder_pattern: str = field(default="", compare=False)
+    """The pattern of the folders in `source`, as `folder_forms` has settled it."""
     is_named: bool = False
     """True if the user gave the `source` on the command line, False if it was found nearby."""
     is_among_videos: bool = False
@@ -50,6 +51,8 @@ class FileSet:
     """For masks that were converted from labels: each mask -> the file of its labels."""
     label_files: frozenset[Path] = frozenset()
     """All files that these masks were converted from; one mask may merge several."""
+    archive: Path | None = None
+    """The archive that the masks or their labels were unpacked from."""
     omits_empty: bool = False
     """Whether the label format cannot tell a frame without objects from an unlabelled frame."""
     has_class_names: bool = False
@@ -83,7 +86,7 @@ class FileSet:
         if self.listing:
             return dict(json.loads(zlib.decompress(self.listing)))
         if self.folder is not None:
-            stamps = mask_folders.read_mask_stamps(self.folder)
+            stamps = locations.read_mask_stamps(self.folder)
             for file in folders.list_images(Path(self.folder)):
                 if str(file) not in stamps and not file.exists():
                     raise DataError(f"{file}: is a link to a missing file. Restore or delete it.")
@@ -112,6 +115,14 @@ class Convention:
     """The `MaskEncoding` as text; empty for maps, and if the masks show none."""
     options: MaskReading | None = None
     """The user's options, under which the encoding holds."""
+    folders: str = ""
+    """The pattern of its folders, such as `{video}/GT/*`; empty for a pattern or a layout."""
+
+
+def recall_folders(conventions: Iterable[Convention], source: str) -> str:
+    """Return the pattern of folders that is recorded for a path or URL; empty without one."""
+    source = redact(source) if "://" in source else os.path.realpath(source)
+    return next((c.folders for c in conventions if c.source == source and c.folders), "")
 
 
 @dataclass(frozen=True, slots=True)
@@ -133,8 +144,6 @@ class FoundVideo:
     """The pattern that has named the video, if any."""
     shares_folder: bool = False
     """Whether the folder of its frames may also have frames of other videos."""
-    old_paths: tuple[str, ...] = ()
-    """Where an earlier command has found it, and where no other video is now; the latest first."""
     convention: Convention = Convention()
     """How its masks are read, once `infer.settle_masks` has run."""
 
@@ -189,25 +198,6 @@ def derive_video_name(url: str) -> str:
     return path.stem if locations.is_video_file(url) else path.name
 
 
-def add_old_aliases(
-    aliases: Mapping[str, Sequence[str]], old_paths: Mapping[str, Sequence[str]]
-) -> dict[str, list[str]]:
-    """Give renamed videos their old names too, unless another video has or has had that name.
-
-    Both arguments have an entry for a key of each video.
-    """
-    taken = {make_name_key(name) for names in aliases.values() for name in names}
-    old_names = {
-        key: dict.fromkeys(make_name_key(derive_video_name(path)) for path in paths)
-        for key, paths in old_paths.items()
-    }
-    counts = Counter(name for names in old_names.values() for name in names)
-    return {
-        key: [*names, *(n for n in old_names.get(key, ()) if n not in taken and counts[n] == 1)]
-        for key, names in aliases.items()
-    }
-
-
 def qualify_aliases(
     aliases: Mapping[str, Sequence[str]], paths: Mapping[str, PurePath]
 ) -> dict[str, list[str]]:
@@ -224,8 +214,9 @@ def qualify_aliases(
         if len(keys) > 1:
             shared = set.intersection(*(set(paths[key].parent.parts) for key in keys))
             for key in keys:
-                if parts := [part for part in paths[key].parent.parts if part not in shared]:
-                    qualified[key].append(make_name_key("/".join([*parts, name])))
+                parts = [part for part in paths[key].parent.parts if part not in shared]
+                for folder in filter(None, dict.fromkeys(["/".join(parts), *parts])):
+                    qualified[key].append(make_name_key(f"{folder}/{name}"))
     return qualified
 
 

@@ -1,8 +1,9 @@
 """Settle the one way in which a source of masks or maps is read: its `Convention`.
 
-`settle_masks` gives all videos of a source one pattern of file names and one encoding, and
-`settle_names` gives a map its pattern. Both take what an earlier command has recorded, and infer
-only what has no record. `match_files` then pairs the files of one video by that pattern alone.
+The pattern of its folders comes from `folder_forms`. `settle_masks` adds one pattern of file names
+and one encoding for all videos, and `settle_names` does the former for a map. All take what an
+earlier command has recorded, and infer only what has no record. `match_files` then pairs the files
+of one video by that pattern alone.
 
 A file belongs to the frame of its number, unless some video of the source proves another count. If
 the files can be read in two ways, or one does not fit, a DataError has the patterns to choose from.
@@ -72,7 +73,7 @@ class MaskRecords:
 def settle_masks(
     videos: Sequence[FoundVideo],
     records: MaskRecords,
-    choose_options: Callable[[FoundVideo], MaskReading | None],
+    get_options: Callable[[FoundVideo], MaskReading | None],
     reporter: Reporter,
     *,
     is_official: bool = False,
@@ -82,7 +83,7 @@ def settle_masks(
     Args:
         videos: The videos of a command, with their masks.
         records: The dataset or store that the command writes.
-        choose_options: Returns the options for the values in a video's masks.
+        get_options: Returns the options for the values in a video's masks.
         reporter: Receives a line for each source that has no record.
         is_official: Whether the masks are those of a published dataset.
     """
@@ -92,7 +93,7 @@ def settle_masks(
     parts: dict[Convention, list[FoundVideo]] = {}
     for video in videos:
         if source := _find_source(video):
-            wanted = Convention(source, options=choose_options(video))
+            wanted = Convention(source, options=get_options(video))
             parts.setdefault(_recall(wanted, video, records, recorded), []).append(video)
     settled: dict[str, Convention] = {}
     new_parts = []
@@ -100,12 +101,20 @@ def settle_masks(
         convention = _settle_part(known, members, records, is_official)
         if convention != known:
             new_parts.append((members, convention))
-        settled |= dict.fromkeys((video.url for video in members), convention)
+        for video in members:
+            folders = video.masks.folder_pattern if video.masks else ""
+            settled[video.url] = replace(convention, folders=folders)
     for members, convention in new_parts[:MAX_LINES]:
         reporter.say(describe_masks(members, convention))
     if len(new_parts) > MAX_LINES:
         reporter.say(f"masks: {counted(len(new_parts) - MAX_LINES, 'more source')}")
     return [replace(v, convention=settled[v.url]) if v.url in settled else v for v in videos]
+
+
+def choose_options(video: FoundVideo, reading: MaskReading) -> MaskReading | None:
+    """Return the options for the values of a video's masks. A labelling tool has applied others."""
+    has_values = not (video.masks and video.masks.has_class_names)
+    return (reading if has_values else MaskReading(masks_as=reading.masks_as)).reading
 
 
 def _find_source(video: FoundVideo) -> str:

@@ -5,6 +5,7 @@ stamps to notice that a video or mask has changed.
 """
 
 import os
+import re
 from pathlib import Path, PurePosixPath
 from urllib.parse import unquote, urlsplit
 
@@ -15,6 +16,10 @@ from vsodpipe.io.files import make_read_error
 from vsodpipe.io.remote import url_listing
 from vsodpipe.io.remote.seekable_file import RemoteFile
 from vsodpipe.io.video import Location
+
+VOC_CLASS_FOLDER = "SegmentationClass"
+"""The folder of masks in exports as PASCAL VOC."""
+_OBJECT_FOLDER = re.compile(r"(?i:obj(?:ect)?[_-]?)?[0-9]{1,4}")
 
 
 def to_path(name: str) -> PurePosixPath:
@@ -34,6 +39,22 @@ def is_image_file(name: str) -> bool:
     file_name = to_path(name).name if "://" in name else os.path.basename(name)
     suffix = os.path.splitext(file_name)[1]
     return suffix.lower() in images.IMAGE_SUFFIXES and not file_name.startswith(".")
+
+
+def is_object_folder(name: str) -> bool:
+    """Return whether a folder inside that of a video is named like one of its objects."""
+    return _OBJECT_FOLDER.fullmatch(name) is not None
+
+
+def may_have_masks(folder: str) -> bool:
+    """Return False for the other folders of a dataset or export, such as that of its frames."""
+    path = PurePosixPath(folder)
+    return folders.guess_kind(path) in (None, "gt") and "SegmentationObject" not in path.parts
+
+
+def strip_video_suffix(path: Path) -> Path:
+    """Return the path of a video without the suffix of a video file."""
+    return path.with_suffix("") if path.suffix.lower() in images.VIDEO_SUFFIXES else path
 
 
 def get_folder(url: str) -> str:
@@ -73,6 +94,17 @@ def read_file_stamps(folder: str) -> dict[str, str]:
 def read_image_stamps(folder: str) -> dict[str, str]:
     """Like `read_file_stamps`, but only for images."""
     return {url: stamp for url, stamp in read_file_stamps(folder).items() if is_image_file(url)}
+
+
+def read_mask_stamps(folder: str) -> dict[str, str]:
+    """Like `read_image_stamps`, but a folder without images has those of its objects' folders."""
+    masks = read_image_stamps(folder)
+    if masks or not ("://" in folder or os.path.isdir(folder)):
+        return masks
+    for subfolder in scan_tree(folder):
+        if is_object_folder(name := subfolder.rstrip("/")):
+            masks |= read_image_stamps(f"{folder}/{name}")
+    return masks
 
 
 def scan_tree(folder: str) -> file_tree.Tree:

@@ -4,43 +4,52 @@ The entry point is `find_masks`. Label files among the matches are rendered to t
 images.
 """
 
-from collections.abc import Collection
+from collections.abc import Collection, Sequence
 from pathlib import Path
 
 from vsodpipe.datasets.discovery import locations
-from vsodpipe.datasets.discovery.footage import Footage
 from vsodpipe.datasets.discovery.found import FileSet, FoundVideo
 from vsodpipe.datasets.discovery.mask_source import MaskRequest, MaskSource
-from vsodpipe.datasets.discovery.patterns import Assignment, PathPattern
+from vsodpipe.datasets.discovery.patterns import PathPattern
+from vsodpipe.datasets.discovery.video_names import VideoNames
 from vsodpipe.datasets.importing.annotations import annotation_masks
 from vsodpipe.datasets.importing.annotations.label_review import LabelReview
+from vsodpipe.datasets.importing.annotations.label_targets import LabelTargets
 from vsodpipe.errors import DataError, UsageError
 from vsodpipe.io.files import shorten_location
 from vsodpipe.runtime.progress import Reporter
 
 
 def find_masks(
-    pattern: PathPattern, footage: Footage, request: MaskRequest, reporter: Reporter
+    pattern: PathPattern,
+    videos: Sequence[FoundVideo],
+    names: VideoNames,
+    request: MaskRequest,
+    reporter: Reporter,
 ) -> dict[str, FileSet]:
     """Return a dict from each video's URL to its masks. Raises UsageError and DataError.
 
     Args:
         pattern: The value of `--masks`. With {frame}, each match is a mask image or the label file
             of one frame. Without it, each match holds all masks of a video.
-        footage: The videos, indexed by name.
+        videos: The videos.
+        names: Their index.
         request: The selected classes, and the folder for temporary masks.
         reporter: Receives warnings.
     """
     if pattern.has("object") and not pattern.has("frame"):
         raise UsageError(f"{pattern}: has {{object}}, but no {{frame}}. Add that.")
-    files_by_url, unused_files = assign_to_footage(pattern, footage)
+    targets = LabelTargets(videos, names)
+    files_by_url, unused_files = pattern.assign_to_videos(
+        names.aliases, lambda url: [f.name for f in targets.videos[url].frames], names.neighbours
+    )
     if request.is_required and not files_by_url:
-        raise pattern.make_no_video_error([video.name for video in footage.videos])
+        raise pattern.make_no_video_error([video.name for video in videos])
     if unused_files and request.is_required:
         reporter.warn(pattern.describe_unused(unused_files))
     review = LabelReview(request.classes)
     masks = {}
-    for video in footage.videos:
+    for video in videos:
         if video.url not in files_by_url:
             continue
         files = files_by_url[video.url]
@@ -56,7 +65,7 @@ def find_masks(
             )
         origins = {}
         if labels:
-            origins = _convert_labels(labels, footage.read_size(video), request, review)
+            origins = _convert_labels(labels, targets.read_size(video), request, review)
         # A rendered mask takes over the frame and object of its label file.
         mask_files += (labels[origin]._replace(file=mask) for mask, origin in origins.items())
         if mask_files:
@@ -72,16 +81,6 @@ def find_masks(
     if pattern.has("frame"):
         review.report(str(pattern), reporter)
     return masks
-
-
-def assign_to_footage(pattern: PathPattern, footage: Footage) -> Assignment:
-    """Return the files of a pattern by the URL of their video."""
-    by_url = {video.url: video for video in footage.videos}
-    return pattern.assign_to_videos(
-        footage.qualified_aliases,
-        lambda url: [frame.name for frame in by_url[url].frames],
-        footage.neighbours,
-    )
 
 
 def _convert_labels(
@@ -100,16 +99,14 @@ def _read_whole_video(
 ) -> FileSet:
     """Return the masks in `file`: a folder, export, array or mask video of the whole `video`."""
     _check_local(file)
-    source = MaskSource(file, Footage([video], has_neighbours=False), request, reporter)
-    folder = source.index.choose_folder(
-        video.name, source.list_named_folders(video), is_certain=True
-    )
-    if folder is None:
+    names = VideoNames.from_videos([video], has_neighbours=False)
+    source = MaskSource(file, [video], names, request, reporter)
+    if not (masks := source.assign(video.url, is_private=True)):
         raise DataError(
             f"{shorten_location(file)}: is no folder, export, array or video of masks. For the "
             "mask of one frame, add {frame} to the pattern."
         )
-    return source.make_file_set(folder)
+    return masks[video.url]
 
 
 def _check_local(file: str) -> None:

@@ -8,7 +8,7 @@ import re
 from collections.abc import Collection, Mapping, Sequence
 from pathlib import Path
 
-from vsodpipe.datasets.discovery.mask_folders import VOC_CLASS_FOLDER
+from vsodpipe.datasets.discovery.locations import VOC_CLASS_FOLDER
 from vsodpipe.datasets.importing.annotations import annotation_masks, label_studio
 from vsodpipe.datasets.naming import folders
 from vsodpipe.errors import DataError

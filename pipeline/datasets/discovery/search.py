@@ -2,7 +2,7 @@
 
     discovery = discover_videos(["clips"], root, reporter)
     discovery.dataset                # the local videos, with their flow folders
-    discovery.find_masks(request)    # all videos with their masks
+    discovery.find_masks(request)    # all videos with their masks; `peek_masks` only looks
 
 `ImportRules` and `PackRules` say which kinds of names these two commands accept.
 """
@@ -10,11 +10,12 @@
 import glob
 import hashlib
 import os
-from collections.abc import Callable, Mapping, Sequence
-from contextlib import suppress
-from dataclasses import dataclass, field, replace
+from collections.abc import Callable, Collection, Iterator, Sequence
+from contextlib import contextmanager, suppress
+from dataclasses import dataclass, replace
 from functools import cached_property, partial
 from pathlib import Path
+from tempfile import TemporaryDirectory
 
 from vsodpipe import record_files
 from vsodpipe.datasets.discovery import (
@@ -25,18 +26,21 @@ from vsodpipe.datasets.discovery import (
     mask_patterns,
     matching,
     patterns,
+    roboflow,
     video_lists,
     video_patterns,
 )
-from vsodpipe.datasets.discovery.footage import Footage
-from vsodpipe.datasets.discovery.found import FoundVideo
+from vsodpipe.datasets.discovery.default_sources import list_default_sources, read_default_sources
+from vsodpipe.datasets.discovery.found import Convention, FileSet, FoundVideo
 from vsodpipe.datasets.discovery.locations import is_video_file, to_path
 from vsodpipe.datasets.discovery.map_folders import MapFolder
-from vsodpipe.datasets.discovery.mask_finder import MaskFinder
-from vsodpipe.datasets.discovery.mask_source import MaskRequest
+from vsodpipe.datasets.discovery.mask_source import MaskRequest, MaskSource
+from vsodpipe.datasets.discovery.video_names import VideoNames
 from vsodpipe.datasets.file_model import DatasetFolder
 from vsodpipe.datasets.importing.annotations import annotation_masks, array_masks, label_files, yolo
+from vsodpipe.datasets.importing.annotations.label_targets import LabelTargets
 from vsodpipe.datasets.masks import mask_survey
+from vsodpipe.datasets.masks.mask_options import are_values
 from vsodpipe.datasets.naming import folders
 from vsodpipe.datasets.user_maps import MapName
 from vsodpipe.errors import DataError, UsageError, few
@@ -90,8 +94,6 @@ class Discovery:
     """Video files that are named but not there, such as dangling links."""
     may_be_part: bool = True
     """Whether the videos may be a subset of a collection, so nearby masks may be of others."""
-    old_paths: Mapping[str, Sequence[str]] = field(default_factory=dict)
-    """The URL of each moved or renamed video -> where earlier commands have found it."""
     absent_paths: Sequence[str] = ()
     """The paths of the videos that earlier commands have found, and that are gone."""
 
@@ -102,45 +104,117 @@ class Discovery:
         They only have masks if a standard layout, such as VIDEO/GT, gives them; see `find_masks`.
         """
         videos = (*self.listed, *found.dataset_to_found_videos(self.dataset.videos), *self.missing)
-        by_url = {redact(video.url): video for video in videos}
-        present = {os.path.realpath(v.path) for v in videos} if self.old_paths else set()
-        for url in self.old_paths.keys() & by_url.keys():
-            free_paths = (p for p in self.old_paths[url] if os.path.realpath(p) not in present)
-            by_url[url] = replace(by_url[url], old_paths=tuple(free_paths))
-        return list(by_url.values())
+        return list({redact(video.url): video for video in videos}.values())
 
     @cached_property
-    def _footage(self) -> Footage:
-        return Footage(self.videos, absent_paths=self.absent_paths)
+    def _names(self) -> VideoNames:
+        return VideoNames.from_videos(self.videos, self.absent_paths)
 
     def find_masks(self, request: MaskRequest) -> list[FoundVideo]:
-        """Return the videos with their masks, and warn of names that can be read in two ways.
+        """Return the videos with their masks, and warn of frames that may be of other videos.
 
-        Raises DataError if the request names a source without masks of these videos.
+        Raises DataError if the request names a source without masks of these videos, or if the
+        folders of a source can be read in two ways.
         """
-        source = request.source
-        if source is not None and patterns.is_pattern(source):
-            pattern = patterns.PathPattern(source)
-            request = replace(request, source=pattern.text)
-            masks = mask_patterns.find_masks(pattern, self._footage, request, self.reporter)
-        else:
-            if source:
-                request = replace(request, source=_locate_masks(source))
-            finder = MaskFinder(self._footage, request, self.reporter, may_be_part=self.may_be_part)
-            masks = finder.find_masks()
-        if request.source is not None and request.is_required and not masks:
-            raise self._make_no_masks_error(request.source, request)
-        videos = [replace(v, masks=masks[v.url]) if v.url in masks else v for v in self.videos]
+        videos = self._add_masks(request)
         for doubt in grouping.list_warnings(videos):
             self.reporter.warn(doubt)
         return videos
 
-    def find_map(self, name: MapName, source: Path) -> MapFolder:
-        """Return the files of a `--map` for each video. Raises DataError if there are none."""
-        by_name = {video.name: video for video in self.videos}
-        aliases = {video.name: self._footage.qualified_aliases[video.url] for video in self.videos}
-        folder = MapFolder(name, source, aliases, lambda v: [f.name for f in by_name[v].frames])
-        folder.require_files(self.reporter)
+    @contextmanager
+    def peek_masks(
+        self,
+        source: str | None,
+        classes: Sequence[str] = (),
+        conventions: Collection[Convention] = (),
+    ) -> Iterator[list[FoundVideo]]:
+        """Yield the videos with their masks as `find_masks` would, but print and keep nothing.
+
+        The arguments are those of `MaskRequest`. Masks that are unpacked, or rendered from labels,
+        exist only within the block.
+        """
+        with TemporaryDirectory(prefix="vsodpipe-labels-") as folder:
+            request = MaskRequest(
+                source,
+                Path(folder, annotation_masks.FOLDER),
+                lambda file: Path(folder, *file.parts[1:]),
+                classes,
+                is_required=False,
+                conventions=conventions,
+            )
+            yield replace(self, reporter=advice.TrialReporter())._add_masks(request)
+
+    def _add_masks(self, request: MaskRequest) -> list[FoundVideo]:
+        source = request.source
+        if source is None:
+            masks = self._read_default_sources(request)
+        elif patterns.is_pattern(source):
+            pattern = patterns.PathPattern(source)
+            request = replace(request, source=pattern.text)
+            masks = mask_patterns.find_masks(
+                pattern, self.videos, self._names, request, self.reporter
+            )
+        else:
+            source = _locate_masks(source)
+            request = replace(request, source=source)
+            masks = self._read_named_source(source, request)
+        if request.source is not None and request.is_required and not masks:
+            raise self._make_no_masks_error(request.source, request)
+        return [replace(v, masks=masks[v.url]) if v.url in masks else v for v in self.videos]
+
+    def _read_named_source(self, path: str, request: MaskRequest) -> dict[str, FileSet]:
+        source = MaskSource(path, self.videos, self._names, request, self.reporter)
+        if any(map(_is_roboflow_clip, self.videos)) and (masks := source.assign_roboflow_masks()):
+            return masks
+        return source.assign(self.videos[0].url if len(self.videos) == 1 else "")
+
+    def _read_default_sources(self, request: MaskRequest) -> dict[str, FileSet]:
+        """Return the masks of the videos that have none by their layout, or need class names."""
+        needs_names = request.classes and not are_values(request.classes)
+        local = [v for v in self.videos if "://" not in v.url and (needs_names or not v.has_masks)]
+        videos = [video for video in local if not video.pattern]  # a pattern turns off defaults
+        masks = self._read_roboflow_exports(videos, request)
+        videos = [video for video in videos if video.url not in masks]
+        masks |= read_default_sources(videos, self._names, request, self.reporter, self.may_be_part)
+        if not masks and len(local) == len(self.videos):
+            sources = list_default_sources(video.path for video in local[:1])
+            for path in filter(folders.is_mask_or_result, next(iter(sources.values()), ())):
+                self.reporter.say(
+                    f"note: {shorten_location(str(path))} is not used. If it has masks of these "
+                    "videos, name it with --masks."
+                )
+        return masks
+
+    def _read_roboflow_exports(
+        self, videos: Sequence[FoundVideo], request: MaskRequest
+    ) -> dict[str, FileSet]:
+        """Return the masks of those `videos` that lie in an export of Roboflow."""
+        clips_of: dict[Path, list[FoundVideo]] = {}
+        for clip in filter(_is_roboflow_clip, videos):
+            clips_of.setdefault(roboflow.locate_export(clip.frames[0].img), []).append(clip)
+        masks: dict[str, FileSet] = {}
+        for export, clips in clips_of.items():
+            source = MaskSource(str(export), clips, self._names, request, self.reporter)
+            masks |= source.assign_roboflow_masks()
+        return masks
+
+    def find_map(
+        self,
+        name: MapName,
+        source: Path,
+        conventions: Collection[Convention] = (),
+        *,
+        is_required: bool = True,
+    ) -> MapFolder:
+        """Return the files of a `--map` by the name of their video. Raises DataError."""
+        by_url = {video.url: video for video in self.videos}
+        recorded = found.recall_folders(conventions, str(source))
+        folder = MapFolder(
+            name, source, self._names, lambda url: [f.name for f in by_url[url].frames], recorded
+        )
+        if is_required:
+            folder.require_files(self.reporter)
+        folder.files = {by_url[url].name: files for url, files in folder.files.items()}
         return folder
 
     def _try_mask_pattern(self, request: MaskRequest, text: str) -> bool:
@@ -149,7 +223,7 @@ class Discovery:
             request = replace(request, source=text)
             pattern = patterns.PathPattern(text)
             masks = mask_patterns.find_masks(
-                pattern, self._footage, request, advice.TrialReporter()
+                pattern, self.videos, self._names, request, advice.TrialReporter()
             )
             labelled = [video for video in self.videos if video.url in masks]
             for video in (video for video in labelled if "://" not in video.url):
@@ -158,7 +232,9 @@ class Discovery:
             for video in labelled[:1]:
                 files = masks[video.url].list_files()
                 mask_survey.survey_masks(files, official=True, sample_size=3)  # refuses photos
-                return images.image_size(files[0]) == self._footage.read_size(video)
+                return images.image_size(files[0]) == LabelTargets([video], self._names).read_size(
+                    video
+                )
         return False
 
     def _make_no_masks_error(self, source: str, request: MaskRequest) -> DataError:
@@ -171,7 +247,7 @@ class Discovery:
             remedy = " Exports of labelling tools have to be on this machine."
         else:
             remedy = folders.suggest_conversion(Path(source))
-            names = {*self._footage.by_alias, *self._footage.neighbours}
+            names = {*self._names.index, *self._names.neighbours}
             works = partial(self._try_mask_pattern, request)
             if pattern := advice.propose_label_pattern(Path(source), names, _MASK_SUFFIXES, works):
                 remedy += f" A pattern can name other files: --masks {pattern}"
@@ -253,6 +329,10 @@ def _discover_for_pack(
     )
     rules.check_count(len(listed_videos) + len(dataset.videos) + len(missing_videos))
     return Discovery(dataset, reporter, listed_videos, missing_videos)
+
+
+def _is_roboflow_clip(video: FoundVideo) -> bool:
+    return bool(video.frames) and all(roboflow.is_exported(f.img.stem) for f in video.frames)
 
 
 def _locate_masks(source: str) -> str:

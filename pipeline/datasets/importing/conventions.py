@@ -18,7 +18,6 @@ from vsodpipe.datasets.importing import import_record
 from vsodpipe.datasets.importing.import_types import ImportSettings
 from vsodpipe.datasets.masks import source_encoding
 from vsodpipe.datasets.masks.mask_decoding import MaskEncoding
-from vsodpipe.datasets.masks.mask_options import MaskReading
 from vsodpipe.errors import DataError
 from vsodpipe.io import derived
 from vsodpipe.io.fingerprints import compute_fingerprints
@@ -28,10 +27,10 @@ MASKS = "gt"
 """The key of the masks among the conventions of a dataset; a map has its own key."""
 
 
-def choose_options(video: FoundVideo, settings: ImportSettings) -> MaskReading | None:
-    """Return the options for the values of a video's masks. A labelling tool has applied others."""
-    has_values = not (video.masks and video.masks.has_class_names)
-    return (settings if has_values else MaskReading(masks_as=settings.masks_as)).reading
+def list_recorded(dataset_dir: Path, key: str, is_forced: bool) -> set[Convention]:
+    """Return the conventions of the masks or of one map that an import has to keep."""
+    by_video = {} if is_forced else import_record.read_conventions(dataset_dir).get(key, {})
+    return set(by_video.values())
 
 
 def settle_masks(
@@ -53,7 +52,9 @@ def settle_masks(
         read_stored,
         settings.force,
     )
-    videos = infer.settle_masks(videos, records, lambda v: choose_options(v, settings), reporter)
+    videos = infer.settle_masks(
+        videos, records, lambda v: infer.choose_options(v, settings), reporter
+    )
     with_masks = [video for video in videos if video.masks is not None]
     _check_names([*map(infer.make_matcher, with_masks)], [v.convention.names for v in with_masks])
     for video in videos:
@@ -114,7 +115,7 @@ def settle_map(
     if names != known:
         reporter.say(infer.describe_map(matchers, names))
     _check_names(matchers, [names] * len(matchers))
-    return Convention(source, names)
+    return Convention(source, names, folders=folder.folders)
 
 
 def collect_conventions(

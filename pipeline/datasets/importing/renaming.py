@@ -42,12 +42,10 @@ class Recognition(NamedTuple):
 
     def follow(self, discovery: Discovery) -> Discovery:
         """Return a `discovery` that knows under which paths the dataset has had its videos."""
-        places = {url: self.places[name] for url, name in self.names.items() if name in self.places}
-        old_paths = {url: owners.list_free_paths(place) for url, place in places.items()}
         listed = set(self.names.values())
         absent = (p for name, p in self.places.items() if p.is_gone or name not in listed)
         absent_paths = [recognition.undo_vacating(place.url) for place in absent]
-        return replace(discovery, old_paths=old_paths, absent_paths=absent_paths)
+        return replace(discovery, absent_paths=absent_paths)
 
     def rename(self, videos: Sequence[FoundVideo]) -> list[FoundVideo]:
         return [replace(video, name=self.names[video.url]) for video in videos]

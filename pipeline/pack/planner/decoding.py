@@ -29,6 +29,7 @@ from vsodpipe.pack.sources.decoded.watched_source import WatchedSource
 from vsodpipe.pack.transaction import destination
 from vsodpipe.provenance import readings, video_search
 from vsodpipe.provenance.records import mask_choices
+from vsodpipe.provenance.records.relocation import Relocator
 from vsodpipe.provenance.records.segment_tables import read_tables
 from vsodpipe.provenance.records.source_arguments import merge_arguments
 from vsodpipe.provenance.records.source_list import SourceList
@@ -90,7 +91,8 @@ def plan_decoding(command: PackCommand) -> PackPlan:
         entries = None if is_whole else _read_source_list(target)
         if entries is not None:
             discovery = naming.follow_store(discovery, entries, target.url, target.metadata)
-        videos = _find_masks(command, discovery, choice)
+        conventions = [] if options.force else _list_conventions(entries, target)
+        videos = _find_masks(command, discovery, choice, conventions)
         review.check_classes(command, choice, stored_choices, videos)
         own_masks = (f.gt for video in videos if not video.masks for f in video.frames if f.gt)
         if is_whole and (mask := next(own_masks, None)):
@@ -144,6 +146,12 @@ def _read_source_list(target: Target) -> SourceList | None:
     return None
 
 
+def _list_conventions(entries: SourceList | None, target: Target) -> list[found.Convention]:
+    """Return the convention that a store has recorded for each of its sources of masks."""
+    videos = Relocator(target.url).locate_videos(entries.sample_conventions() if entries else [])
+    return [video.labels.convention for video in videos if video.labels.convention]
+
+
 def _find_attribute_file(command: PackCommand) -> str | None:
     """Return the `attributes.csv` of the dataset that the command names, if it names one."""
     options = command.options
@@ -170,7 +178,10 @@ def _choose_store_name(command: PackCommand) -> str:
 
 
 def _find_masks(
-    command: PackCommand, discovery: Discovery, choice: mask_choices.MaskChoice
+    command: PackCommand,
+    discovery: Discovery,
+    choice: mask_choices.MaskChoice,
+    conventions: list[found.Convention],
 ) -> list[found.FoundVideo]:
     options = command.options
     review.report_inherited_masks(command, choice)
@@ -179,7 +190,12 @@ def _find_masks(
         return discovery.videos
     is_named = options.masks is not None
     return label_exports.find_lasting_masks(
-        discovery, masks, command.root, choice.reading.classes, is_required=is_named
+        discovery,
+        masks,
+        command.root,
+        choice.reading.classes,
+        is_required=is_named,
+        conventions=conventions,
     )
 
 

@@ -7,7 +7,7 @@ map whose folder has been deleted stays as it is stored. `mapped_flow` has what 
 
 import hashlib
 import json
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
@@ -15,19 +15,13 @@ from typing import Any
 from vsodpipe.arrays import VECTOR_ARRAYS, Array, get_array
 from vsodpipe.datasets import array_files, given_flow, keeping, owners, user_maps
 from vsodpipe.datasets.discovery import infer, locations, matching, patterns, recognition
-from vsodpipe.datasets.discovery.found import (
-    FileSet,
-    add_old_aliases,
-    derive_video_name,
-    list_aliases,
-    qualify_aliases,
-)
+from vsodpipe.datasets.discovery.found import FileSet, derive_video_name, list_aliases
 from vsodpipe.datasets.discovery.map_folders import MapFolder
+from vsodpipe.datasets.discovery.video_names import VideoNames
 from vsodpipe.datasets.importing import source_record
 from vsodpipe.datasets.left_out import ArrayCount, report_losses
 from vsodpipe.datasets.masks.mask_decoding import WHITE_ON_BLACK
 from vsodpipe.datasets.naming import frame_names
-from vsodpipe.datasets.owners import VideoPlace
 from vsodpipe.datasets.user_maps import MapName
 from vsodpipe.errors import DataError
 from vsodpipe.flows.foreign import sparse_flow
@@ -152,13 +146,21 @@ class MappedSource:
         listing = self._source.list_videos(inner_context)
         stored = {} if context.is_rebuilt else {video.name: video for video in context.stored}
         by_name = {_name_owner(video): video for video in listing.videos}
-        aliases = _list_aliases(by_name)
+        video_names = _index_names(by_name)
+        aliases = video_names.aliases
         given_paths = set(map(str, self._given_maps.values()))
 
         maps_by_video: dict[str, dict[str, VideoMap]] = {v.name: {} for v in listing.videos}
         for name, paths in self._paths_by_map.items():
+            forms = {} if context.is_rebuilt else self._recall(name.key, lambda entry: entry.forms)
             folders = [
-                MapFolder(name, Path(path), aliases, lambda video: by_name[video].list_names())
+                MapFolder(
+                    name,
+                    Path(path),
+                    video_names,
+                    lambda video: by_name[video].list_names(),
+                    forms.get(path, ""),
+                )
                 for path in paths
                 if path in given_paths or source_record.has_match(path)
             ]
@@ -188,8 +190,9 @@ class MappedSource:
                 videos=hashes,
                 files=self._fingerprint_map(array, paths, folders),
                 aliases={video: aliases[video] for video in owners if aliases[video] != [video]},
-                names=self._recall_names(name.key)
+                names=self._recall(name.key, lambda entry: entry.names)
                 | {str(f.root): n for f, n in names_of.items() if n},
+                forms=forms | {str(f.root): f.folders for f in folders if f.folders},
             )
             self._new_record |= dict.fromkeys(names, entry)
         keys = {name.key for name in self._paths_by_map}
@@ -202,7 +205,7 @@ class MappedSource:
     ) -> str:
         """Return the pattern of the file names in a `folder`, and print it if it is new."""
         key = folder.name.key
-        known = self._recall_names(key).get(str(folder.root), "")
+        known = self._recall(key, lambda entry: entry.names).get(str(folder.root), "")
         matchers = [self._make_matcher(key, videos[v], files) for v, files in folder.files.items()]
         if not any(matcher.needs_names for matcher in matchers):
             return ""
@@ -211,11 +214,13 @@ class MappedSource:
             self._reporter.say(infer.describe_map(matchers, names))
         return names
 
-    def _recall_names(self, key: str) -> dict[str, str]:
-        """Return the `StoredMap.names` of a map, with the present paths of its folders."""
+    def _recall(
+        self, key: str, get_patterns: Callable[[StoredMap], dict[str, str]]
+    ) -> dict[str, str]:
+        """Return some recorded patterns of a map, by the present paths of its folders."""
         entries = (entry for name, entry in self._stored_maps.items() if get_array(name).key == key)
-        names = next((entry.names for entry in entries), {})
-        return {self._relocator.locate_argument(folder): names[folder] for folder in names}
+        by_folder = next(map(get_patterns, entries), {})
+        return {self._relocator.locate_argument(folder): by_folder[folder] for folder in by_folder}
 
     def _make_matcher(self, key: str, video: PackVideo, files: FileSet) -> matching.Matcher:
         """Return the matcher of a video's files. A selection tells only its stored frames."""
@@ -418,7 +423,7 @@ class MappedSource:
         if self._new_record:
             details[RECORD_KEY] = {
                 name: entry.model_dump(
-                    exclude={k for k in ("aliases", "names") if not getattr(entry, k)}
+                    exclude={k for k in ("aliases", "names", "forms") if not getattr(entry, k)}
                 )
                 for name, entry in self._new_record.items()
             }
@@ -469,21 +474,20 @@ def _name_owner(video: PackVideo) -> str:
     )
 
 
-def _list_aliases(videos: Mapping[str, PackVideo]) -> dict[str, list[str]]:
+def _index_names(videos: Mapping[str, PackVideo]) -> VideoNames:
     """Return the names by which map files may refer to each of the `videos`, by its own name."""
     aliases = {name: [name] for name in videos}
-    old_paths = {}
     paths = {}
     for name, video in videos.items():
         if isinstance(video, ScannedVideo):
-            old_paths[name] = owners.list_free_paths(VideoPlace(name, video.url, video.former_urls))
             is_renamed = video.former_urls and owners.is_renamed(name, video.url)
             own_name = derive_video_name(video.url) if is_renamed else name
-            paths[name] = path = Path(locations.to_path(video.url))
+            paths[name] = video.url
+            path = Path(locations.to_path(video.url))
             aliases[name] = list_aliases(own_name, path, is_file=not video.frames.files)
             if recognition.undo_vacating(video.url) != video.url:
                 aliases[name] = [path.parent.name]  # which no map has
-    return qualify_aliases(add_old_aliases(aliases, old_paths), paths)
+    return VideoNames(aliases, paths)
 
 
 def _has_gaps(names: Sequence[str]) -> bool:

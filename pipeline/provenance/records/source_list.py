@@ -27,6 +27,7 @@ _ENTRY_START = re.compile(
     rb'\{"url": (%b), "name": %b, "stamp": (%b)' % (_JSON_STRING, _JSON_STRING, _JSON_STRING)
 )
 """Matches the start of a video's entry. Group 1 is its URL, and group 2 its stamp."""
+_CONVENTION = re.compile(rb'"convention": \{"source": "[^"]*"')
 _NONEMPTY_FILES = re.compile(rb'"files": "[^"]')
 """Matches a field `files` whose text is not empty."""
 _FORMER_URLS = re.compile(rb'"former_urls": ')
@@ -104,6 +105,12 @@ class SourceList:
     def list_moved(self) -> list[int]:
         """Return the numbers of the videos that have former paths."""
         return self._find_entries(_FORMER_URLS)
+
+    def sample_conventions(self) -> list[ScannedVideo]:
+        """Return one video for each source of masks that has a recorded convention."""
+        offsets = {match[0]: match.start() for match in _CONVENTION.finditer(self._data)}
+        numbers = np.searchsorted(self._entry_offsets, list(offsets.values())) - 1
+        return list(map(self.load_video, numbers.tolist()))
 
     def _find_entries(self, field: re.Pattern[bytes]) -> list[int]:
         match_offsets = [match.start() for match in field.finditer(self._data)]

@@ -12,11 +12,14 @@ from pydantic import BaseModel
 
 from vsodpipe.arrays import find_array, get_array
 from vsodpipe.datasets.discovery.map_folders import MapFolder
+from vsodpipe.datasets.discovery.video_names import VideoNames
 from vsodpipe.datasets.importing import source_record
 from vsodpipe.datasets.user_maps import MapName
+from vsodpipe.errors import DataError
 from vsodpipe.io.fingerprints import compute_fingerprints
 from vsodpipe.manifest.inheritance import read_part
 from vsodpipe.provenance.records.relocation import Relocator
+from vsodpipe.provenance.records.source_list import SourceList, is_from_videos
 from vsodpipe.store import pack_record
 from vsodpipe.store.reader import Store
 
@@ -40,6 +43,8 @@ class StoredMap(BaseModel):
     """Video name -> the names that its files may use, as `a` for the renamed video `cat-a`."""
     names: dict[str, str] = {}
     """Each of the `folders` that is no pattern -> the pattern of its file names."""
+    forms: dict[str, str] = {}
+    """The same for the pattern of its subfolders."""
 
 
 def read_stored_maps(metadata: Mapping[str, Any]) -> dict[str, StoredMap]:
@@ -59,6 +64,10 @@ def find_changed_folders(store: Store) -> list[str]:
     recordings = read_part(store.metadata, store.url).recordings
     numbers = {recordings.get(video, video): n for n, video in enumerate(store.videos)}
     numbers = store.video_numbers | numbers
+    urls = {}
+    if is_from_videos(store):
+        stored_urls = SourceList(store.url, store.videos).urls
+        urls = {name: relocator.locate_argument(stored_urls[n]) for name, n in numbers.items()}
 
     def list_frames(video: str) -> Sequence[str]:
         return store.frames(numbers[video])
@@ -70,7 +79,15 @@ def find_changed_folders(store: Store) -> list[str]:
         if packed_fingerprint is None or not all(map(source_record.has_match, paths)):
             continue  # nothing to compare; users may delete what they have packed
         aliases = {video: stored_map.aliases.get(video, [video]) for video in numbers}
-        folders = [MapFolder(name, Path(path), aliases, list_frames) for path in paths]
+        names = VideoNames(aliases, urls)
+        try:
+            folders = [
+                MapFolder(name, Path(path), names, list_frames, stored_map.forms.get(folder, ""))
+                for path, folder in zip(paths, stored_map.folders, strict=True)
+            ]
+        except DataError:  # the files have fitted their pattern at packing
+            changed_folders += paths
+            continue
         has_files = any(folder.files for folder in folders)  # an emptied folder counts as deleted
         if has_files and fingerprint_folders(folders) != packed_fingerprint:
             changed_folders += paths

@@ -14,7 +14,7 @@ from contextlib import suppress
 from itertools import count
 from pathlib import Path
 
-from vsodpipe.datasets.discovery import folder_videos, mask_siblings
+from vsodpipe.datasets.discovery import folder_videos
 from vsodpipe.datasets.importing.annotations import annotation_masks, array_masks, label_files, yolo
 from vsodpipe.datasets.importing.annotations.label_review import LabelReview
 from vsodpipe.datasets.masks import mask_survey
@@ -99,7 +99,7 @@ def is_class_list(file: Path) -> bool:
 def _find_videos(root: Path, files: Sequence[Path], title: str) -> dict[str, list[Path]]:
     """Return the file or the frames of each video, by its name."""
     video_files = [path for path in files if images.is_video_file(path)]
-    others = mask_siblings.select_masks(video_files) | folders.find_proxies(video_files)
+    others = folder_videos.select_masks(video_files) | folders.find_proxies(video_files)
     videos = [
         (path.stem, path.with_suffix(""), [path])
         for path in video_files

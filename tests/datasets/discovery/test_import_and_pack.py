@@ -28,6 +28,7 @@ LAYOUTS = [
     (FILES, "clips/{v}_mask/{n}.png", "clips"),
     (FILES, "painted/{v}/{m}.png", "clips --masks painted.zip"),
     (FILES, "run/{m}-{v}.txt", "clips --masks run/{frame+1}-{video}.txt"),
+    (FILES, "flat/{v}_{n}.png", "clips --masks flat"),
     (FILES, "cut/{v}/{n}.jpg", "clips --masks cut"),
     (FOLDERS, "masks/{v}/{n}.png", "clips"),
     (FOLDERS, "clips/{v}/{n:05d}.txt", "clips"),
@@ -137,7 +138,8 @@ class TestReleasedDifferences:
         for command in IMPORT, PACK:
             assert "masks is not used" in run(f"{command} clips")
             assert list_labelled(command) == [[]]
-            run(f"{command} clips --masks masks")
+            pattern = run(f"{command} clips --masks masks", code=2).split("--masks ")[-1]
+            run(f"{command} clips --masks {pattern.split(',')[0]}")
             assert list_labelled(command) == [[0]]
 
 

@@ -21,7 +21,7 @@ from helpers.layouts import (
     write_videos,
 )
 from vsodpipe import VideoDataset, record_files
-from vsodpipe.datasets.discovery import mask_folders
+from vsodpipe.datasets.discovery.video_names import VideoNames
 from vsodpipe.datasets.masks.objects import PALETTE
 
 FILES = "clips/{v}.mp4"
@@ -32,6 +32,8 @@ PLACES = {
     "painted/{v}/": "--masks painted",
     "painted/train/{v}/GT/": "--masks painted",
     "painted/{v}_seg/": "--masks painted",
+    "painted/{v}/run_of_{v}/": "--masks painted",
+    "clips/GT/{v}/": "",
 }
 NAMES = ("{n}", "{n:05d}", "mask_{n:03d}", "{v}_{n:04d}", "{n:05d}_gt", "cam7_{n:04d}")
 COMMANDS = pytest.mark.parametrize("command", [IMPORT, PACK], ids=["import", "pack"])
@@ -217,9 +219,7 @@ def test_namesakes_get_the_masks_and_maps_in_their_own_folders(run, source):
 
 def test_the_folders_of_namesakes_are_not_compared_in_pairs(run, monkeypatch):
     comparisons = []
-    monkeypatch.setattr(
-        mask_folders.MaskFolders, "are_siblings", lambda _, *names: comparisons.append(names)
-    )
+    monkeypatch.setattr(VideoNames, "is_other_group", lambda *names: comparisons.append(names))
     write_videos("one.mp4", ["cat"])
     for session in range(12):
         Path(f"clips/s{session}").mkdir(parents=True)

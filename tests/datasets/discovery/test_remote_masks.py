@@ -5,11 +5,10 @@ import pytest
 
 from helpers.s3 import serve_bucket
 from helpers.videos import render_shot, write_file, write_masks
-from vsodpipe.datasets.discovery import mask_folders, remote_masks
-from vsodpipe.datasets.discovery.footage import Footage
+from vsodpipe.datasets.discovery import locations, remote_masks
 from vsodpipe.datasets.discovery.found import FoundVideo
-from vsodpipe.datasets.discovery.mask_finder import MaskFinder
-from vsodpipe.datasets.discovery.mask_source import MaskRequest
+from vsodpipe.datasets.discovery.search import Discovery
+from vsodpipe.datasets.file_model import DatasetFolder
 from vsodpipe.errors import DataError
 from vsodpipe.io.remote import url_listing
 from vsodpipe.runtime.progress import Reporter
@@ -41,9 +40,9 @@ def find_masks(root, files, *names):
     system, path = fsspec.url_to_fs(root)
     system.pipe({f"{path}/{file}": file.encode() for file in files})
     videos = [FoundVideo(f"memory://raw/dogs/{name}.mp4", name) for name in names]
-    request = MaskRequest(root, work=None, locate_unpacked=None)
-    finder = MaskFinder(Footage(videos), request, Reporter(quiet=True), may_be_part=True)
-    return list(finder.find_masks().values())
+    discovery = Discovery(DatasetFolder("", None, ()), Reporter(quiet=True), videos)
+    with discovery.peek_masks(root) as found:
+        return [video.masks for video in found]
 
 
 @pytest.mark.parametrize(
@@ -52,7 +51,7 @@ def find_masks(root, files, *names):
 def test_only_the_folder_of_a_video_is_listed(root, listed, own):
     (masks,) = find_masks(root, [*own, "ab/0.png", "b/0.png"], "a")
     assert sorted(listed) == sorted(own) and masks.listing
-    expected = mask_folders.read_mask_stamps(f"{root}/a")
+    expected = locations.read_mask_stamps(f"{root}/a")
     assert len(expected) == 2 and list(masks.read_stamps().items()) == list(expected.items())
 
 
@@ -63,10 +62,11 @@ def test_a_folder_keeps_the_masks_before_and_after_its_subfolder(root, monkeypat
     assert masks.list_files() == [f"{root}/a/0.png", f"{root}/a/2.png"]
 
 
-@pytest.mark.parametrize("other", ["train/b/0.png", "GT/b/0.png", "b.png"])
-def test_masks_elsewhere_are_found_by_listing_all(root, other):
-    found = find_masks(root, ["a/0.png", "b/RGB/0.png", other], "a", "b")
-    assert [masks.list_files() for masks in found] == [[f"{root}/a/0.png"], [f"{root}/{other}"]]
+@pytest.mark.parametrize("form", ["train/{}/0.png", "GT/{}/0.png", "{}.png", "{}_0.png"])
+def test_masks_elsewhere_are_found_by_listing_all(root, form):
+    files = [form.format(name) for name in "ab"]
+    found = find_masks(root, [*files, "b/RGB/0.png"], "a", "b")
+    assert [masks.list_files() for masks in found] == [[f"{root}/{file}"] for file in files]
 
 
 def test_a_namesake_in_the_folder_of_the_video_is_noticed(root):

@@ -236,7 +236,7 @@ def test_masks_above_the_only_video_are_named(
     write_masks(tmp_path / "masks", write_file(tmp_path / "in/surf.avi", 1, 2), [0, 1])
     import_own("mine", [str(tmp_path / "in/surf.avi")], tmp_path / "data", Reporter())
     said = " ".join(capsys.readouterr().err.split())
-    assert f"note: surf: taking the masks in {tmp_path / 'masks'}" in said
+    assert "masks/{frame}.png" in said
 
 
 @pytest.mark.parametrize(
@@ -517,9 +517,9 @@ def test_masks_numbered_from_one(tmp_path: Path) -> None:
             first = 1 if words == "from 1" else 0
             gt = clip.gt[number - first].astype(np.uint8) * 255
             write_bytes(mask / f"{number:03d}.png", images.encode_png(gt))
-        done = own(tmp_path / mask.name / "data", tmp_path / "a.avi", masks=mask)
+        done = own(tmp_path / "roots" / mask.name, tmp_path / "a.avi", masks=mask)
         assert done.notes == (f"{len(numbers)} of 4 frames have a mask",)
-        (video,) = catalogue.find("mine", tmp_path / mask.name / "data").videos
+        (video,) = catalogue.find("mine", tmp_path / "roots" / mask.name).videos
         for t, frame in enumerate(video.frames):
             assert (
                 frame.gt is None or (masks.read_mask(frame.gt, WHITE_ON_BLACK) == clip.gt[t]).all()

@@ -81,35 +81,29 @@ def list_masks(video):
     ]
 
 
-def test_a_further_folder_adds_masks_and_wins_where_both_have_one():
-    first = scan(write_masks("a", 0, 3, 10))
-    second = scan(write_masks("b", 3, 4), first)
-    assert list_masks(second) == [(0, "a/0", 0), (3, "b/3", 0), (4, "b/4", 0), (10, "a/10", 0)]
+def test_a_further_folder_replaces_the_masks_and_none_keeps_them():
+    second = scan(write_masks("b", 3, 4), scan(write_masks("a", 0, 3, 10)))
+    assert list_masks(second) == [(3, "b/3", 0), (4, "b/4", 0)]
     assert scan(None, second) == scan(write_masks("b"), second) == second
-    assert list_masks(scan(None, second, stride=2)) == [
-        (0, "a/0", 0),
-        (4, "b/4", 0),
-        (10, "a/10", 0),
-    ]
-    os.remove("b/4.png")
-    assert [mask[0] for mask in list_masks(scan(write_masks("b"), second))] == [0, 3, 10]
-    with pytest.raises(DataError, match="would be lost, as .*4.png"):
-        scan(write_masks("c", 0), second)
-    assert (4, "c/4", 0) in list_masks(scan(write_masks("c", 4), second))
+    halved = scan(None, second, stride=2)
+    assert list_masks(halved) == [(4, "b/4", 0)]
+    assert scan(None, halved, stride=2, unlabelled="empty").labels.left_out == 1
+    with pytest.raises(DataError, match="Name its masks with --masks again"):
+        scan(None, halved)
+    shutil.rmtree("b")
+    assert scan(None, second) == second
+    with pytest.raises(DataError, match="would be lost, as .*3.png"):
+        scan(None, second, stride=2)
 
 
-def test_a_frame_keeps_its_mask_whatever_the_order_of_the_earlier_folders():
-    stored = scan(write_masks("b", 0), scan(write_masks("a", 0, 10)))
-    assert list_masks(scan(None, stored, stride=2)) == [(0, "b/0", 0), (10, "a/10", 0)]
-    shutil.rmtree("a")
-    assert scan(None, stored) == stored
-
-
-def test_a_kept_mask_follows_its_renamed_file():
-    stored = scan(write_masks("a", 0, 3))
-    os.rename("a/3.png", "a/03.png")
-    updated = scan(write_masks("b", 0), stored)
-    assert list_masks(updated) == [(0, "b/0", 0), (3, "a/03", 0)]
+def test_folders_that_an_earlier_version_has_merged_lose_no_mask():
+    write_masks("a", 0)
+    later = write_masks("b", 3)
+    merged = scan(FileSet(files=tuple(map(os.path.abspath, ["a/0.png", "b/3.png"]))))
+    with pytest.raises(DataError, match="Move the masks of the second folder into the first"):
+        scan(later, merged)
+    os.rename("a/0.png", "b/0.png")
+    assert list_masks(scan(later, merged)) == [(0, "b/0", 0), (3, "b/3", 0)]
 
 
 def test_the_convention_of_the_masks_is_recorded():

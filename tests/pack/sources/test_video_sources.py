@@ -50,7 +50,7 @@ def test_class_folders_and_their_masks(pack, place):
     for seed, name in enumerate(("cats/a", "dogs/a", "dogs/b")):
         write_video(f"clips/{name}.mp4", seed)
     folder = "upload" if "://" in place else place
-    write_masks(f"{folder}/dogs/a", [0, 2], SIZE)
+    write_masks(f"{folder}/dogs/a/GT", [0, 2], SIZE)
     write_masks(f"{folder}/dogs/b/GT", [3], SIZE)
     if "://" in place:
         fsspec.filesystem("memory").put("upload/", place, recursive=True)

@@ -4,7 +4,7 @@
 pattern has already told the frame of each file, `read_frame_labels` is used instead. `write_masks`
 saves the masks in a temporary folder, as `VIDEO/FRAME.tif`, to be imported like any mask images.
 
-Throughout, `source` is the file or folder with the annotations, `footage` has the videos that need
+Throughout, `source` is the file or folder with the annotations, `targets` has the videos that need
 masks, and `review` selects classes (`label in review`) and collects warnings.
 """
 
@@ -17,7 +17,6 @@ from pathlib import Path
 import numpy as np
 from PIL import Image
 
-from vsodpipe.datasets.discovery.footage import Footage
 from vsodpipe.datasets.importing import mask_objects
 from vsodpipe.datasets.importing.annotations import label_files, yolo
 from vsodpipe.datasets.importing.annotations.array_masks import (
@@ -31,6 +30,7 @@ from vsodpipe.datasets.importing.annotations.array_masks import (
 )
 from vsodpipe.datasets.importing.annotations.label_review import LabelReview
 from vsodpipe.datasets.importing.annotations.label_studio import parse_label_studio_classes
+from vsodpipe.datasets.importing.annotations.label_targets import LabelTargets
 from vsodpipe.datasets.importing.annotations.labelled_frame import LabelledFrame
 from vsodpipe.datasets.importing.annotations.named_mask import (
     IdsByVideo,
@@ -67,7 +67,7 @@ def convert_annotations(
     source: Path,
     files: Sequence[Path],
     target: Path,
-    footage: Footage,
+    targets: LabelTargets,
     review: LabelReview,
     *,
     is_beside: bool,
@@ -78,7 +78,7 @@ def convert_annotations(
         source: The file or folder with the annotations.
         files: The files of `source`.
         target: The folder for the mask images.
-        footage: The videos whose masks are rendered.
+        targets: The videos whose masks are rendered.
         review: Selects classes, and collects warnings.
         is_beside: Whether `source` is the folder of the frames or videos themselves. Then only
             exports of labelling tools count.
@@ -89,14 +89,14 @@ def convert_annotations(
     has_mask_images = not is_beside and any(map(is_mask_image, files))
     expects_labels = not is_beside and not has_mask_images
     readers: list[Callable[[Sequence[Path], Path, LabelReview], NamedMasks]] = [
-        partial(_read_label_exports, footage, expects_labels, has_mask_images)
+        partial(_read_label_exports, targets, expects_labels, has_mask_images)
     ]
     if not is_beside:
         readers.append(_read_class_images)
     if expects_labels:
-        readers += [partial(read_array_masks, footage), partial(read_mask_videos, footage)]
+        readers += [partial(read_array_masks, targets), partial(read_mask_videos, targets)]
     if not has_mask_images:
-        readers.append(partial(read_yolo, footage))
+        readers.append(partial(read_yolo, targets))
     for reader in readers:
         if origins := write_masks(target, reader(files, source, review)):
             return origins
@@ -197,14 +197,14 @@ def _write_mask(folder: Path, named_mask: NamedMask) -> Path:
 
 
 def _read_label_exports(
-    footage: Footage,
+    targets: LabelTargets,
     expects_labels: bool,
     has_mask_images: bool,
     files: Sequence[Path],
     source: Path,
     review: LabelReview,
 ) -> NamedMasks:
-    """Yield the masks that the exports of labelling tools have for the videos of `footage`.
+    """Yield the masks that the exports of labelling tools have for the videos of `targets`.
 
     `expects_labels` says that all files are meant as labels, so unknown formats are reported.
     `has_mask_images` says that `source` also has mask images.
@@ -219,11 +219,11 @@ def _read_label_exports(
             mask_names_by_file.setdefault(file, []).append(name)
             has_objects |= frame.has_objects
         if file not in mask_names_by_file:
-            is_label_file = expects_labels or file.stem in footage.videos_by_frame
+            is_label_file = expects_labels or file.stem in targets.urls_by_frame
             review.unread_files[file] = label_files.explain_unread(file, is_label_file)
     if not has_objects and (has_mask_images or any(review.unread_files.values())):
         return  # empty frames alone would hide that the objects are elsewhere
-    selected_names = footage.select_masks(list(chain.from_iterable(mask_names_by_file.values())))
+    selected_names = targets.select_masks(list(chain.from_iterable(mask_names_by_file.values())))
     ids_by_video: IdsByVideo = {}
     for file, names in mask_names_by_file.items():
         if selected_names.isdisjoint(names):

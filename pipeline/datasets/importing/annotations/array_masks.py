@@ -1,7 +1,7 @@
 """Read masks from NumPy files (`read_array_masks`) and from video files (`read_mask_videos`).
 
 The other public functions are their steps for a single file. `source` is the file or folder with
-the masks, `footage` has the videos that need masks, and `review` selects classes (`label in
+the masks, `targets` has the videos that need masks, and `review` selects classes (`label in
 review`) and collects warnings.
 """
 
@@ -14,10 +14,10 @@ from zipfile import BadZipFile
 import numpy as np
 from numpy.typing import NDArray
 
-from vsodpipe.datasets.discovery.footage import Footage
 from vsodpipe.datasets.importing.annotations.label_files import POSITION_NAME
 from vsodpipe.datasets.importing.annotations.label_review import LabelReview
 from vsodpipe.datasets.importing.annotations.label_studio import parse_label_studio_classes
+from vsodpipe.datasets.importing.annotations.label_targets import LabelTargets
 from vsodpipe.datasets.importing.annotations.named_mask import (
     NamedMask,
     NamedMasks,
@@ -36,12 +36,12 @@ ARRAY_SUFFIXES = (".npy", ".npz")
 
 
 def read_array_masks(
-    footage: Footage, files: Sequence[Path], source: Path, review: LabelReview
+    targets: LabelTargets, files: Sequence[Path], source: Path, review: LabelReview
 ) -> NamedMasks:
     """Yield the masks in files of numpy: (H, W) or (object, H, W) of a frame, or (frame, H, W)."""
     labels = parse_label_studio_classes(files, review)
     files = [file for file in files if file.suffix.lower() in ARRAY_SUFFIXES]
-    frame_files = _select_frame_files(files, footage)
+    frame_files = _select_frame_files(files, targets)
     for file in files:
         arrays = load_arrays(file)
         for key, array in arrays.items():
@@ -53,13 +53,13 @@ def read_array_masks(
                 yield merge_object_layers(
                     file, prefix_video_folder(stem, file, source), levels, review
                 )
-            elif not _belongs_to_other_video(stem, source, footage):
+            elif not _belongs_to_other_video(stem, source, targets):
                 for position, mask in enumerate(levels):
                     yield NamedMask(file, f"{stem}/{POSITION_NAME.format(position)}", mask)
 
 
 def read_mask_videos(
-    footage: Footage, files: Sequence[Path], source: Path, _: LabelReview
+    targets: LabelTargets, files: Sequence[Path], source: Path, _: LabelReview
 ) -> NamedMasks:
     """Yield the frames of videos that show masks."""
     suffixes = images.VIDEO_SUFFIXES | stacks.SUFFIXES
@@ -71,7 +71,7 @@ def read_mask_videos(
         if len(first_frames) == 1:  # a GIF for each frame
             name = prefix_video_folder(file.stem, file, source)
             yield NamedMask(file, name, first_frames[0], is_noisy=True)
-        elif not _belongs_to_other_video(file.stem, source, footage):
+        elif not _belongs_to_other_video(file.stem, source, targets):
             for position, mask in enumerate(chain(first_frames, frames)):
                 name = f"{file.stem}/{POSITION_NAME.format(position)}"
                 yield NamedMask(file, name, mask, is_noisy=True)
@@ -130,13 +130,13 @@ def decode_mask_video(file: Path) -> Iterator[NDArray[np.uint8]]:
         yield np.ascontiguousarray(frame[..., 1] if is_grey else frame)
 
 
-def _belongs_to_other_video(name: str, source: Path, footage: Footage) -> bool:
+def _belongs_to_other_video(name: str, source: Path, targets: LabelTargets) -> bool:
     """Return whether the masks called `name` in `source` are those of a video that is not read."""
-    return name in footage.neighbours and name != source.stem
+    return name in targets.names.neighbours and name != source.stem
 
 
-def _select_frame_files(files: Sequence[Path], footage: Footage) -> set[Path]:
-    """Return the arrays that are named like frames: numbered, and none of them like a video."""
+def _select_frame_files(files: Sequence[Path], targets: LabelTargets) -> set[Path]:
+    """Return the arrays that are named like frames: numbered, and not one for each video."""
     by_folder: dict[Path, list[Path]] = {}
     for file in files:
         by_folder.setdefault(file.parent, []).append(file)
@@ -145,8 +145,9 @@ def _select_frame_files(files: Sequence[Path], footage: Footage) -> set[Path]:
         stems = [file.stem for file in folder_files]
         is_series = len(stems) > 1 and len(frame_names.parse_frame_numbers(stems)) == len(stems)
         is_numbered = is_series or all(
-            stem in footage.videos_by_frame or stem.isdecimal() for stem in stems
+            stem in targets.urls_by_frame or stem.isdecimal() for stem in stems
         )
-        if is_numbered and not footage.filter_video_names(stems):
+        names = list(targets.find_video_names(stems).values())
+        if is_numbered and (not names or len(set(names)) < len(names)):
             frame_files.update(folder_files)
     return frame_files

@@ -1,7 +1,7 @@
 """Render masks from YOLO's label files, which have the polygons of one frame each.
 
 `read_yolo` finds the video and frame of each file, and `render_yolo` renders the files of one
-video. `source` is the file or folder with the labels, `footage` has the videos that need masks, and
+video. `source` is the file or folder with the labels, `targets` has the videos that need masks, and
 `review` selects classes and collects warnings.
 """
 
@@ -10,10 +10,10 @@ from collections.abc import Iterable, Mapping, Sequence
 from functools import cache
 from pathlib import Path
 
-from vsodpipe.datasets.discovery.footage import Footage
 from vsodpipe.datasets.importing.annotations import yolo
 from vsodpipe.datasets.importing.annotations.label_files import POSITION_NAME
 from vsodpipe.datasets.importing.annotations.label_review import LabelReview
+from vsodpipe.datasets.importing.annotations.label_targets import LabelTargets
 from vsodpipe.datasets.importing.annotations.labelled_frame import LabelledFrame
 from vsodpipe.datasets.importing.annotations.named_mask import (
     IdsByVideo,
@@ -25,26 +25,26 @@ from vsodpipe.io.text import make_name_key
 
 
 def read_yolo(
-    footage: Footage, files: Sequence[Path], source: Path, review: LabelReview
+    targets: LabelTargets, files: Sequence[Path], source: Path, review: LabelReview
 ) -> NamedMasks:
     """Yield the masks in YOLO's label files."""
     text_files = [file for file in files if file.suffix.lower() == yolo.SUFFIX]
-    names = _assign_ultralytics_names(text_files, footage)
+    names = _assign_ultralytics_names(text_files, targets)
     ultralytics_folders = {file.parent for file in names}
     for file in text_files:
-        if file.parent not in ultralytics_folders or file.stem in footage.videos_by_frame:
+        if file.parent not in ultralytics_folders or file.stem in targets.urls_by_frame:
             names[file] = prefix_video_folder(file.stem, file, source)
-    selected_names = footage.select_masks(list(names.values()))
+    selected_names = targets.select_masks(list(names.values()))
     files_by_video: dict[tuple[str, tuple[int, int]], dict[Path, str]] = {}
     for file, name in names.items():
         if name not in selected_names:
             continue
         rows = yolo.read_rows(file)
         is_numbered = any(map(str.isdecimal, file.stem))
-        if file.stem not in footage.videos_by_frame and (rows is None or not (rows or is_numbered)):
+        if file.stem not in targets.urls_by_frame and (rows is None or not (rows or is_numbered)):
             continue  # another text, such as the list of classes
         folder = name.rpartition("/")[0]
-        if size := footage.find_size(file.stem, [*file.parts, *folder.split("/")]):
+        if size := targets.find_size(file.stem, [*file.parts, *folder.split("/")]):
             files_by_video.setdefault((folder, size), {})[file] = name
         elif rows:
             review.unread_files[file] = "named like no frame or video that is imported"
@@ -55,7 +55,7 @@ def read_yolo(
         yield from render_yolo(group, size, review)
 
 
-def _assign_ultralytics_names(files: Iterable[Path], footage: Footage) -> dict[Path, str]:
+def _assign_ultralytics_names(files: Iterable[Path], targets: LabelTargets) -> dict[Path, str]:
     """Return the path of the mask for each label file that is called VIDEO_N after a video.
 
     Ultralytics counts the frames of a video file from 1, and writes no leading zeros.
@@ -63,14 +63,14 @@ def _assign_ultralytics_names(files: Iterable[Path], footage: Footage) -> dict[P
     numbers_of: dict[tuple[Path, str], dict[Path, str]] = {}
     for file in files:
         alias, number = yolo.split_frame_name(make_name_key(file.stem))
-        if alias in footage.by_alias and file.stem not in footage.videos_by_frame:
+        if alias in targets.names.index and file.stem not in targets.urls_by_frame:
             numbers_of.setdefault((file.parent, alias), {})[file] = number
     folder_counts = Counter(alias for _, alias in numbers_of)
     names = {}
     for (parent, alias), numbers in numbers_of.items():
         # two runs on one video stay apart, so that the user is asked to choose one
         folder = alias if folder_counts[alias] == 1 else "/".join((*parent.parts[-2:], alias))
-        is_video_file = not footage.by_alias[alias][0].frames
+        is_video_file = not targets.videos[targets.names.index[alias][0]].frames
         counts_from_one = is_video_file and not any(n.startswith("0") for n in numbers.values())
         for file, number in numbers.items():
             stem = POSITION_NAME.format(int(number) - 1) if counts_from_one else file.stem

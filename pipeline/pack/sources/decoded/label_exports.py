@@ -20,7 +20,7 @@ from PIL import Image
 
 from vsodpipe import record_files
 from vsodpipe.datasets.discovery import patterns, search
-from vsodpipe.datasets.discovery.found import FileSet, FoundVideo
+from vsodpipe.datasets.discovery.found import Convention, FileSet, FoundVideo
 from vsodpipe.datasets.discovery.mask_source import MaskRequest
 from vsodpipe.datasets.importing import mask_objects, source_record
 from vsodpipe.datasets.importing.annotations import annotation_masks
@@ -55,6 +55,7 @@ def find_lasting_masks(
     classes: Sequence[str] = (),
     *,
     is_required: bool,
+    conventions: Collection[Convention] = (),
 ) -> list[FoundVideo]:
     """Return the videos with their masks, as files that outlast this command.
 
@@ -64,6 +65,7 @@ def find_lasting_masks(
         root: The data root.
         classes: The values of `--class`.
         is_required: Whether a `source` without any mask is an error.
+        conventions: Those that the store has recorded.
     """
     if source == NO_MASKS:
         return discovery.videos
@@ -71,7 +73,7 @@ def find_lasting_masks(
         work = Path(temporary, annotation_masks.FOLDER)
         unpack = partial(search.choose_unpacked_folder, root=root)
         videos = discovery.find_masks(
-            MaskRequest(source, work, unpack, classes, is_required=is_required)
+            MaskRequest(source, work, unpack, classes, is_required, conventions)
         )
         by_source: dict[str, list[tuple[FoundVideo, FileSet]]] = {}
         for video in videos:

@@ -1,34 +1,29 @@
 """Deciding which mask and map files belong to the frames of one video; see `scan_labels`.
 
-This runs on a worker, as a part of the scan. A video can have masks from three sources:
-
-- *layout* masks lie beside its frames, as in `VIDEO/GT`;
-- *new* masks come from this command, through `--masks` or a search near the video;
-- *earlier* masks came from a previous command, and the store has recorded their paths.
-
-New masks replace layout masks. A folder of new masks is added to the earlier masks, whereas a
-pattern replaces them. No file is decoded if all stamps (sizes and times) are unchanged.
+This runs on a worker, as a part of the scan. A video has its masks from one source: those that this
+command has found, or else those of its layout, as in `VIDEO/GT`. If the command brings no masks,
+a stored video keeps its own. No file is decoded if all stamps (sizes and times) are unchanged.
 
 The result is a `Labels` record, which `label_arrays` turns into the arrays of the store.
 """
 
 import os
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Mapping
 from dataclasses import dataclass, replace
-from functools import cache
+from functools import cached_property
 from itertools import pairwise
 from typing import Any
 
 from vsodpipe.arrays import sort_names
 from vsodpipe.datasets.discovery import infer, locations, patterns
-from vsodpipe.datasets.discovery.found import Convention, FileSet, FoundVideo, derive_video_name
+from vsodpipe.datasets.discovery.found import Convention, FileSet, FoundVideo
 from vsodpipe.datasets.discovery.locations import get_folder
-from vsodpipe.datasets.discovery.matching import FrameMatch, Matcher
+from vsodpipe.datasets.discovery.matching import FrameMatch
 from vsodpipe.datasets.frame_selection import ANY_FRAME_FLAG
 from vsodpipe.datasets.importing.mask_rules import LOSSLESS
 from vsodpipe.datasets.masks import class_values, mask_survey, source_encoding
 from vsodpipe.datasets.masks.mask_options import MaskReading, are_values
-from vsodpipe.errors import DataError, counted, shell
+from vsodpipe.errors import DataError, shell
 from vsodpipe.pack.sources.decoded.label_arrays import assign_object_ids, to_file_list
 from vsodpipe.pack.sources.decoded.label_reading import (
     MaskSettings,
@@ -62,96 +57,142 @@ def scan_labels(
         DataError: If masks match no frame, have another size, cannot be decoded, or have been
             deleted so that the store would lose them.
     """
-    stored_labels = stored_video.labels if stored_video else Labels()
-    options, value_options = choose_reading(source, settings, stored_labels)
+    stored = stored_video.labels if stored_video else Labels()
+    options, value_options = choose_reading(source, settings, stored)
     settings = replace(settings, **vars(value_options))
-    # whether frames without a mask get an empty one
-    is_filled = settings.unlabelled == "empty" if settings.unlabelled else stored_labels.is_filled
+    is_filled = settings.unlabelled == "empty" if settings.unlabelled else stored.is_filled
+    is_read_alike = options.reads_like(stored.chosen_reading)
 
-    # 1. Choose among layout masks, new masks and earlier masks.
-    files = _index_layout_files(source)
-    earlier_masks = _index_earlier_masks(stored_video)
-    if stored_video and stored_video.former_urls and source.masks is not None:
-        earlier_masks = _drop_moved_masks(source, source.masks, earlier_masks)
-    new_masks = _choose_new_masks(source, stored_labels, earlier_masks)
-    new_stamps = new_masks.read_stamps()
-    if new_stamps:  # new masks replace layout masks
-        files["gt"] = {}
-    elif files["gt"]:  # layout masks replace earlier masks
-        earlier_masks = {}
-    layout_urls = [url for url_by_frame in files.values() for url in url_by_frame.values()]
-    layout_stamps = {url: locations.read_stamp(url) for url in layout_urls}
-    if not layout_stamps and not new_stamps:  # this command brings no files
-        if not earlier_masks:
-            return Labels()
-        has_same_frames = stored_video is not None and stored_video.frames.selects_like(frames)
-        is_read_alike = stored_labels.is_filled == is_filled and (
-            options.reads_like(stored_labels.chosen_reading)
-        )
-        if has_same_frames and stored_labels.stamp and is_read_alike:
-            return stored_labels
-    object_names = tuple(sorted({(f.object, f.object_id) for f in new_masks.placed if f.object}))
-    if stored_video and stored_labels.pattern and earlier_masks and not new_stamps:
-        new_masks = _restore_pattern_masks(stored_video, frames)
-        object_names = stored_labels.object_names
-        new_stamps = new_masks.read_stamps()
-    pattern = redact(new_masks.source) if patterns.is_pattern(new_masks.source) else ""
-    if pattern or stored_labels.pattern:  # the masks of a pattern are never merged with others
-        earlier_masks = {}
+    masks = _MaskFiles(source, frames, _choose_masks(source, stored_video))
+    if stored_video and _has_own_masks(stored) and not masks.has_masks:
+        is_same = is_read_alike and stored.is_filled == is_filled and not masks.layout_files
+        if is_same and stored.stamp and stored_video.frames.selects_like(frames):
+            return stored
+        masks = _StoredMaskFiles(source, frames, stored_video)
+    if not masks.stamps and not masks.layout_files:
+        return Labels()
 
-    # 2. Reuse an earlier result if no file and no setting has changed.
-    earlier_listings = _list_earlier_folders(earlier_masks, new_stamps)
-    mask_stamps: dict[str, str] = {}
-    for listing in (*earlier_listings, new_stamps):
-        mask_stamps |= listing
-    offset = patterns.read_offset(source.pattern)
-    inputs = _LabelInputs(
-        layout_stamps, mask_stamps, frames, pattern, is_filled, offset, object_names
-    )
-    is_unchanged, settings = _compare_with_stored(inputs, stored_labels, settings)
+    inputs = _LabelInputs(masks, frames, is_filled, patterns.read_offset(source.pattern))
+    is_unchanged, settings = _compare_with_stored(inputs, stored, settings)
     stamp = inputs.compute_stamp(settings)
-    has_found_masks = bool(source.masks == new_masks or files["gt"])
-    convention = source.convention if has_found_masks else stored_labels.convention
-    is_cached = cached_labels.stamp == stamp and cached_labels.convention == convention
-    reusable = [cached_labels] if is_cached else []
+    reusable = None
     if is_unchanged:
-        is_recorded = options.reads_like(stored_labels.chosen_reading)
-        reusable = [stored_labels if is_recorded else replace(stored_labels, options=options)]
-    if reusable and not frames.files:  # the frames of a video file are named by their positions
-        return reusable[0]
-
-    # 3. Match the masks to the frames, and decode them to check them.
-    if not new_masks.placed:  # a plain folder: pass its files, so that it is not listed again
-        new_masks = replace(new_masks, folder=None, files=tuple(new_stamps))
-    settings = _apply_convention(settings, convention, new_masks)
-    match = _merge_new_and_earlier_masks(source, frames, new_masks, earlier_masks, earlier_listings)
-    files["gt"] |= {name: list(urls) for name, urls in match.files.items()}
-    if reusable and _has_files(reusable[0], files, frames):
-        return reusable[0]
-    video = ScannedVideo(source.url, source.name, source.stamp or "", frames)
-    labels = read_labels(files, video, settings, has_layout_masks=not mask_stamps)
-    if "gt" in labels.arrays:
-        labels = add_mask_details(labels, frames, match.object_ids, is_filled)
-    note = "; ".join(match.notes)
-    return replace(
-        labels,
-        stamp=stamp,
-        note=note,
-        doubt=match.doubt,
-        pattern=pattern,
-        object_names=object_names,
-        options=options if options.reading_arguments else None,
-        convention=convention if "gt" in labels.arrays else None,
-    )
+        reusable = stored if is_read_alike else replace(stored, options=options)
+    elif cached_labels.stamp == stamp and cached_labels.convention == masks.convention:
+        reusable = cached_labels
+    # The frames of a video file are named by their positions, so equal stamps mean equal pairs.
+    if reusable and (not frames.files or _has_files(reusable, masks.files, frames)):
+        return reusable
+    if stored_video:
+        _check_merged_folders(stored_video, masks)
+    labels = masks.read_labels(masks.files, frames, settings, is_filled)
+    return masks.describe(labels, stamp, options)
 
 
-def _apply_convention(
-    settings: MaskSettings, convention: Convention | None, masks: FileSet
-) -> MaskSettings:
-    """Return `settings` with the encoding of a `convention`, unless they have other options."""
-    holds = convention is not None and convention.options == settings.reading
-    encoding = convention.encoding if convention and holds else ""
-    return replace(settings, encoding=encoding, is_drawn=masks.is_drawn)
+class _MaskFiles:
+    """The masks of a video, which are those of `masks` or else of its layout, and its maps."""
+
+    def __init__(self, source: FoundVideo, frames: Frames, masks: FileSet) -> None:
+        self._source = source
+        self._frames = frames
+        self._masks = masks
+        self.stamps = masks.read_stamps()
+        self.layout_files = _index_layout_files(source, with_masks=not self.stamps)
+        self.has_masks = bool(self.stamps) or "gt" in self.layout_files
+        self.convention: Convention | None = source.convention
+        self.pattern = redact(masks.source) if patterns.is_pattern(masks.source) else ""
+        self.object_names = tuple(
+            sorted({(f.object, f.object_id) for f in masks.placed if f.object})
+        )
+
+    @cached_property
+    def layout_stamps(self) -> dict[str, str]:
+        urls = (url for by_frame in self.layout_files.values() for url in by_frame.values())
+        return {url: locations.read_stamp(url) for url in urls}
+
+    @cached_property
+    def match(self) -> FrameMatch:
+        """The files of `masks` for all frames, also for those that are not stored."""
+        if not self.stamps:
+            return FrameMatch({})
+        masks, frames = self._masks, self._frames
+        listed = masks if masks.placed else replace(masks, folder=None, files=tuple(self.stamps))
+        matcher = infer.make_matcher(self._source, listed)
+        matcher = replace(matcher, frames=matcher.frames or frames.total, dropped=frames.dropped)
+        match = infer.match_files(matcher, self._source.convention.names)
+        if not frames.span:  # masks may rightly end anywhere in a recording
+            _check_numbering(self._source, match, frames)
+        return match
+
+    @cached_property
+    def files(self) -> dict[str, dict[str, Any]]:
+        """Kind -> frame name -> its file, or the masks of its objects."""
+        return {
+            "gt": {name: list(urls) for name, urls in self.match.files.items()}
+        } | self.layout_files
+
+    def read_labels(
+        self, files: Mapping[str, Any], frames: Frames, settings: MaskSettings, is_filled: bool
+    ) -> Labels:
+        """Decode and check some of the `files`, by the encoding of their source."""
+        source, convention = self._source, self.convention
+        encoding = (
+            convention.encoding if convention and convention.options == settings.reading else ""
+        )
+        settings = replace(settings, encoding=encoding, is_drawn=self._masks.is_drawn)
+        video = ScannedVideo(source.url, source.name, source.stamp or "", frames)
+        labels = read_labels(files, video, settings, has_layout_masks=not self.stamps)
+        if "gt" not in labels.arrays:
+            return labels
+        labels = add_mask_details(labels, frames, self.match.object_ids, is_filled)
+        return replace(labels, convention=convention)
+
+    def describe(self, labels: Labels, stamp: str, options: MaskReading) -> Labels:
+        """Return `labels` with the record of how they were found and read."""
+        return replace(
+            labels,
+            stamp=stamp,
+            note="; ".join(self.match.notes),
+            doubt=self.match.doubt,
+            pattern=self.pattern,
+            object_names=self.object_names,
+            options=options if options.reading_arguments else None,
+        )
+
+
+class _StoredMaskFiles(_MaskFiles):
+    """The masks of a `stored` video, each with its frame. Raises DataError if any is gone."""
+
+    def __init__(self, source: FoundVideo, frames: Frames, stored: ScannedVideo) -> None:
+        self._stored = labels = stored.labels
+        if labels.left_out and not stored.frames.selects_like(frames):
+            raise DataError(
+                f"{stored.url}: other frames are stored now. Name its masks with "
+                f"{shell('--masks', labels.pattern) if labels.pattern else '--masks'} again."
+            )
+        ids_by_frame = dict(zip(stored.list_names(), assign_object_ids(labels), strict=True))
+        ids = {
+            file: number
+            for masks in ids_by_frame.values()
+            for file, number in (masks or {}).items()
+        }
+        if gone := next((f for f in ids if "://" not in f and not os.path.exists(f)), None):
+            raise DataError(
+                f"{stored.url}: its stored masks would be lost, as {gone} is gone. Restore it, "
+                "name its new place with --masks, or first take the video out with --remove."
+            )
+        super().__init__(source, frames, FileSet(files=tuple(ids)))
+        self.convention, self.pattern = labels.convention, labels.pattern
+        self.object_names = labels.object_names
+        files = {name: tuple(masks) for name, masks in ids_by_frame.items() if masks}
+        self.match = FrameMatch(files, ids if labels.object_ids else {})
+
+    def describe(self, labels: Labels, stamp: str, options: MaskReading) -> Labels:
+        if (old := self._stored).left_out:
+            labels = replace(
+                labels, left_out=old.left_out, left_out_files=old.left_out_files, ends=old.ends
+            )
+        return super().describe(labels, stamp, options)
 
 
 class RecordingLabels:
@@ -163,17 +204,8 @@ class RecordingLabels:
     def __init__(self, source: FoundVideo, frames: Frames, settings: MaskSettings) -> None:
         self._source = source
         self._settings = settings
-        self._files = _index_layout_files(source)
-        self._masks = masks = source.masks or FileSet()
-        self._stamps = masks.read_stamps()
-        self._match = FrameMatch({})
-        if self._stamps:
-            listed = masks if masks.placed else replace(masks, folder=None, files=(*self._stamps,))
-            self._match = _match_masks(source, frames, listed, source.convention.names)
-            self._files["gt"] = {name: list(urls) for name, urls in self._match.files.items()}
-        self._object_names = tuple(
-            sorted({(f.object, f.object_id) for f in masks.placed if f.object})
-        )
+        self._masks = _MaskFiles(source, frames, source.masks or FileSet())
+        self._files = self._masks.files
         self._is_checked = False
 
     def _check_encoding(self) -> None:
@@ -188,7 +220,7 @@ class RecordingLabels:
         self, frames: Frames, stored_video: ScannedVideo | None, is_rebuilt: bool
     ) -> Labels:
         """Return the labels of one segment. Of other masks, only a sample is decoded."""
-        source = self._source
+        source, masks = self._source, self._masks
         stored = stored_video.labels if stored_video else Labels()
         stored = replace(stored, stamp="") if is_rebuilt else stored
         if stored_video and not any(self._files.values()):  # it keeps the masks that it has
@@ -206,40 +238,19 @@ class RecordingLabels:
         options, value_options = choose_reading(source, self._settings, stored)
         settings = replace(self._settings, **vars(value_options))
         is_filled = settings.unlabelled == "empty"
-        pattern = redact(self._masks.source) if patterns.is_pattern(self._masks.source) else ""
-        stamps = {url: self._stamps.get(url) or locations.read_stamp(url) for url in urls}
-        stamp = hash_json(
-            [
-                files,
-                stamps,
-                settings.mask_key,
-                frames.numbers,
-                frames.size,
-                is_filled,
-                self._object_names,
-            ]
-        )
+        stamps = {url: masks.stamps.get(url) or locations.read_stamp(url) for url in urls}
+        inputs = [files, stamps, settings.mask_key, frames.numbers, frames.size, is_filled]
+        stamp = hash_json([*inputs, masks.object_names])
         labels = stored
         if stamp != stored.stamp or not _has_files(stored, files, frames):
-            video = ScannedVideo(source.url, source.name, source.stamp or "", frames)
             self._check_encoding()
-            settings = _apply_convention(settings, source.convention, self._masks)
-            labels = read_labels(files, video, settings, has_layout_masks=not self._stamps)
-            if "gt" in labels.arrays:
-                labels = add_mask_details(labels, frames, self._match.object_ids, is_filled)
-                labels = replace(labels, convention=source.convention)
+            labels = masks.read_labels(files, frames, settings, is_filled)
         own_masks = [to_file_list(f) for f in labels.list_files().get("gt", ()) if f]
         return replace(
-            labels,
-            stamp=stamp,
-            doubt=self._match.doubt,
-            note="; ".join(self._match.notes),
-            pattern=pattern,
-            object_names=self._object_names,
-            options=options if options.reading_arguments else None,
+            masks.describe(labels, stamp, options),
             # By these counts, later commands notice that masks were added to the folder.
             left_out=len(self._files["gt"]) - len(own_masks),
-            left_out_files=len(self._stamps) - sum(map(len, own_masks)) if self._stamps else None,
+            left_out_files=len(masks.stamps) - sum(map(len, own_masks)) if masks.stamps else None,
         )
 
 
@@ -277,47 +288,35 @@ def choose_reading(
     return options, replace(options, classes=sorted_values)
 
 
-def _index_layout_files(source: FoundVideo) -> dict[str, dict[str, Any]]:
+def _index_layout_files(source: FoundVideo, with_masks: bool) -> dict[str, dict[str, Any]]:
     """Return kind -> frame name -> file, for the masks and maps that lie beside the frames."""
-    map_kinds = [kind for frame in source.frames for kind in frame.maps]
-    files: dict[str, dict[str, Any]] = {kind: {} for kind in sort_names(["gt", *map_kinds])}
+    files: dict[str, dict[str, Any]] = {}
     for frame in source.frames:
-        for kind, file in frame.files().items():
-            if kind in files and file:
-                files[kind][frame.name] = str(file)
-    return files
-
-
-def _list_earlier_folders(
-    earlier_masks: Mapping[str, Sequence[str]], new_urls: Collection[str]
-) -> list[dict[str, str]]:
-    """Return file -> stamp for each folder of earlier masks that this command does not name."""
-    new_folders = set(map(get_folder, new_urls))
-    folders = dict.fromkeys(get_folder(urls[0]) for urls in earlier_masks.values())
-    return [locations.read_image_stamps(folder) for folder in folders if folder not in new_folders]
+        for kind, file in {"gt": frame.gt if with_masks else None, **frame.maps}.items():
+            if file:
+                files.setdefault(kind, {})[frame.name] = str(file)
+    return {kind: files[kind] for kind in sort_names(files)}
 
 
 @dataclass(frozen=True)
 class _LabelInputs:
     """Everything that the labels of a video depend on, except the options for reading them."""
 
-    layout_stamps: Mapping[str, str]
-    mask_stamps: Mapping[str, str]
+    masks: _MaskFiles
     frames: Frames
-    pattern: str
     is_filled: bool
     offset: int
     """That of the pattern of the frames."""
-    object_names: tuple[tuple[str, int], ...]
 
     def compute_stamp(self, settings: MaskSettings, *, is_legacy: bool = False) -> str:
         """Return a hash of these inputs; with `is_legacy`, as earlier versions computed it."""
-        values: list[object] = [self.layout_stamps, self.mask_stamps, *settings.mask_key]
+        masks = self.masks
+        values: list[object] = [masks.layout_stamps, masks.stamps, *settings.mask_key]
         values += [self.frames.numbers, self.frames.size]
         if not is_legacy:
-            values += [self.pattern, self.is_filled]
-            if self.offset or self.object_names:  # other stamps stay as they are stored
-                values += [self.offset, self.object_names]
+            values += [masks.pattern, self.is_filled]
+            if self.offset or masks.object_names:  # other stamps stay as they are stored
+                values += [self.offset, masks.object_names]
         return hash_json(values)
 
 
@@ -335,7 +334,7 @@ def _compare_with_stored(
         if stored_labels.stamp == inputs.compute_stamp(candidate):
             return True, settings
         if stored_labels.stamp == inputs.compute_stamp(candidate, is_legacy=True):
-            is_outdated = inputs.pattern or inputs.is_filled or _may_be_misread(stored_labels)
+            is_outdated = inputs.masks.pattern or inputs.is_filled or _may_be_misread(stored_labels)
             return not is_outdated, candidate
     return False, settings
 
@@ -346,103 +345,38 @@ def _may_be_misread(labels: Labels) -> bool:
     return any(isinstance(mask, list) or not mask.lower().endswith(LOSSLESS) for mask in masks)
 
 
-def _merge_new_and_earlier_masks(
-    source: FoundVideo,
-    frames: Frames,
-    masks: FileSet,
-    earlier_masks: Mapping[str, Sequence[str]],
-    listings: Sequence[Collection[str]],
-) -> FrameMatch:
-    """Match the new `masks` to the frames. Frames without a new mask keep their earlier mask.
-
-    `earlier_masks` has the stored files by frame, and `listings` the current files of their
-    folders. Raises DataError if a stored mask from another folder would be lost.
-    """
-    current_folders = set(map(get_folder, masks.list_files()))
-    match = FrameMatch({})
-    if current_folders:
-        match = _match_masks(source, frames, masks, source.convention.names)
-    kept_masks: dict[str, tuple[str, ...]] = {}
-    stored_frames = {url: name for name, urls in earlier_masks.items() for url in urls}
-    for listing in filter(None, listings):  # the stored masks show how the others there are read
-        earlier = FileSet(files=tuple(listing))
-        names = infer.settle_names([_make_matcher(source, frames, earlier)], "", stored_frames)
-        kept_masks |= _match_masks(source, frames, earlier, names).files
-    for name, urls in earlier_masks.items():
-        if name in kept_masks and any(urls[0] in listing for listing in listings):
-            kept_masks[name] = tuple(urls)
-        is_lost = name not in kept_masks and name not in match.files
-        if is_lost and get_folder(urls[0]) not in current_folders:
-            raise _make_loss_error(source.url, urls[0])
-    if current_folders and (frames_with_kept_mask := kept_masks.keys() - match.files.keys()):
-        match.notes.append(
-            f"keeps {counted(len(frames_with_kept_mask), 'mask')} of an earlier folder of --masks"
-        )
-    return replace(match, files=kept_masks | match.files)
+def _has_own_masks(labels: Labels) -> bool:
+    """Return whether a stored video has masks from another source than its layout."""
+    return "gt" in labels.arrays and not labels.has_layout_masks
 
 
-def _make_loss_error(video: str, mask: str) -> DataError:
-    return DataError(
-        f"{video}: its stored masks would be lost, as {mask} is gone. Restore it, name its new "
-        "place with --masks, or first take the video out with --remove."
-    )
-
-
-def _restore_pattern_masks(stored: ScannedVideo, frames: Frames) -> FileSet:
-    """Return the masks that a pattern gave a `stored` video. Raises DataError if some are gone."""
-    labels = stored.labels
-    if labels.left_out and not stored.frames.selects_like(frames):
-        raise DataError(
-            f"{stored.url}: other frames are stored now. Name the video with "
-            f"{shell('--masks', labels.pattern)} again."
-        )
-    placed = []
-    for name, masks in zip(stored.list_names(), assign_object_ids(labels), strict=True):
-        for file, object_id in (masks or {}).items():
-            if "://" not in file and not os.path.exists(file):
-                raise _make_loss_error(stored.url, file)
-            placed.append(patterns.PatternFile(file, frame=name, object=str(object_id or "")))
-    return FileSet(placed=tuple(placed), source=labels.pattern)
-
-
-def _index_earlier_masks(video: ScannedVideo | None) -> dict[str, list[str]]:
-    """Return frame name -> mask files of a stored video; empty if it has layout masks."""
-    if video is None or "gt" not in video.labels.arrays or video.labels.has_layout_masks:
-        return {}
-    pairs = zip(video.list_names(), video.labels.list_files()["gt"], strict=True)
-    return {name: to_file_list(file) for name, file in pairs if file}
-
-
-def _drop_moved_masks(
-    source: FoundVideo, masks: FileSet, earlier_masks: Mapping[str, list[str]]
-) -> dict[str, list[str]]:
-    """Return the earlier masks of a renamed video, except those that were renamed with it.
-
-    Their old folder is gone, or has the masks of another video now.
-    """
-    names = set(map(derive_video_name, (source.url, *source.old_paths)))
-
-    @cache
-    def is_kept(folder: str) -> bool:
-        is_replaced = not masks.is_named or folder.startswith(os.path.join(masks.root, ""))
-        has_own_name = not names.isdisjoint(locations.to_path(folder).parts[-2:])
-        return not is_replaced and has_own_name and ("://" in folder or os.path.isdir(folder))
-
-    return {name: urls for name, urls in earlier_masks.items() if is_kept(get_folder(urls[0]))}
-
-
-def _choose_new_masks(
-    source: FoundVideo, stored_labels: Labels, earlier_masks: Mapping[str, Sequence[str]]
-) -> FileSet:
-    """Return the new masks. Masks that were only found nearby do not displace earlier masks."""
-    masks = source.masks
-    if masks is None or (stored_labels.pattern and not masks.is_named):
-        return FileSet()
-    if masks.is_named or masks.folder is None or not earlier_masks:
+def _choose_masks(source: FoundVideo, stored: ScannedVideo | None) -> FileSet:
+    """Return the masks that were found, unless a default source would displace a named one."""
+    masks = source.masks or FileSet()
+    if masks.is_named or stored is None or not _has_own_masks(stored.labels):
         return masks
-    folders = {get_folder(urls[0]) for urls in earlier_masks.values()}
+    folders = set(map(get_folder, index_stored_frames(stored)))
     folders |= set(map(get_folder, folders))  # objects may have folders of their own
-    return masks if masks.folder in folders else FileSet()
+    is_same_source = not stored.labels.pattern and masks.folder in (None, *folders)
+    return masks if is_same_source else FileSet()
+
+
+def _check_merged_folders(stored: ScannedVideo, masks: _MaskFiles) -> None:
+    """Raise DataError if an earlier version has merged the `masks` with those of another folder."""
+    frame_of = index_stored_frames(stored) if _has_own_masks(stored.labels) else {}
+    if masks.pattern or frame_of.keys().isdisjoint(masks.stamps):
+        return
+    folders = set(map(get_folder, masks.stamps))
+    for file, frame in frame_of.items():
+        if (
+            frame not in masks.files["gt"]
+            and get_folder(file) not in folders
+            and os.path.exists(file)
+        ):
+            raise DataError(
+                f"{stored.url}: has masks from both {min(folders)} and {get_folder(file)}, but a "
+                "video has one source. Move the masks of the second folder into the first."
+            )
 
 
 def index_stored_frames(video: ScannedVideo) -> dict[str, str]:
@@ -451,34 +385,13 @@ def index_stored_frames(video: ScannedVideo) -> dict[str, str]:
     return {url: name for name, urls in pairs for url in to_file_list(urls or ())}
 
 
-def _make_matcher(source: FoundVideo, frames: Frames, masks: FileSet) -> Matcher:
-    matcher = infer.make_matcher(source, masks)
-    return replace(matcher, frames=matcher.frames or frames.total, dropped=frames.dropped)
-
-
-def _match_masks(source: FoundVideo, frames: Frames, masks: FileSet, pattern: str) -> FrameMatch:
-    """Match `masks` to all frames of a video, also to those that are not stored.
-
-    `pattern` is that of the file names in their source.
-    """
-    names = [frame.name for frame in source.frames]
-    match = infer.match_files(_make_matcher(source, frames, masks), pattern)
-    if frames.span:  # masks may rightly end anywhere in a recording
-        return match
-    if names:
-        positions = [position for position, name in enumerate(names) if name in match.files]
-    else:
-        positions = sorted(map(int, match.files))
-    _check_numbering(source.url, positions, frames)
-    return match
-
-
-def _check_numbering(url: str, positions: Sequence[int], frames: Frames) -> None:
+def _check_numbering(source: FoundVideo, match: FrameMatch, frames: Frames) -> None:
     """Raise DataError if masks seem to be numbered by the stored frames, not the video's frames.
 
-    With 100 frames and `--stride 5`, the masks 0, 1, ..., 19 probably mean the frames 0, 5, ...,
-    95. `positions` are the ascending frame numbers that the masks were matched to.
+    With 100 frames and `--stride 5`, the masks 0, 1, ..., 19 probably mean frames 0, 5, ..., 95.
     """
+    positions = [n for n, frame in enumerate(source.frames) if frame.name in match.files]
+    positions = positions or sorted(map(int, match.files))
     if len(positions) < 2 or set(positions) <= set(frames.list_numbers()):
         return
     step = min(later - earlier for earlier, later in pairwise(positions))
@@ -487,7 +400,8 @@ def _check_numbering(url: str, positions: Sequence[int], frames: Frames) -> None
     ends_before_video = last + step < frames.total
     if ends_with_stored_frames and ends_before_video:
         raise DataError(
-            f"{url}: its masks end at number {last}, so they seem to count the {frames.count} "
-            f"frames that {ANY_FRAME_FLAG} selects, not all {frames.total}. Number each mask as "
-            "its frame in the whole video; if they are, remove those of frames that are not stored."
+            f"{source.url}: its masks end at number {last}, so they seem to count the "
+            f"{frames.count} frames that {ANY_FRAME_FLAG} selects, not all {frames.total}. Number "
+            "each mask as its frame in the whole video; if they are, remove those of frames that "
+            "are not stored."
         )

@@ -97,10 +97,9 @@ def follow_store(
     stored = Relocator(url).locate_videos(list(map(entries.load_video, sorted(numbers))))
     located = recordings.locate_recordings(stored, [v for v in listed if v.url not in in_place])
     places = [video.place for video in located]
-    old_paths = {place.url: owners.list_free_paths(place) for place in places}
     absent_paths = [undo_vacating(place.url) for place in places if place.is_gone]
     absent_paths += (path for path in unlisted if path in in_place)
-    return replace(discovery, old_paths=old_paths, absent_paths=absent_paths)
+    return replace(discovery, absent_paths=absent_paths)
 
 
 def _identify_videos(videos: Sequence[ScannedVideo]) -> list[Identity]:

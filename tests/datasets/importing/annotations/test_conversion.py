@@ -8,12 +8,13 @@ from PIL import Image
 
 from helpers.label_files import write_json
 from helpers.moving_discs import save_image
-from vsodpipe.datasets.discovery.footage import Footage
 from vsodpipe.datasets.discovery.found import FoundVideo
+from vsodpipe.datasets.discovery.video_names import VideoNames
 from vsodpipe.datasets.file_model import FrameFiles
 from vsodpipe.datasets.importing import mask_objects
 from vsodpipe.datasets.importing.annotations import annotation_masks, array_masks, yolo, yolo_masks
 from vsodpipe.datasets.importing.annotations.label_review import LabelReview
+from vsodpipe.datasets.importing.annotations.label_targets import LabelTargets
 from vsodpipe.datasets.importing.annotations.named_mask import NamedMask
 from vsodpipe.datasets.masks.mask_decoding import WHITE_ON_BLACK
 from vsodpipe.errors import DataError
@@ -26,14 +27,15 @@ BOX = "0 .5 .5 .2 .2"
 
 
 @pytest.fixture(autouse=True)
-def footage(tmp_path, monkeypatch):
+def targets(tmp_path, monkeypatch):
     """The images a7 and a8 of `cat`, the video file `dog2`, and beside them the unused `eel`."""
     monkeypatch.chdir(tmp_path)
     write_texts({"dog2.mp4": "", "eel.mp4": ""}, tmp_path / "in")
     frames = tuple(FrameFiles(name, tmp_path / f"in/cat/{name}.png") for name in ("a7", "a8"))
     cat = FoundVideo(str(tmp_path / "in/cat"), "cat", frames=frames)
-    monkeypatch.setattr(Footage, "read_size", lambda _, video: (1, 4 if video is cat else 8))
-    return Footage([cat, FoundVideo(str(tmp_path / "in/dog2.mp4"), "dog2")])
+    monkeypatch.setattr(LabelTargets, "read_size", lambda _, video: (1, 4 if video is cat else 8))
+    videos = [cat, FoundVideo(str(tmp_path / "in/dog2.mp4"), "dog2")]
+    return LabelTargets(videos, VideoNames.from_videos(videos))
 
 
 def write_texts(texts, folder=SOURCE):
@@ -151,19 +153,19 @@ def test_keypoints_are_refused():
         ({"cat/first.txt": LEFT}, {"cat/first": "1000"}),
     ],
 )
-def test_yolo_files_find_their_video_and_frame(footage, texts, expected):
-    masks = yolo_masks.read_yolo(footage, write_texts(texts), SOURCE, LabelReview())
+def test_yolo_files_find_their_video_and_frame(targets, texts, expected):
+    masks = yolo_masks.read_yolo(targets, write_texts(texts), SOURCE, LabelReview())
     assert spell_ids(masks) == expected
 
 
 @pytest.mark.parametrize(
     "names", [{"classes.txt": "ant \nbee"}, {"dataset.yaml": "names: {1: bee, 0: ant}"}]
 )
-def test_a_class_of_yolo_may_occur_only_in_another_video(footage, names):
+def test_a_class_of_yolo_may_occur_only_in_another_video(targets, names):
     write_texts(names)
     files = write_texts({"cat/a7.txt": LEFT, "eel/1.txt": f"{RIGHT}\n1{LEFT}"})
     review = LabelReview(["bee"])
-    assert spell_ids(yolo_masks.read_yolo(footage, files, SOURCE, review)) == {"cat/a7": "0000"}
+    assert spell_ids(yolo_masks.read_yolo(targets, files, SOURCE, review)) == {"cat/a7": "0000"}
     assert review.seen_classes == {"ant", "bee", "10"}
 
 
@@ -216,17 +218,17 @@ def test_each_layer_is_an_object_unless_it_has_ids(layers, pixels, ids):
         ("eel cat", "", "cat"),
     ],
 )
-def test_the_name_of_an_array_tells_objects_from_frames(footage, files, frames, videos):
+def test_the_name_of_an_array_tells_objects_from_frames(targets, files, frames, videos):
     layers = np.eye(2, 3, dtype=bool)[:, None]
     paths = [write_array(f"{name}.npy", layers) for name in files.split()]
     expected = {name: [255, 255, 0] for name in frames.split()}
     for name in videos.split():
         expected |= {f"{name}/position-000000": [255, 0, 0], f"{name}/position-000001": [0, 255, 0]}
-    masks = array_masks.read_array_masks(footage, paths, SOURCE, LabelReview())
+    masks = array_masks.read_array_masks(targets, paths, SOURCE, LabelReview())
     assert {mask.name: mask.pixels[0].tolist() for mask in masks} == expected
 
 
-def test_keys_name_only_several_arrays_and_other_classes_are_empty(footage):
+def test_keys_name_only_several_arrays_and_other_classes_are_empty(targets):
     task = "task-1-annotation-2-by-3-pen-"
     files = [
         write_array("cat/7.npz", {"mask": [[3]]}),
@@ -234,24 +236,24 @@ def test_keys_name_only_several_arrays_and_other_classes_are_empty(footage):
         write_array(f"{task}ant.npy", [[6]]),
         write_array(f"{task}bee.npy", [[7]]),
     ]
-    masks = array_masks.read_array_masks(footage, files, SOURCE, LabelReview(["bee"]))
+    masks = array_masks.read_array_masks(targets, files, SOURCE, LabelReview(["bee"]))
     assert [(mask.name, mask.pixels.item()) for mask in masks] == [
         *[("cat/7", 3), ("cat/position-000000", 4), ("x/a8", 5)],
         *[(f"{task}ant", 0), (f"{task}bee", 7)],
     ]
 
 
-def test_a_mask_video_is_noisy_and_keeps_only_strong_colours(footage):
+def test_a_mask_video_is_noisy_and_keeps_only_strong_colours(targets):
     frames = [[(10, 20, 26), (0, 0, 0)], [(10, 20, 27), (0, 0, 0)]]
     other = write_stack("eel.tif", *frames)
     files = [Path("a.txt"), other, write_stack("cat.tif", *frames), write_stack("x/7.gif", [9, 0])]
-    masks = array_masks.read_mask_videos(footage, files, SOURCE, LabelReview())
+    masks = array_masks.read_mask_videos(targets, files, SOURCE, LabelReview())
     assert [(mask.name, mask.pixels[0, 0].tolist(), mask.is_noisy) for mask in masks] == [
         ("cat/position-000000", 20, True),
         ("cat/position-000001", [10, 20, 27], True),
         ("x/7", 9, True),
     ]
-    assert len(list(array_masks.read_mask_videos(footage, [other], other, LabelReview()))) == 2
+    assert len(list(array_masks.read_mask_videos(targets, [other], other, LabelReview()))) == 2
 
 
 def write_labelme(name, *columns):
@@ -290,14 +292,14 @@ def test_masks_of_one_frame_are_merged_and_only_noise_is_lossy():
     assert np.array_equal(Image.open(noisy), noise)
 
 
-def convert(footage, files, *classes, is_beside=False):
+def convert(targets, files, *classes, is_beside=False):
     review = LabelReview(classes)
     return annotation_masks.convert_annotations(
-        SOURCE, files, Path("out"), footage, review, is_beside=is_beside
+        SOURCE, files, Path("out"), targets, review, is_beside=is_beside
     )
 
 
-def test_which_labels_are_read_among_other_files(footage):
+def test_which_labels_are_read_among_other_files(targets):
     image = Path(save_image(SOURCE / "a7.png", np.zeros((1, 4), np.uint8)))
     array = write_array("a7.npy", [[1]])
     text, unknown, damaged = write_texts({"a7.txt": LEFT, "x.json": "{}", "a8.tif": "no image"})
@@ -314,14 +316,14 @@ def test_which_labels_are_read_among_other_files(footage):
         ([empty, unknown], True, [empty]),
         ([image, other, drawn, empty], False, [drawn, empty]),
     ]:
-        assert sum(convert(footage, files, is_beside=is_beside).values(), []) == expected, files
+        assert sum(convert(targets, files, is_beside=is_beside).values(), []) == expected, files
 
 
-def test_the_selected_colours_of_voc_become_objects(footage):
+def test_the_selected_colours_of_voc_become_objects(targets):
     image = SOURCE / "cat/a7.png"
     save_image(image, np.uint8([[(1, 2, 3), (1, 2, 9), (0, 0, 0), (7, 2, 3)]])[..., ::-1])
     labels = write_texts({"labelmap.txt": "# label:colour\nant:7,2,3\n\nbee:1,2,9::\ncow:1,2,3::"})
-    (mask,) = convert(footage, [image, *labels], "cow", "ant")
+    (mask,) = convert(targets, [image, *labels], "cow", "ant")
     assert mask == Path("out/cat/a7.tif")
     with Image.open(mask) as converted:
         assert np.array(converted).tolist() == [[255, 0, 0, 255]]
