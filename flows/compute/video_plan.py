@@ -349,7 +349,7 @@ def is_intact(
     if compute_fingerprints([files]) != [recorded_hash]:
         if not _is_decodable(output.folder, output.format_name, files):
             return False
-        say(f"note: the flow of {video.name} was edited or damaged; --force computes it again.")
+        say(f"note: {video.name}: the flow was edited or damaged; --force computes it again.")
     return True
 
 

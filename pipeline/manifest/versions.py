@@ -47,6 +47,8 @@ class ManifestKeeper:
         self._names_by_change: dict[str, list[str]] = defaultdict(list)
         self._has_pruned_frames = False
         self._can_restore = True
+        self.unchanged_files: set[Path] = set()
+        """The released files whose successor has the same content."""
 
     def __enter__(self) -> Self:
         return self
@@ -75,7 +77,9 @@ class ManifestKeeper:
         written = marks.pop(file.name, None)
         old_mark = _mark_file(file.name, file)
         new_mark = successor and _mark_file(file.name, successor)
-        if file.is_file() and old_mark != new_mark:
+        if old_mark == new_mark:
+            self.unchanged_files.add(file)
+        elif file.is_file():
             comparison = _compare_files(file, successor, is_edited=old_mark != written)
             if old_mark != written:
                 self._copy_aside(file)

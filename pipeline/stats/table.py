@@ -9,7 +9,6 @@ from typing import Any
 import numpy as np
 from numpy.typing import NDArray
 
-from vsodpipe.errors import counted
 from vsodpipe.flows import shots
 from vsodpipe.io.video.thumbnails import compare_thumbnails
 from vsodpipe.manifest.schema import Video
@@ -129,10 +128,7 @@ def compute_table(
     results = VideoResults(list_datasets(source), force=force, has_thumbnails=with_duplicates)
     for dataset, flow in results.flows.items():
         if any(len(video.frames) > 1 for video in dataset.videos):
-            reporter.say(f"{dataset.name}: motion from {flow.description}")
-    if reused := len(results.videos) - len(results.missing):
-        new = f", measuring {len(results.missing)} more" if results.missing else ""
-        reporter.say(f"reusing the statistics of {counted(reused, 'video')}{new}")
+            reporter.say(f"note: {dataset.name}: motion from {flow.description}")
     return assemble_table(results, results.complete(reporter, cluster))
 
 

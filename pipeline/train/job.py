@@ -162,9 +162,11 @@ def run(options: TrainOptions, reporter: Reporter) -> Outcome:
             if not distributed.is_communication_error(error):
                 raise
             raise distributed.explain_communication_error(error) from error
+        was_finished = job.result.is_file()
         with explain_errors(options, job, is_started):
             weights = train(job, reporter, resume=is_started)
-    return summarise_run(options, job, weights)
+    outcome = summarise_run(options, job, weights)
+    return Outcome(outcome.value) if was_finished else outcome
 
 
 def _check_start(job: Job, resume: bool) -> None:

@@ -189,7 +189,7 @@ def prepare_job(
     with ranks.fail_together():
         names = _choose_stage_names(options, name, device, saved_stages, trained)
         stages = _build_recipe(options, name, source, names, saved_stages)
-    if device == "cpu" and names and not (options.stage or options.init):
+    if device == "cpu" and names and not (options.stage or options.init or is_started):
         _announce_small_variant(options, name, names, reporter)
     job = Job(
         name,
@@ -365,12 +365,10 @@ def summarise_run(options: TrainOptions, job: Job, weights: Path) -> Outcome:
     else:
         next_command = _propose_test(options.model, job)
     value = {"run": str(job.run), "weights": str(weights)}
-    summary = [f"weights: {weights}"]
-    if job.last.is_file():
-        best_weights = weights_io.locate(job.run)
-        if best_weights != job.last:
-            summary.append(f"best weights, which test and predict load: {best_weights}")
-    return Outcome(value, tuple(summary), next_command)
+    summary = f"weights: {weights}"
+    if job.last.is_file() and (best_weights := weights_io.locate(job.run)) != job.last:
+        summary = f"best weights, which test and predict load: {best_weights}"
+    return Outcome(value, (summary,), next_command)
 
 
 def _propose_test(model: str, job: Job) -> str:

@@ -81,7 +81,7 @@ def test_edited_flow_stays_without_force(vsodpipe, with_flow):
     file = str(BALL / "FLOW/00001.jpg")
     cv2.imwrite(file, cv2.blur(cv2.imread(file), (5, 5)))
     edited = tree(with_flow)
-    assert "the flow of ball was edited or damaged" in vsodpipe(*FLOW)[2]
+    assert "ball: the flow was edited or damaged" in vsodpipe(*FLOW)[2]
     assert tree(with_flow) == edited
 
 

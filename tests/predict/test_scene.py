@@ -201,7 +201,7 @@ def test_an_interrupted_run_gives_the_same_maps_and_metadata(vsodpipe, tmp_path,
     monkeypatch.setattr(vp.Predictor, "__init__", small)
     call = ("predict", "clip", "--checkpoint", "motion", "--out")
     code, _, err = vsodpipe(*call, "whole")
-    assert code == 0 and "left 20 px, right 20 px" in err and "16 repeated frames" in err
+    assert code == 0 and "left 20 px, right 20 px" in err and "repeated frames get the map" in err
     with monkeypatch.context() as patch:
         failing = lambda *args: finished(*args) if args[3] < 25 else 1 / 0  # noqa: E731
         patch.setattr(frame_predictor.FramePredictor, "finished", failing)

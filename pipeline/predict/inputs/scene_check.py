@@ -6,7 +6,7 @@ from dataclasses import asdict, dataclass, field
 import cv2
 import numpy as np
 
-from vsodpipe.errors import counted, few
+from vsodpipe.errors import few
 from vsodpipe.flows import shots
 from vsodpipe.io.image_arrays import Image
 from vsodpipe.io.video import bars
@@ -86,17 +86,17 @@ class SceneCheck:
     def report(self, reporter: Reporter) -> None:
         """At the end of the video, tell the user, and fill in the metadata."""
         source = self._source
+        name = source.video.name
         repeats = sum(len(run) - 1 for run in self._runs)
         if source.bars:
-            reporter.say(f"{source.video.name}: the bars ({source.bars}) count as background.")
+            reporter.say(f"note: {name}: the bars ({source.bars}) count as background.")
         if self._frames_with_bars and self._keeps_bars:
-            reporter.say(f"{source.video.name}: the network gets the bars, as in its training.")
+            reporter.say(f"note: {name}: the network gets the bars, as in its training.")
         if repeats:
-            frames = counted(repeats, "repeated frame")
-            reporter.say(f"{source.video.name}: {frames}, each with the map of its original.")
+            reporter.say(f"note: {name}: repeated frames get the map of their original.")
         guesses = [self._find_guesses(network) for network in range(len(self._logs))]
         for text in self._list_warnings(guesses):
-            reporter.warn(f"{source.video.name}: {text}")
+            reporter.warn(f"{name}: {text}")
         for log, ranges in zip(self._logs, guesses, strict=True):
             log.metadata["scene"] = {
                 "bars": asdict(source.bars) if source.bars else None,
