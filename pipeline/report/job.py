@@ -165,6 +165,7 @@ def _test_significance(result: EvalResult) -> list[dict[str, Any]]:
             "first": escape_unprintable(pair["first"]),
             "other": escape_unprintable(pair["other"]),
             "rows": pair["rows"],
+            "has_p": significance.can_be_significant(pair),
         }
         for dataset, pairs in significance.compare_methods(result).items()
         for pair in pairs

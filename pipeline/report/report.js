@@ -114,7 +114,11 @@
       if (method.skipped.length) said.push(`${method.skipped.length} videos without foreground skipped (${method.skipped.slice(0, 5).join(", ")})`);
       if (method.empty_masks) said.push(`${method.empty_masks} empty masks`);
       if (method.resized_maps) said.push(`${method.resized_maps} maps resized`);
+      if (costNote(method)) said.push(costNote(method));
       if (said.length) rows.push([method.name, said.join(", ")]);
+    }
+    if (dataset.methods.some((method) => method.flops)) {
+      rows.push(["FLOPs", "A multiply-add counts as two FLOPs. Attention is counted, but not computing the flow."]);
     }
     return h("details", {}, h("summary", {}, "How these scores are computed"), facts(rows));
   };
@@ -162,9 +166,6 @@
       h("h3", {}, name(dataset.name)),
       h("p", { class: "note" }, `protocol ${dataset.protocol.name}${usual}, ${count}`),
       holder,
-      dataset.methods.filter(costNote).map((method) => h("p", { class: "note" }, name(method.name), `: ${costNote(method)}`)),
-      dataset.methods.some((method) => method.flops) &&
-        h("p", { class: "note" }, "A multiply-add counts as two FLOPs. Attention is counted, but not computing the flow."),
       (dataset.quoted ?? []).map((method) => h("p", { class: "note" }, name(method.name), `: quoted from ${method.source}${method.remarks ? `; ${method.remarks}` : ""}`)),
       dataset.methods.filter((method) => method.notes.length).map((method) =>
         h("p", { class: "note" }, name(method.name), `: ${method.notes.join(", ")}`)),
@@ -238,7 +239,7 @@
   const differences = (pair) => [
     h("h3", {}, name(pair.first), " vs ", name(pair.other)),
     pair.rows.length
-      ? h("div", { class: "scroll left", tabindex: "0", role: "region", "aria-label": `what differs between ${pair.first} and ${pair.other}` },
+      ? h("div", { class: "scroll left tall short", tabindex: "0", role: "region", "aria-label": `what differs between ${pair.first} and ${pair.other}` },
         h("table", {},
           h("thead", {}, h("tr", {}, ["kind", "name", pair.first, pair.other].map((title) => h("th", { scope: "col" }, name(title))))),
           h("tbody", {}, pair.rows.map((row) => h("tr", {}, [row.kind, row.name, row.first, row.other].map((text) => h("td", {}, name(text))))))))
@@ -333,8 +334,12 @@
     const images = titles.map(() => h("img", { alt: "", decoding: "async" }));
     const captions = titles.map(() => h("figcaption"));
     const figures = images.map((image, i) => h("figure", {}, image, captions[i]));
-    frames.append(h("div", { class: `base of${about.layers.length}` }, figures.slice(0, about.layers.length)));
-    for (let i = about.layers.length; i < figures.length; i += 2) frames.append(h("div", { class: "pair" }, figures.slice(i, i + 2)));
+    // A group is never wrapped, so the maps of all methods stand side by side, as do their errors.
+    for (const layers of [about.layers, ["map"], ["errors"]]) {
+      const group = h("div", { class: "group" }, figures.filter((_, i) => layers.includes(titles[i])));
+      group.style.setProperty("--count", group.childElementCount);
+      frames.append(group);
+    }
     let thumbnails = null; // decoded when the strip comes near the viewport
     const count = about.shown.length;
     const output = h("output", {});
@@ -441,26 +446,29 @@
   // ---- the page -----------------------------------------------------------------------------
 
   document.getElementById("title").replaceChildren(name(data.title));
+  if (data.differences.length) section("differences", "What differs", data.differences.map(differences));
   if (data.datasets.length) {
     section("scores", "Scores", data.datasets.map(totals));
     const moving = data.datasets.filter((dataset) => !dataset.still);
     if (moving.length) section("videos", "Videos", moving.map(videos));
     if (data.comparison.length) {
       section("comparison", "Comparison",
-        h("p", { class: "note" }, "The first method compared with the others, video by video. p says how often chance alone would make a difference this large (paired permutation test)."),
+        h("p", { class: "note" }, "The first method compared with the others, video by video. ",
+          data.comparison.some((pair) => pair.has_p)
+            ? "p says how often chance alone would make a difference this large (paired permutation test)."
+            : "There are too few videos for any difference to be significant."),
         data.comparison.map((pair) => h("details", { open: data.comparison.length === 1 },
           h("summary", {}, name(pair.dataset), ": ", name(pair.first), " vs ", name(pair.other)),
           table(`${pair.dataset}: ${pair.first} vs ${pair.other}`, [
             { title: "metric", text: true, value: (row) => row.heading, cell: (row) => row.heading },
             ...["first", "other", "difference"].map((key) => ({ title: key, value: (row) => row[key], cell: (row) => h("span", { title: row[key] }, number(row[key])) })),
             ...["better", "worse"].map((key) => ({ title: key, value: (row) => row[key], cell: (row) => String(row[key]) })),
-            { title: "p", less: true, value: (row) => row.p, cell: (row) => h("span", { title: row.p }, number(row.p, 4)) },
+            ...(pair.has_p ? [{ title: "p", less: true, value: (row) => row.p, cell: (row) => h("span", { title: row.p }, number(row.p, 4)) }] : []),
           ], pair.rows))));
     }
     const withCurves = data.datasets.filter((dataset) => dataset.methods[0].curves.f_curve);
     if (withCurves.length) section("curves", "Curves", withCurves.map(curves));
   }
-  if (data.differences.length) section("differences", "What differs", data.differences.map(differences));
   if (data.statistics) {
     const statistics = h("div");
     renderStats(statistics, data.statistics);

@@ -23,7 +23,9 @@ RANDOM_PATTERNS = 100_000
 """Sign patterns that are sampled for more videos."""
 _BATCHES = 100
 """They are sampled in this many batches, which bounds the memory."""
-_HEADINGS = ("metric", "first", "other", "difference", "better", "worse", "p")
+MIN_VIDEOS = 6
+"""With fewer videos, p is at least 2 / 2^5 and so never below 0.05. Tables then leave it out."""
+_HEADINGS = ("metric", "first", "other", "difference", "better", "worse")
 
 
 def compare_methods(
@@ -41,6 +43,11 @@ def compare_methods(
             rows = [row for row in compared if row is not None]
             pairs.setdefault(dataset, []).append({"first": first, "other": name, "rows": rows})
     return pairs
+
+
+def can_be_significant(pair: MethodComparison) -> bool:
+    """Return whether two methods share enough videos for a p below 0.05."""
+    return any(row["videos"] >= MIN_VIDEOS for row in pair["rows"])
 
 
 def compute_p_value(differences: NDArray[np.float64]) -> float:
@@ -67,14 +74,14 @@ def format_tables(
     comparison: Mapping[str, list[MethodComparison]], form: str, percent: bool
 ) -> Iterator[Table | str]:
     """Yield a table for each pair of methods, for the terminal, or in markdown or latex."""
-    for title, rows in _list_pairs(comparison, percent):
+    for title, headings, rows in _list_pairs(comparison, percent):
         if form == "markdown":
-            yield tables.join_markdown_rows(title, _HEADINGS, rows)
+            yield tables.join_markdown_rows(title, headings, rows)
         elif form == "latex":
             escaped_rows = [[tables.escape_latex(cell) for cell in row] for row in rows]
-            yield tables.join_latex_rows(title, _HEADINGS, escaped_rows)
+            yield tables.join_latex_rows(title, headings, escaped_rows)
         else:
-            table = make_table(title, _HEADINGS[:1], _HEADINGS[1:])
+            table = make_table(title, headings[:1], headings[1:])
             for row in rows:
                 table.add_row(*row)
             yield table
@@ -83,27 +90,33 @@ def format_tables(
 def summarise_pairs(comparison: Mapping[str, list[MethodComparison]], percent: bool) -> list[str]:
     """Return a line for each pair of methods, as CSV has no room for a second table."""
     lines = []
-    for title, rows in _list_pairs(comparison, percent):
-        tests = (f"{metric} differs by {gap}, p = {p}" for metric, _, _, gap, _, _, p in rows)
+    for title, _, rows in _list_pairs(comparison, percent):
+        tests = (
+            f"{metric} differs by {gap}" + (f", p = {p[0]}" if p else "")
+            for metric, _, _, gap, _, _, *p in rows
+        )
         lines.append(f"{title}: {'; '.join(tests)}")
     return lines
 
 
 def _list_pairs(
     comparison: Mapping[str, list[MethodComparison]], percent: bool
-) -> Iterator[tuple[str, list[list[str]]]]:
-    """Yield the title of each pair of methods, and its rows of cells under `_HEADINGS`."""
+) -> Iterator[tuple[str, Sequence[str], list[list[str]]]]:
+    """Yield the title, the headings and the rows of cells for each pair of methods."""
     for dataset, pairs in comparison.items():
         for pair in pairs:
+            has_p = can_be_significant(pair)
             rows = []
             for row in pair["rows"]:
                 scale = tables.get_column(row["metric"], percent).scale
                 values = (row["first"], row["other"], row["difference"])
                 numbers = [tables.format_metric(value, scale) for value in values]
                 counts = (str(row["better"]), str(row["worse"]))
-                rows.append([row["heading"], *numbers, *counts, f"{row['p']:.4f}"])
+                p = [f"{row['p']:.4f}"] if has_p else []
+                rows.append([row["heading"], *numbers, *counts, *p])
             title = f"{dataset}: {pair['first']} vs {pair['other']}, per video"
-            yield tables.escape_name(title), rows
+            title += "" if has_p else f" (a p-value needs {MIN_VIDEOS} videos)"
+            yield tables.escape_name(title), (*_HEADINGS, "p") if has_p else _HEADINGS, rows
 
 
 def _compare_metric(

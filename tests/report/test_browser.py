@@ -201,6 +201,32 @@ def test_slider(page: Any) -> None:
     assert slider.get_attribute("aria-valuetext") == first
 
 
+@pytest.mark.parametrize("width", [390, 900, 1280])
+def test_the_maps_of_the_methods_stand_side_by_side(page: Any, width: int) -> None:
+    page.set_viewport_size({"width": width, "height": 844})
+    maps = page.locator("article.strip").first.locator("figure", has_text=": map")
+    first, second = (figure.bounding_box() for figure in maps.all())
+    assert first["y"] == second["y"] and 0 < second["x"] - first["x"] - first["width"] < 20
+
+
+def test_the_page_opens_with_what_differs_and_has_no_useless_p(
+    browser: Any, page_file: Path, tmp_path: Path
+) -> None:
+    pair = json.dumps({"first": "ours", "other": "other", "rows": []})
+    text = page_file.read_text().replace('"differences":[]', f'"differences":[{pair}]')
+    (tmp_path / "page.html").write_text(text.replace('"has_p":true', '"has_p":false'))
+    with browser.new_context() as context:
+        page = context.new_page()
+        page.goto((tmp_path / "page.html").as_uri())
+        assert page.locator("h2").first.inner_text() == "What differs"
+        assert page.locator("section[aria-labelledby=comparison] thead th").all_inner_texts()[
+            -2:
+        ] == [
+            "better",
+            "worse",
+        ]
+
+
 def test_theme(page: Any) -> None:
     body, button = page.locator("body"), page.locator("#theme")
 

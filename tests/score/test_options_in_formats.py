@@ -121,7 +121,7 @@ def assert_changes_output(vsodpipe, words, added, file=None):
     if added[0] == "--curves":
         assert Path(added[1]).is_file()
     elif added[0] == "--compare" and "csv" in words:
-        assert "first vs second, per video: " in err and ", p = " in err
+        assert "first vs second, per video" in err and " differs by " in err
     elif drop_records(output) == drop_records(plain_output):
         assert added[0] == "--metric" and output.startswith("{"), "only JSON has all metrics"
 
@@ -200,12 +200,12 @@ def test_all_formats_have_the_means_by_attribute(project):
     assert rows[2]["mae"] == f"{north:.6f}"
 
 
-def test_the_formats_of_papers_have_the_significance_test(project):
+def test_the_formats_of_papers_have_the_comparison(project):
     words = ("first", "second", "--compare", "--metric", "jf", "--format")
     (pair,) = json.loads(evaluate(project, *words, "json"))["comparison"]["lab_test"]
     (row,) = pair["rows"]
     cells = [f"{row[key]:.3f}" for key in ("first", "other", "difference")]
-    cells += [str(row["better"]), str(row["worse"]), f"{row['p']:.4f}"]
+    cells += [str(row["better"]), str(row["worse"])]  # too few videos for a p-value
     assert f"| J&F | {' | '.join(cells)} |" in evaluate(project, *words, "markdown")
     assert rf"J\&F & {' & '.join(cells)} \\" in evaluate(project, *words, "latex")
 

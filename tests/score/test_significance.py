@@ -46,4 +46,7 @@ def test_only_videos_with_both_values_are_compared(key, better, worse):
     assert (row["first"], row["other"], row["difference"]) == pytest.approx((0.5, 0.3, 0.2))
     (table,) = significance.format_tables(comparison, "table", percent=False)
     cells = [next(iter(column.cells)) for column in table.columns[1:]]
-    assert cells == ["0.500", "0.300", "0.200", str(better), str(worse), "0.5000"]
+    assert cells == ["0.500", "0.300", "0.200", str(better), str(worse)], "four videos need no p"
+    row["videos"] = 6
+    (table,) = significance.format_tables(comparison, "table", percent=False)
+    assert [*table.columns[-1].cells] == ["0.5000"]
