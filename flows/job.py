@@ -67,9 +67,12 @@ def run(options: JobOptions, reporter: Reporter) -> Outcome:
         root = _locate_for_workers(catalogue.data_root(options.data), options)
         dataset, all_videos = _find_videos(options, root, reporter)
 
-        # 2. Create the engine. Settings that are left out are those of any existing flow.
+        # 2. Create the engine. Settings that are left out are those of any existing flow,
+        # or else those of the training split.
         videos = [*dataset.videos, *all_videos]
-        options = replace(options, **continuation.inherit_settings(videos, options, reporter))
+        kept = continuation.inherit_from_training(dataset.root, videos, options, reporter)
+        kept = kept or continuation.inherit_settings(videos, options, reporter)
+        options = replace(options, **kept)
         if all_videos and not (options.cuts or options.force):  # with --video
             options = replace(options, cuts=cut_setting.read_cut_rule(all_videos))
         engine, spec = create_job_engine(options, reporter)

@@ -21,8 +21,8 @@ FlowNames = Annotated[
 EngineOption = Annotated[
     str | None,
     Option(
-        help="Flow engine, or your own FILE.py (default: as in the existing flow, else "
-        "raft_large).",
+        help="Flow engine, or your own FILE.py (default: as in the existing flow or the "
+        "training split, else raft_large).",
         autocompletion=completion.suggest_engines,
         rich_help_panel=ENGINE_SECTION,
     ),

@@ -57,6 +57,11 @@ def has_computed_flow(file: Path) -> bool:
     return _find_nearest_record(file.stem, file) is not None
 
 
+def read_first_record(folder: Path) -> derived.Record | None:
+    """Return a record of the flow that vsodpipe has computed for the dataset in `folder`."""
+    return next(_read_records(folder), None)
+
+
 def describe_choice(dataset: str, root: Path) -> str:
     """Return advice on flow engines for a CPU; empty with a GPU, or if flow exists already."""
     has_choice = not hints.has_gpu() and _find_nearest_record(dataset, root) is None
@@ -78,7 +83,7 @@ def _find_nearest_record(dataset: str, root: Path) -> derived.Record | None:
     """Return a flow record of `dataset`, else of its other splits, else of any dataset."""
     if is_list(root):
         with suppress(DataError):  # commands that use this list report it
-            return next(_read_records(root), None)
+            return read_first_record(root)
     group = dataset.rpartition("_")[0] or dataset  # DAVIS for DAVIS_train
     # False sorts first: the dataset itself, then its group, then the rest.
     names = sorted(
@@ -87,7 +92,7 @@ def _find_nearest_record(dataset: str, root: Path) -> derived.Record | None:
     )
     for name in names:
         with suppress(DataError):  # commands that use this dataset report it
-            record = next(_read_records(root / name), None)
+            record = read_first_record(root / name)
             if record is not None:
                 return record
     return None
