@@ -29,7 +29,7 @@ MAIN_OPTIONS = {
     "manifest": ("--name", "--hold-out", "--video", "--where", "--check"),
     "train": ("--manifest", "--run", "--stage", "--set", "--init", "--device"),
     "test": ("--checkpoint", "--manifest", "--dataset", "--out", "--device"),
-    "eval": ("--manifest", "--protocol", "--format", "--metric", "--compare"),
+    "eval": ("--manifest", "--truth", "--protocol", "--format", "--metric", "--compare"),
     "report": ("--manifest", "--out", "--protocol", "--quoted"),
     "pack": ("--out", "--engine", "--size", "--compression", "--masks"),
     "predict": ("--checkpoint", "--out", "--write", "--network", "--device"),

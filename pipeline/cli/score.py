@@ -108,7 +108,7 @@ def eval_(
         Argument(
             metavar="RUN|MAPS",
             help="Runs; folders or zip files of saliency maps, one per method, dataset or video; "
-            "or a pattern such as 'out/{video}_{frame}.png'. With --truth: folders of flow.",
+            "or a pattern such as 'out/{video}_{frame}.png'. Or folders of flow.",
         ),
     ],
     manifest: Annotated[
@@ -119,7 +119,11 @@ def eval_(
         ),
     ] = None,
     truth: Annotated[
-        Path | None, Option(help="Evaluate flow against this ground truth: .flo or KITTI PNG.")
+        Path | None,
+        Option(
+            help="Ground truth without frames: a folder of masks, flat or with a subfolder for "
+            "each video; or of flow vectors (.flo, KITTI PNG)."
+        ),
     ] = None,
     protocol: app.ProtocolOption = None,
     frames: app.FramesOption = None,

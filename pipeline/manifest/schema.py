@@ -104,6 +104,11 @@ class Frame:
         """Return the frame that has these `files`, by kind."""
         return cls(**arrange_fields(name, files))
 
+    @property
+    def has_image(self) -> bool:
+        """False if the mask stands in for the image, as for `eval --truth`."""
+        return self.img != self.gt
+
     def get_file(self, kind: str) -> str | None:
         """Return the path of the frame's file of this kind, or None."""
         return getattr(self, kind) if kind in _FIELDS else (self.maps or {}).get(kind)

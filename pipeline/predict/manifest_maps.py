@@ -36,7 +36,6 @@ from vsodpipe.manifest.source import Source
 from vsodpipe.models import checkpoint, flops, trained, variants
 from vsodpipe.models.networks import _a2s_tasks as a2s_tasks
 from vsodpipe.models.recipe import FLOW_KEYS
-from vsodpipe.predict import seen_videos
 from vsodpipe.predict.flow import settings as flow_settings
 from vsodpipe.predict.flow import stored
 from vsodpipe.predict.inference import frame_predictor, video_pass
@@ -54,6 +53,7 @@ from vsodpipe.runtime.background import check_cancelled, map_in_threads, run_beh
 from vsodpipe.runtime.cores import THREAD_BYTES_PER_PIXEL, choose_threads, use_cores
 from vsodpipe.runtime.progress import Counter, Reporter
 from vsodpipe.runtime.python_call import spell_options
+from vsodpipe.score import seen_videos
 from vsodpipe.score.map_records import VECTOR_INPUT, MapDetails, get_details
 from vsodpipe.score.training_videos import refuse_training_videos
 from vsodpipe.stream import loader
@@ -329,17 +329,10 @@ def _make_records(
             "checkpoint": checkpoint_path,
             "manifest": manifest,
             **provenance,
+            **seen.mark_video(video.name, selecting),
         }
         if own_vectors:
             origin["vectors"] = own_vectors[video.name]
-        if video.name in seen.trained:
-            origin["trained_on"] = True
-        if video.name in seen.related:
-            origin["trained_on_recording"] = True
-        if video.name in seen.doubtful:
-            origin["maybe_trained_on_recording"] = True
-        if video.name in selecting:
-            origin["chosen_on"] = True
         if variant := variants.name_variant(saved.stage.name):
             origin["variant"] = variant
         records[video.name] = Record(

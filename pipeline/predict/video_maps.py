@@ -24,7 +24,7 @@ from vsodpipe.flows.compute import video_plan as flow_video
 from vsodpipe.flows.flow_options import JPEG_QUALITY
 from vsodpipe.io import derived
 from vsodpipe.io import images as io_images
-from vsodpipe.io.files import remove, shorten_path
+from vsodpipe.io.files import make_relative, remove, shorten_path
 from vsodpipe.io.image_arrays import Image
 from vsodpipe.io.set_aside import FileKeeper
 from vsodpipe.predict.inference import video_pass
@@ -120,8 +120,10 @@ class VideoJob:
             for label, network in networks.items()
         }
         for label, network in networks.items():
+            details = get_details(self.records[label])
+            details["checkpoint"] = make_relative(network.saved.file, self.folders[label])
             if network.pretrained_weights:
-                get_details(self.records[label])["pretrained_weights"] = network.pretrained_weights
+                details["pretrained_weights"] = network.pretrained_weights
         self.exports: list[Export] = []
         for form in forms:
             groups = {"": tuple(networks)}

@@ -99,6 +99,11 @@ def find_videos(root: Path, reporter: Reporter) -> dict[str, FlowFolder]:
     return videos
 
 
+def has_vectors(root: Path) -> bool:
+    """Return whether `root` is a folder with flow vectors, at any depth."""
+    return folders.is_folder(root) and any(map(_list_fields, _walk_folders(root, set())))
+
+
 def _walk_folders(folder: Path, seen: set[str]) -> Iterator[Path]:
     """Yield `folder` and the folders below it; links are followed, but not in circles."""
     real = os.path.realpath(folder)

@@ -114,12 +114,8 @@ def find_folders(
             top = inner[0]  # most archives have all in one folder
             below = list(_find_map_folders(top, datasets, names))
         if not below:
-            expected = ", ".join(dataset.name for dataset in datasets)
-            raise DataError(
-                f"{path}: expected maps for one of the datasets {expected} of "
-                f"{sources[0].file}. Create them with vsodpipe test."
-                f"{propose_pattern(top, [dataset.split for dataset in datasets])}"
-            )
+            pattern = propose_pattern(top, [dataset.split for dataset in datasets])
+            raise DataError(f"{path}: {_describe_expected(datasets)}{pattern}")
         for folder in below:
             _check_no_frames(folder)
             first = by_place.setdefault((folder.root, folder.dataset.name), folder)
@@ -130,6 +126,21 @@ def find_folders(
                 )
     methods = _name_methods({root for root, _ in by_place})
     return [replace(folder, method=methods[folder.root]) for folder in by_place.values()]
+
+
+def _describe_expected(datasets: Sequence[Dataset]) -> str:
+    """Return which maps a folder should have had, and the remedy."""
+    first = datasets[0]
+    frame = first.videos[0].frames[0]
+    if not frame.has_image:
+        return (
+            f"expected maps that are named like the masks, such as {frame.gt}. Name their folder."
+        )
+    names = ", ".join(dataset.name for dataset in datasets)
+    return (
+        f"expected maps for one of the datasets {names} of {first.source.file}. Create them with "
+        "vsodpipe test."
+    )
 
 
 def propose_pattern(folder: Path, splits: Sequence[Split]) -> str:
@@ -216,8 +227,9 @@ def _match_pattern(
 def _check_no_frames(folder: Folder) -> None:
     """Raise DataError if a folder is the dataset itself, not maps of it."""
     dataset = folder.dataset
-    frame = Path(os.path.abspath(dataset.source.path(dataset.videos[0].frames[0].img)))
-    if Path(os.path.abspath(folder.path)) in frame.parents:
+    frame = dataset.videos[0].frames[0]
+    image = Path(os.path.abspath(dataset.source.path(frame.img)))
+    if frame.has_image and Path(os.path.abspath(folder.path)) in image.parents:
         raise DataError(
             f"{folder.path}: holds the frames of {dataset.name}, not saliency maps. Name the "
             "folder of the maps, such as RUN/maps."

@@ -26,6 +26,7 @@ from vsodpipe.score import match_maps, tables
 from vsodpipe.score.map_records import VECTOR_INPUT, MapDetails, get_details, get_settings
 from vsodpipe.score.match_maps import Folder, Title
 from vsodpipe.score.metrics.table import METRICS
+from vsodpipe.score.predicted_maps import check_predicted_videos
 from vsodpipe.score.protocols import Frames, Protocol, list_skipped_frames
 from vsodpipe.score.results import Coverage, DatasetResult, EvalRecord, EvalResult
 from vsodpipe.score.training_videos import refuse_training_videos
@@ -234,7 +235,9 @@ def collect_notes(folder: Folder, reporter: Reporter) -> list[str]:
     """
     by_video = read_records(folder)
     if not by_video:
-        return []
+        return list(
+            _describe_seen_videos(folder, check_predicted_videos(folder, reporter), reporter)
+        )
     _check_records(folder, by_video)
     first = next(iter(by_video.values()))
     details = {name: get_details(record) for name, record in by_video.items()}
@@ -322,7 +325,7 @@ def _find_changed_videos(folder: Folder, by_video: Mapping[str, Record]) -> list
     is_store = folder.dataset.is_stored
     if folder.dataset.is_remote and not is_store:
         return []
-    videos = tuple(video for video in folder.dataset.videos if video.name in by_video)
+    videos = [v for v in folder.dataset.videos if v.name in by_video and v.frames[0].has_image]
     present = [
         v for v in videos if is_store or Path(folder.dataset.locate_file(v.frames[0].img)).is_file()
     ]

@@ -10,10 +10,10 @@ from itertools import product
 
 from vsodpipe.errors import DataError, few
 from vsodpipe.models.checkpoint import Checkpoint
-from vsodpipe.predict.seen_videos import find_seen_videos
 from vsodpipe.resolve.dataset import Dataset
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.runtime.python_call import spell_options
+from vsodpipe.score.seen_videos import find_seen_videos
 from vsodpipe.stats.leaks import find_proven_leaks, is_official_split
 from vsodpipe.train.settings import StageData
 from vsodpipe.train.stage_data import HeldOut, split_off_validation

@@ -12,9 +12,9 @@ from sequences.shell import refuse, succeed
 import vsodpipe as vp
 from helpers import write_video
 from helpers.videos import render_shot, write_file
-from vsodpipe.predict.seen_videos import find_seen_videos
 from vsodpipe.resolve.dataset import list_datasets
 from vsodpipe.resolve.names import open_source
+from vsodpipe.score.seen_videos import find_seen_videos
 from vsodpipe.store.reader import Store
 
 

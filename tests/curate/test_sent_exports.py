@@ -104,7 +104,7 @@ def test_a_store_of_vectors_gives_flow_images_at_its_size(vsodpipe):
     assert "at least 4 masks" in refuse("export s_train.zarr --layout dpa --out dpa").error
 
 
-def test_the_symbolic_links_of_an_earlier_export_are_replaced():
+def test_the_symbolic_links_of_an_earlier_export_are_replaced(vsodpipe):
     write_dataset("mine_test")
     succeed("export mine_test --layout tmo --out out")
     frame = Path("out/mine_test/JPEGImages/cat/3.jpg")

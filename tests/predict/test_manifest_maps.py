@@ -17,10 +17,11 @@ from vsodpipe.io.files import read_json, write_bytes
 from vsodpipe.manifest.build import build_manifests
 from vsodpipe.manifest.source import Source
 from vsodpipe.models.recipe import Maps
-from vsodpipe.predict import crf, manifest_maps, seen_videos
+from vsodpipe.predict import crf, manifest_maps
 from vsodpipe.predict.flow import settings as flow_settings
 from vsodpipe.resolve import stores
 from vsodpipe.runtime.progress import Reporter
+from vsodpipe.score import seen_videos
 from vsodpipe.store.reader import Store
 
 pytestmark = pytest.mark.usefixtures("all_objects_move")

@@ -1,6 +1,5 @@
 """`test`, `eval` and `report` take the network and the manifest from a run."""
 
-import os
 from pathlib import Path
 
 import pytest
@@ -19,7 +18,7 @@ class Net(torch.nn.Conv2d):
 """
 
 
-def test_the_next_steps_of_a_run_name_no_manifest(vsodpipe):
+def test_the_next_steps_of_a_run_name_no_manifest(vsodpipe, monkeypatch):
     Path("net.py").write_text(NETWORK)
     for seed, split in enumerate(("train", "test")):
         write_file(f"{split}/v{seed}.mp4", render_shot(seed, 3))
@@ -35,12 +34,12 @@ def test_the_next_steps_of_a_run_name_no_manifest(vsodpipe):
 
     named = vp.commands.eval("runs/toy/maps", manifest="manifests/toy.json")
     assert vp.commands.eval("runs/toy") == vp.commands.eval("runs/toy/maps") == named
-    os.chdir("runs")
+    monkeypatch.chdir("runs")
     scores = vp.commands.eval("toy")["methods"]["toy"]["datasets"]["toy_test"]
     assert scores["total"] == named["methods"]["toy"]["datasets"]["toy_test"]["total"]
 
 
-def test_what_is_no_run_needs_the_options():
+def test_what_is_no_run_needs_the_options(vsodpipe):
     Path("maps").mkdir()
     assert "Name the data with --manifest" in refuse("eval maps").error
     assert "dbsnet: no such run folder" in refuse("test dbsnet").error

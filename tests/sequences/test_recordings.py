@@ -17,10 +17,10 @@ from sequences.shell import TRAIN, refuse, run_command, succeed
 from vsodpipe.manifest.extent import Extent
 from vsodpipe.manifest.source import read_manifest
 from vsodpipe.models import checkpoint
-from vsodpipe.predict.seen_videos import find_seen_videos, find_selection_videos
 from vsodpipe.report.training_data import inspect_run_data
 from vsodpipe.resolve.dataset import list_datasets
 from vsodpipe.resolve.names import open_source
+from vsodpipe.score.seen_videos import find_seen_videos, find_selection_videos
 from vsodpipe.store.reader import Store
 from vsodpipe.train import job, stage_data
 

@@ -15,9 +15,9 @@ from vsodpipe.manifest.saving import write_manifest
 from vsodpipe.manifest.source import Source, read_manifest
 from vsodpipe.models import checkpoint, trained
 from vsodpipe.models.checkpoint import Checkpoint
-from vsodpipe.predict.seen_videos import find_seen_videos
 from vsodpipe.resolve.dataset import Dataset
 from vsodpipe.runtime.progress import Reporter
+from vsodpipe.score.seen_videos import find_seen_videos
 from vsodpipe.train import epoch_loop, overview, run_provenance
 from vsodpipe.train import job as train_job
 from vsodpipe.train import stage_data as train_data

@@ -2,7 +2,7 @@
 
 import re
 import sys
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Container, Iterator, Mapping, Sequence
 from contextlib import suppress
 from typing import NamedTuple
 
@@ -15,6 +15,8 @@ from vsodpipe.models import checkpoint
 from vsodpipe.models.provenance import VideoHashes
 from vsodpipe.resolve import names
 from vsodpipe.resolve.dataset import Dataset, list_datasets
+from vsodpipe.score.map_records import MapDetails
+from vsodpipe.score.saved import resolve_path
 from vsodpipe.stats.content_hashes import hash_sources
 from vsodpipe.stats.leaks import find_common_subjects, find_proven_leaks
 from vsodpipe.stats.recordings import RecordingIndex, Relation, place_video
@@ -33,6 +35,19 @@ class SeenVideos(NamedTuple):
     """Further ones, whose recording or subject has other videos in the training data."""
     doubtful: list[str]
     """Further ones, whose recording has only the name or the checksum of a training one."""
+
+    def mark_video(self, video: str, selecting: Container[str]) -> MapDetails:
+        """Return what the record of its maps says of a video. `selecting` chose the checkpoint."""
+        marks: MapDetails = {}
+        if video in self.trained:
+            marks["trained_on"] = True
+        if video in self.related:
+            marks["trained_on_recording"] = True
+        if video in self.doubtful:
+            marks["maybe_trained_on_recording"] = True
+        if video in selecting:
+            marks["chosen_on"] = True
+        return marks
 
 
 def find_seen_videos(saved: checkpoint.Checkpoint, dataset: Dataset) -> SeenVideos:
@@ -206,7 +221,7 @@ def _open_training_manifest(saved: checkpoint.Checkpoint, dataset: Dataset) -> l
     location = saved.provenance.get("manifest")
     if isinstance(location, str) and "://" not in location and location != str(dataset.source.file):
         with suppress(VsodpipeError):  # inference does not need the training data
-            return [names.open_source(location)]
+            return [names.open_source(resolve_path(location, saved.file))]
     return []
 
 
