@@ -105,8 +105,8 @@ def flow(
 
     Args:
         names: Datasets, lists or folders of frames, video files, or quoted globs.
-        engine: Flow engine, or your own FILE.py (default: as in the existing flow, else
-            raft_large).
+        engine: Flow engine, or your own FILE.py (default: as in the existing flow or the training
+            split, else raft_large).
         weights: RAFT weights: a file, which also selects its network, or a name such as C_T_V1.
         updates: RAFT iterations per frame pair (default: 20).
         tolerance: Stop RAFT for a pair once an iteration moves its flow by less than this on
@@ -329,9 +329,10 @@ def eval(
 
     Args:
         folders: Runs; folders or zip files of saliency maps, one per method, dataset or video; or a
-            pattern such as 'out/{video}_{frame}.png'. With truth: folders of flow.
+            pattern such as 'out/{video}_{frame}.png'. Or folders of flow.
         manifest: Manifest, dataset or store with the masks; or a list (default: the run's).
-        truth: Evaluate flow against this ground truth: .flo or KITTI PNG.
+        truth: Ground truth without frames: a folder of masks, flat or with a subfolder for each
+            video; or of flow vectors (.flo, KITTI PNG).
         protocol: Evaluation protocol (default: that of the dataset).
         frames: Frames to evaluate (default: as the protocol says).
         resize: Resize saliency maps to the size of the ground truth.
