@@ -1,15 +1,17 @@
 """What `vsodpipe predict` and `vsodpipe test` do: maps of any videos, and of a manifest."""
 
+from collections import defaultdict
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
+from typing import Any
 
 from vsodpipe.datasets import catalogue
 from vsodpipe.datasets.catalogue import DatasetFolder
 from vsodpipe.datasets.discovery.found import warn_of_conversion
 from vsodpipe.datasets.discovery.search import discover_videos
 from vsodpipe.datasets.naming.folders import find_run_folder
-from vsodpipe.errors import UsageError, counted, shell, unknown
+from vsodpipe.errors import UsageError, counted, few, shell, unknown
 from vsodpipe.flows import job as flow_job
 from vsodpipe.flows import review
 from vsodpipe.io.video import video_writer
@@ -41,18 +43,39 @@ def run(options: PredictOptions, reporter: Reporter) -> Outcome:
         _keep_flow(dataset, predictors.values(), options, reporter)
     elif any(predictor.flow for predictor in predictors.values()):
         review.warn_of_gaps(dataset.videos, reporter)
-    lines = []
-    results = [job.run(reporter) for job in jobs]
-    for job, result in zip(jobs, results, strict=True):
-        ending = "" if result["computed"] else " (done before)"
-        frames = counted(result["frames"], "frame")
-        lines += [f"maps: {path}, {frames}{ending}" for path in result["maps"].values()]
-        lines += [f"{export.form}: {export.path}" for export in job.exports]
-    next_step = "run it without --no-overlay for a side-by-side video"
+    results = _run_jobs(jobs, reporter)
+    value = {"videos": results}
+    maps = _describe_maps(results)
+    if not any(result["computed"] for result in results):
+        return Outcome(value, (maps,))
+    paths_by_form = defaultdict(list)
+    for export in (export for job in jobs for export in job.exports):
+        paths_by_form[export.form].append(str(export.path))
+    lines = (f"{form}: {few(paths, 3)}" for form, paths in paths_by_form.items())
     videos = [e.path for e in jobs[0].exports if e.path.suffix in (".mp4", ".webm", ".mov")]
-    if videos:
-        next_step = f"play {videos[0]}"
-    return Outcome({"videos": results}, tuple(lines), next_step)
+    return Outcome(value, (maps, *lines), f"play {videos[0]}" if videos else "")
+
+
+def _run_jobs(jobs: Sequence[video_maps.VideoJob], reporter: Reporter) -> list[dict[str, Any]]:
+    """Return the result of each job. Several show their progress together, as each may be short."""
+    if len(jobs) == 1:
+        return [jobs[0].run(reporter)]
+    results = []
+    with reporter.task("predict", len(jobs), "video") as counter:
+        for job in jobs:
+            results.append(job.run(reporter))
+            counter.advance()
+    return results
+
+
+def _describe_maps(results: Sequence[dict[str, Any]]) -> str:
+    folders = [folder for result in results for folder in result["maps"].values()]
+    frames = counted(sum(result["frames"] for result in results), "frame")
+    line = f"maps: {few(folders, 3)}, {frames}"
+    kept = sum(not result["computed"] for result in results)
+    if kept == len(results):
+        return f"{line} (done before)"
+    return f"{line} ({counted(kept, 'video')} done before)" if kept else line
 
 
 def _parse_forms(options: PredictOptions) -> list[str]:
@@ -157,9 +180,8 @@ def test(options: TestOptions, reporter: Reporter) -> Outcome:
     if out is None:
         raise UsageError("--checkpoint is a file: name a folder for the maps with --out.")
     datasets = manifest_maps.choose_datasets(source, list(options.dataset))
-    reporter.say(f"weights: {saved.file}")
     trained.check_inference_recipe(saved)
-    folders = manifest_maps.predict(
+    new_videos = manifest_maps.predict(
         saved,
         source,
         datasets,
@@ -173,12 +195,14 @@ def test(options: TestOptions, reporter: Reporter) -> Outcome:
         allow_outdated=options.allow_outdated,
     )
     value = {"maps": str(out), "weights": str(saved.file), "datasets": datasets}
-    lines = [f"maps: {folder}" for folder in folders]
+    if not any(new_videos.values()):
+        return Outcome(value)
+    lines = (f"maps: {few([*map(str, new_videos)])}, from {saved.file}",)
     frames = (f for name in datasets for video in source.split(name).videos for f in video.frames)
     if all(frame.gt is None for frame in frames):
         return Outcome(value, (*lines, "These videos have no masks to evaluate the maps with."))
     arguments = (find_run_folder(out) or out, *run_inputs.list_manifest_option(out, source))
-    return Outcome(value, tuple(lines), shell("vsodpipe", "eval", *arguments))
+    return Outcome(value, lines, shell("vsodpipe", "eval", *arguments))
 
 
 def _name_weights(options: TestOptions) -> tuple[Path | checkpoints.Checkpoint, str | None]:

@@ -91,8 +91,8 @@ def predict(
     force: bool = False,
     anew: bool = False,
     allow_outdated: bool = False,
-) -> list[Path]:
-    """Write the maps of `datasets` to folders in `out`; return these folders.
+) -> dict[Path, int]:
+    """Write the maps of `datasets` to folders in `out`; return the number of new videos in each.
 
     `device` may be several, separated by commas. `batch` is the number of clips (or frames)
     predicted at once; 0 chooses by device. `crf` is the name of parameters in
@@ -147,7 +147,7 @@ def predict(
         for name, missing in todo.items():
             split = source.split(name)
             files = readers[name]
-            _report_reuse(split, len(missing), predictors[0].model, reporter)
+            _report_reuse(split, len(missing), reporter)
             kept = sum(len(video.frames) for video in split.videos if video.name not in missing)
             title = f"test {saved.model} on {name}"
             with (
@@ -158,7 +158,7 @@ def predict(
                 _predict_dataset(predictors, files, out / name, missing, counter, rules)
             if saved.stage.data.takes_flow and not (_computes_flow(saved, files) or split.is_still):
                 _warn_of_misleading_flow(files, missing, predictors[0].keeps_bars, reporter)
-    return [out / name for name in datasets]
+    return {out / name: len(todo[name]) for name in datasets}
 
 
 def _describe_code_change(saved: checkpoint.Checkpoint) -> str | None:
@@ -185,16 +185,13 @@ def _record_flops(
             record.made.update(cost)
 
 
-def _report_reuse(split: Split, new_videos: int, model: str, reporter: Reporter) -> None:
+def _report_reuse(split: Split, new_videos: int, reporter: Reporter) -> None:
     """Say if a dataset keeps maps, as not every edit that would change them can be noticed."""
     if kept := len(split.videos) - new_videos:
         videos = counted(len(split.videos), "image" if split.is_still else "video")
-        compared, other = "weights and data", "the code of a built-in network"
-        if models.is_own(model):
-            compared, other = "weights, data and Python code", "a configuration file"
         reporter.say(
-            f"{split.dataset}: reusing the maps of {kept} of {videos}, as {compared} are "
-            f"unchanged. After other edits, such as to {other}, use --force."
+            f"{split.dataset}: reusing the maps of {kept} of {videos}. To predict them again, use "
+            "--force."
         )
 
 

@@ -14,6 +14,7 @@ from vsodpipe.io.derived import Record
 from vsodpipe.io.files import write_bytes
 from vsodpipe.predict import job, manifest_maps
 from vsodpipe.predict.flow import settings as flow_settings
+from vsodpipe.runtime.outcome import Outcome
 from vsodpipe.runtime.progress import Reporter
 
 RAFT = {"engine": "raft_large", "weights": "C_T_SKHT_V2", "updates": 20, "precision": "fp32"}
@@ -101,7 +102,8 @@ def test_the_only_next_step_is_eval(weightless, source, tmp_path, quiet):
     options = job.TestOptions(weightless, source, out=tmp_path / "maps", device="cpu")
     outcome = job.test(options, quiet)
     assert outcome.next == f"vsodpipe eval {tmp_path}/maps --manifest {source.file}"
-    assert outcome.lines == (f"maps: {tmp_path}/maps/TINY_test",)
+    assert outcome.lines == (f"maps: {tmp_path}/maps/TINY_test, from {weightless.file}",)
+    assert job.test(options, quiet) == Outcome(outcome.value), "a repeated test has no next step"
 
 
 @pytest.mark.slow

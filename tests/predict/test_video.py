@@ -313,7 +313,7 @@ def test_an_interrupted_run_continues_where_it_was(
     stamp = (tmp_path / "a_maps/00000.png").stat().st_mtime_ns
     done.clear()
     code, _, err = vsodpipe(*call)
-    assert code == 0 and "a_maps, 14 frames (done before)" in err
+    assert code == 0 and "maps: a_maps, b_maps, " in err and "(1 video done before)" in err
     (start,) = re.findall(r"b: continuing at frame (\d+)", err)  # a few maps follow the signal
     assert (tmp_path / "a_maps/00000.png").stat().st_mtime_ns == stamp
     assert 6 <= int(start) == 14 - len(done)

@@ -41,3 +41,17 @@ def test_only_the_bar_of_a_long_task_stays(seconds, stays, monkeypatch):
         counter.advance(9)
     assert "9/9" in screen.getvalue()
     assert ("9/9" in screen.getvalue().rpartition("\x1b[2K")[2]) == stays
+
+
+def test_a_short_task_within_a_long_one_leaves_no_bar(monkeypatch):
+    monkeypatch.setenv("TERM", "xterm")
+    screen = io.StringIO()
+    reporter = Reporter()
+    reporter.console = Console(file=screen, force_terminal=True, width=80)
+    with reporter.task("predict", 1, "video") as videos:
+        videos.started -= 60
+        with reporter.task("predict cat", 9, "frame") as frames:
+            frames.advance(9)
+        videos.advance()
+    last_drawn = screen.getvalue().rpartition("\x1b[2K")[2]
+    assert "1/1" in last_drawn and "9/9" not in last_drawn
