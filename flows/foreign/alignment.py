@@ -17,7 +17,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from vsodpipe import flows
-from vsodpipe.errors import counted, few
+from vsodpipe.errors import DataError, counted
 from vsodpipe.flows import Flow, Image, warping
 from vsodpipe.flows.colour import flow_to_picture
 from vsodpipe.flows.foreign import foreign_size
@@ -76,7 +76,8 @@ def align_flow_files(
     """Assign the flow files to the frames that they belong to, and report unusual cases.
 
     If a video moves too little to show its direction, it takes the direction of the videos that are
-    numbered in the same way, provided that they agree. Otherwise its file numbers are trusted.
+    numbered in the same way, provided that they agree. Otherwise, files that begin with the
+    first frame are forward flow, and those that begin with the second raise DataError.
 
     Returns:
         Video name -> frame name -> flow file.
@@ -97,39 +98,27 @@ def align_flow_files(
 
     aligned_files = {name: dict(video.flows) for name, video in videos.items()}
     outcomes: Counter[tuple[Direction, Direction]] = Counter()
-    unclear_videos = []
     for name, direction in measured_directions.items():
         peer_directions = verdicts[named_directions[name]]
         if direction is None and len(peer_directions) == 1:
             (direction,) = peer_directions
         if direction is None:
             if named_directions[name] == "backward":
-                unclear_videos.append(name)
+                raise DataError(
+                    f"{dataset}: the first frame of {name} has no flow file, and the frames do not "
+                    "show why. If the files are forward flow numbered from 1, give each the number "
+                    "of the frame before. If they are backward flow, copy the first of them for "
+                    "the first frame."
+                )
             continue
         frames = list(videos[name].frames)
         source_frames = frames[:-1] if direction == "forward" else frames[1:]
         aligned_files[name] = dict(zip(source_frames, videos[name].list_flow_files(), strict=True))
         outcomes[named_directions[name], direction] += 1
-    _report_directions(dataset, outcomes, unclear_videos, reporter)
-    return aligned_files
-
-
-def _report_directions(
-    dataset: str,
-    outcomes: Counter[tuple[Direction, Direction]],
-    unclear_videos: list[str],
-    reporter: Reporter,
-) -> None:
-    """Print what was found. `outcomes` counts the videos by (suggested, true) direction."""
     for outcome, count in outcomes.items():
         if outcome in _NOTES:
             reporter.say(f"note: {dataset}: in {counted(count, 'video')}, {_NOTES[outcome]}")
-    if unclear_videos:
-        reporter.warn(
-            f"{dataset}: the first frame of {few(unclear_videos)} has no flow file, and the frames "
-            "do not show why. The files are taken as backward flow. If they are forward flow "
-            "numbered from 1, give each the number of the frame before."
-        )
+    return aligned_files
 
 
 _NOTES: dict[tuple[Direction, Direction], str] = {

@@ -46,12 +46,21 @@ def settle_encoding(
 ) -> str:
     """Return the encoding of a source as text; empty if its masks are blank, or may be cut-outs.
 
-    It is only inferred if none is `recorded`, and the stored videos do not agree on one. Raises
-    UnclearMasksError if it is ambiguous, or if it would change the masks of a stored video.
+    It is the `recorded` one, or else that on which the stored videos agree, or else inferred.
+    Raises UnclearMasksError if it is ambiguous, or if it would change the masks of a stored video.
     """
     stored = {video.stored_encoding for video in videos} - {""}
-    encoding = recorded or (stored.pop() if len(stored) == 1 else "")
-    encoding = encoding or str(_infer_encoding(videos, options, is_official) or "")
+    encoding = recorded
+    if not recorded:
+        agreed = stored.pop() if len(stored) == 1 else ""
+        try:
+            inferred = _infer_encoding(videos, options, is_official)
+        except UnclearMasksError as error:
+            # The stored masks tell the background, but not what grey levels mean.
+            if not agreed or isinstance(error.__cause__, mask_survey.MixedMasksError):
+                raise
+            inferred = None
+        encoding = agreed or str(inferred or "")
     for video in videos:
         if encoding and video.stored_encoding not in ("", encoding):
             sample = _read_sample(video.list_files(), SAMPLE_SIZE)

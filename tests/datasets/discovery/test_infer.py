@@ -22,6 +22,7 @@ from helpers.layouts import (
 )
 from vsodpipe import VideoDataset, record_files
 from vsodpipe.datasets.discovery.video_names import VideoNames
+from vsodpipe.datasets.masks import mask_survey
 from vsodpipe.datasets.masks.objects import PALETTE
 
 FILES = "clips/{v}.mp4"
@@ -183,6 +184,19 @@ def test_the_record_of_a_new_video_moves_no_mask_of_an_earlier_one(run, command)
     options = list_options(run(f"{command} clips --masks sam", code=2))
     run(f"{command} clips/cat.mp4 {options[1]}")
     assert list_labelled(command) == [[1], [0]]
+
+
+def test_stored_masks_do_not_settle_what_grey_means(run, monkeypatch):
+    write_videos(FILES, ["cat"])
+    levels = np.where(render_mask(0, 0), 255, np.roll(render_mask(0, 0), 16, axis=1) * 170)
+    Path("sam/cat").mkdir(parents=True)
+    Image.fromarray(np.uint8(levels)).save("sam/cat/0.png")
+    with monkeypatch.context() as patch:  # as in a version that only warned
+        patch.setattr(mask_survey, "refuse_grey_labels", lambda *_: None)
+        run(f"{PACK} clips --masks sam")
+    forget_conventions()
+    assert "170" in run(f"{PACK} clips --masks sam", code=2)
+    run(f"{PACK} clips --masks sam --class 255")
 
 
 def read_edges(command):

@@ -1,10 +1,13 @@
 """N - 1 flow files of another program reach their frames, however they are numbered."""
 
+import shutil
+
 import cv2
 import numpy as np
 import pytest
 
 from vsodpipe.datasets import catalogue
+from vsodpipe.errors import DataError
 from vsodpipe.flows.colour import flow_to_picture
 from vsodpipe.flows.files import write_flo
 from vsodpipe.io import images
@@ -76,8 +79,11 @@ def test_the_frames_decide(tmp_path, capsys, name, direction, offset, note, firs
 def test_a_video_without_motion_follows_the_others(tmp_path, capsys):
     still, moving = tmp_path / "S_train/a", tmp_path / "S_train/b"
     write_video(still / "RGB", still / "FLOW", "{:05d}.flo", "forward", 1, moves=False)
+    with pytest.raises(DataError, match="the first frame of a has no flow file"):
+        build(tmp_path)
+    first_file = shutil.copy(still / "FLOW/00001.flo", still / "FLOW/00000.flo")
     assert find_squares(tmp_path, build(tmp_path).videos[0]) == [0, 0, 1, 2, 3]
-    assert "the first frame of a has no flow file" in capsys.readouterr().err
+    first_file.unlink()
     write_video(moving / "RGB", moving / "FLOW", "{:05d}.flo", "forward", 1)
     assert find_squares(tmp_path, build(tmp_path).videos[0]) == [0, 1, 2, 3, 3]
     assert "in 2 videos" in capsys.readouterr().err
