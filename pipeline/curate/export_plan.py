@@ -102,7 +102,7 @@ def plan_export(
                     "Download them first."
                 )
             if split.dataset not in plan.datasets:
-                readings.warn_of_other_readings(dataset, reporter.warn)
+                readings.require_recorded_reading(dataset)
                 scheme = _choose_scheme(layout, split, cards)
                 if scheme.flow is not None:
                     dataset.require_flow()

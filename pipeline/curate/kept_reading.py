@@ -34,7 +34,7 @@ def plan_update(options: ManifestOptions, reporter: Reporter) -> ReadingUpdate:
 
     @cache
     def list_replaced() -> list[tuple[Path, schema.Outline]]:
-        manifests = readings.read_manifests(options.out, only_chosen=True)
+        manifests = readings.read_chosen_manifests(options.out)
         if options.name is None:  # the name of the file follows from the datasets
             return [(file, manifest) for file, manifest in manifests if not manifest.made_by]
         return [(file, manifest) for file, manifest in manifests if file.stem == options.name]

@@ -53,14 +53,9 @@ Warn = Callable[[str], None]
 
 
 def warn_of_changes(source: Source, datasets: Sequence[str] | None, warn: Warn) -> None:
-    """Warn if some `datasets` of a manifest, by default all, are older than their sources.
-
-    Also warns if a manifest or store reads their masks in another way.
-    """
+    """Warn if some `datasets` of a manifest, by default all, are older than their sources."""
     for change in find_changes(source, datasets, warn):
         warn(str(change))
-    for dataset in list_datasets(source, datasets):
-        readings.warn_of_other_readings(dataset, warn)
 
 
 def find_changes(

@@ -1,12 +1,12 @@
 """Compare how a dataset's masks are read with the manifests and stores of the same files.
 
-A folder does not know its `MaskReading`: only what is made from the folder records one. So the same
-folder can give different ground truth, of which `warn_of_other_readings` warns.
+A folder does not know its `MaskReading`: only what is made from the folder records one. So
+`require_recorded_reading` stops a command that would read the folder without these options.
 """
 
 import mmap
 import os
-from collections.abc import Callable, Container, Iterator
+from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
 
@@ -26,48 +26,39 @@ from vsodpipe.runtime.python_call import name_option
 from vsodpipe.store import pack_record
 
 
-def warn_of_other_readings(
-    dataset: Dataset, warn: Callable[[str], None], updated: str | Path = ""
-) -> None:
-    """Warn if a manifest or store, except the `updated` one, reads these masks in another way."""
-    if not dataset.has_local_files:
+def require_recorded_reading(dataset: Dataset, updated: str | Path = "") -> None:
+    """Raise DataError if masks are read without the options that a manifest or store has for them.
+
+    The `updated` result does not count. A manifest that the user has named is its own record.
+    """
+    names = str(dataset.source.file).split(" and ")  # as `join_sources` writes them
+    if not dataset.has_local_files or any(name.endswith(".json") for name in names):
         return
     if mask := next((f.gt for video in dataset.videos for f in video.frames if f.gt), None):
-        own_file = dataset.source.local_file or ""
-        reading = dataset.split.chosen_reading
-        warn_of_mask_file(Path(dataset.locate_file(mask)), reading, warn, updated, own_file)
+        check_mask_file(Path(dataset.locate_file(mask)), dataset.split.chosen_reading, updated)
 
 
-def warn_of_mask_file(
-    mask: Path, reading: MaskReading, warn: Callable[[str], None], *skipped: str | Path
-) -> None:
+def check_mask_file(mask: Path, reading: MaskReading, updated: str | Path) -> None:
     """Do the same for the dataset that has the file `mask`, and is read with `reading`."""
+    if reading.reading_arguments:
+        return
     mask_folder = mask.parent.resolve()
-    skipped_paths = set(map(os.path.realpath, skipped))
-    results: dict[tuple[str, str], list[str]] = {}
-    manifests = _list_manifests(mask_folder, reading, skipped_paths)
-    for path, name, other in (*manifests, *_list_stores(mask_folder)):
-        if os.path.realpath(path) not in skipped_paths and not other.reads_like(reading):
-            results.setdefault((name, other.describe()), []).append(str(shorten_path(path)))
-    for (name, description), paths in results.items():
-        warn(
-            f"{name}: its masks are read {reading.describe()} here, but {description} in "
-            f"{few(list(dict.fromkeys(paths)))}. For that ground truth, name {paths[0]} instead."
-        )
+    for path, name, other in (*_list_manifests(mask_folder), *_list_stores(mask_folder)):
+        if os.path.realpath(path) != os.path.realpath(updated) and not other.reads_like(reading):
+            raise DataError(
+                f"{name}: its masks are read {other.describe()} in {shorten_path(path)}, but the "
+                f"folder records no options. Name {shorten_path(path)} instead, or give the "
+                "options for its masks."
+            )
 
 
-def read_manifests(
-    folder: Path, *, only_chosen: bool, skipped: Container[str] = ()
-) -> Iterator[tuple[Path, schema.Outline]]:
-    """Yield the readable manifests of files in `folder`; `only_chosen`, those with a reading.
-
-    Files whose real path is `skipped` are not opened.
-    """
-    for file in sorted(f for f in folder.glob("*.json") if os.path.realpath(f) not in skipped):
+def read_chosen_manifests(folder: Path) -> Iterator[tuple[Path, schema.Outline]]:
+    """Yield the readable manifests of files in `folder` that have options for masks."""
+    for file in sorted(folder.glob("*.json")):
         head = manifest_commands.read_head(file)
         if head and "store" not in head:
             with suppress(DataError, OSError):
-                if not only_chosen or _may_have_reading(file):
+                if _may_have_reading(file):
                     yield file, read_outline(file)
 
 
@@ -77,13 +68,9 @@ def _may_have_reading(file: Path) -> bool:
         return any(data.find(text) >= 0 for text in (b'"reading"', b" classes="))
 
 
-def _list_manifests(
-    mask_folder: Path, reading: MaskReading, skipped: Container[str]
-) -> Iterator[tuple[Path, str, MaskReading]]:
-    """Yield file, dataset and reading of the manifests that list masks in `mask_folder`."""
-    folder = manifest_commands.MANIFESTS
-    only_chosen = reading.reading is None
-    for file, manifest in read_manifests(folder, only_chosen=only_chosen, skipped=skipped):
+def _list_manifests(mask_folder: Path) -> Iterator[tuple[Path, str, MaskReading]]:
+    """Yield file, dataset and reading of such manifests that list masks in `mask_folder`."""
+    for file, manifest in read_chosen_manifests(manifest_commands.MANIFESTS):
         for split in manifest.datasets:
             root = resolve_root(split.root or manifest.root, file)
             if split.store or not mask_folder.is_relative_to(root):

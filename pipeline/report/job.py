@@ -14,7 +14,6 @@ from vsodpipe.datasets.naming.folders import find_run_folder
 from vsodpipe.errors import DataError, check_suffix, few
 from vsodpipe.io.files import shorten_path, write_bytes
 from vsodpipe.manifest.source import Source
-from vsodpipe.provenance import readings
 from vsodpipe.report import page, reproduce, training_data
 from vsodpipe.report import runs as report_runs
 from vsodpipe.report import scores as report_scores
@@ -86,8 +85,6 @@ def run(options: ReportOptions, reporter: Reporter) -> Outcome:
     for name, rows in quoted.items():
         datasets[escape_unprintable(name)]["quoted"] = rows
     warnings = _warn_of_older_data(runs, reporter)
-    for dataset in {folder.dataset.name: folder.dataset for folder in folders}.values():
-        readings.warn_of_other_readings(dataset, warnings.append)
 
     title_names = list(evaluation["methods"]) if folders else [str(run) for run in runs]
     # `report.js` renders these keys. "less" means that lower values of a metric are better.

@@ -95,6 +95,8 @@ def require_current_masks(
 ) -> None:
     """Raise DataError if the ground truth of `folders`, or one of the `attributes`, is outdated."""
     datasets = {folder.dataset.name: folder.dataset for folder in folders}.values()
+    for dataset in datasets:
+        readings.require_recorded_reading(dataset)
     keys = ("gt", *attributes)
     require_current(datasets, keys, reporter.warn, allow_outdated=options.allow_outdated)
 
@@ -121,7 +123,6 @@ def collected(
         method = result["methods"].setdefault(folder.method, empty)
         method["datasets"][folder.dataset.name] = scored[folder.path]
     for folder in {folder.dataset.name: folder for folder in folders}.values():
-        readings.warn_of_other_readings(folder.dataset, reporter.warn)
         if count := saved.count_official_videos(folder):
             dataset = folder.dataset.name
             is_manifest = Path(folder.dataset.source.file).name != dataset

@@ -24,7 +24,7 @@ from pathlib import Path, PurePosixPath
 from vsodpipe.datasets import card, catalogue
 from vsodpipe.datasets.card import Card
 from vsodpipe.datasets.discovery import advice, matching, patterns
-from vsodpipe.datasets.discovery.mask_folders import is_object_folder
+from vsodpipe.datasets.discovery.locations import is_object_folder
 from vsodpipe.datasets.naming import file_tree, folders
 from vsodpipe.datasets.naming.file_tree import Tree
 from vsodpipe.errors import DataError, UsageError, few, shell

@@ -20,6 +20,7 @@ from vsodpipe.manifest import mask_encodings
 from vsodpipe.models import contract, data_hooks, recipe
 from vsodpipe.models.optimisers import SCHEDULES
 from vsodpipe.models.recipe import Stage
+from vsodpipe.provenance import readings
 from vsodpipe.provenance.outdated import require_current
 from vsodpipe.resolve.choice import choose_store
 from vsodpipe.resolve.dataset import Dataset, list_datasets
@@ -136,6 +137,8 @@ def check_current(
     is_allowed = job.allow_outdated or is_resumed or not job.ranks.is_main
     datasets = list_datasets(job.source, sorted(names))
     require_current(datasets, keys, reporter.warn, allow_outdated=is_allowed)
+    for dataset in datasets if "gt" in keys and not is_allowed else ():
+        readings.require_recorded_reading(dataset)
 
 
 def check_stored_maps(stage: Stage, datasets: Sequence[Dataset], readers: Sequence[Reader]) -> None:

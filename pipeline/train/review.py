@@ -17,7 +17,6 @@ from vsodpipe.models import variants
 from vsodpipe.models.optimisers import find_group, find_group_module
 from vsodpipe.models.provenance import TrainingProvenance
 from vsodpipe.models.recipe import Data, Optim, Stage
-from vsodpipe.provenance import readings
 from vsodpipe.resolve.dataset import list_datasets
 from vsodpipe.runtime import torch_precision
 from vsodpipe.runtime.progress import Reporter
@@ -46,8 +45,6 @@ WATCHED_STEPS = 3
 def review_new_run(job: Job, data: Sequence[StageData], reporter: Reporter) -> None:
     """Say what the user may want to change before the run has cost any time."""
     report_missing_datasets(job, data, reporter)
-    for dataset in data[0].training if job.ranks.is_main else ():
-        readings.warn_of_other_readings(dataset, reporter.warn)
     propose_fine_tuning(job, data[0], reporter)
     _note_unused_void(job, data, reporter)
     _propose_tf32(job, reporter)

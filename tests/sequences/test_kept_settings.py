@@ -5,6 +5,7 @@ The cases are taken from the fields of the settings, so a new field fails here u
 
 import csv
 import json
+import re
 import shlex
 from dataclasses import fields
 from pathlib import Path
@@ -266,18 +267,18 @@ def test_a_change_for_some_videos_names_the_others(lab, command):
 @pytest.mark.parametrize(
     "first", ["manifest", pytest.param("pack lab_train --out s.zarr", marks=pytest.mark.slow)]
 )
-def test_another_reading_of_the_same_folder_is_warned_of(lab, first, caplog):
+def test_a_folder_is_not_read_without_its_recorded_options(lab, first):
     lab.add_video("a")
-    assert "here, but" not in lab.run(f"{first} --class 2")
-    warning = "are read as detected here, but with --class 2 in"
-    for command in (
-        "stats lab_train",
-        "manifest lab_train --video a --name one",
-        "pack lab_train --size 16",
-    ):
-        assert warning in lab.run(command)
-    vp.VideoDataset("datasets/lab_train", keys=("img", "gt"))
-    assert warning.replace("--class 2", "class_=['2']") in caplog.text
+    lab.run(f"{first} --class 2")
+    for command in ("stats lab_train", "manifest lab_train --video a --name one"):
+        said = lab.run(command, code=2)
+        assert "are read with --class 2 in" in said
+        lab.run(command.replace("lab_train", re.search(r"Name (\S+) instead", said)[1]))
+    lab.run("pack lab_train --size 16", code=2)
+    lab.run("pack lab_train --size 16 --masks-as objects")
+    with pytest.raises(vp.VsodpipeError, match=r"with class_=\['2'\] in"):
+        vp.VideoDataset("datasets/lab_train", keys=("img", "gt"))
+    assert len(vp.VideoDataset("datasets/lab_train", keys=("img",)))
 
 
 @pytest.mark.slow

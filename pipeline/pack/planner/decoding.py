@@ -96,7 +96,7 @@ def plan_decoding(command: PackCommand) -> PackPlan:
         review.check_classes(command, choice, stored_choices, videos)
         own_masks = (f.gt for video in videos if not video.masks for f in video.frames if f.gt)
         if is_whole and (mask := next(own_masks, None)):
-            readings.warn_of_mask_file(mask, choice.reading, command.reporter.warn, target.url)
+            readings.check_mask_file(mask, choice.reading, target.url)
         if choice.ignores_nearby:
             videos = _drop_layout_masks(videos, target)
         choices = mask_choices.add_choice(stored_choices, choice, videos)

@@ -126,8 +126,8 @@ def check_current(
     datasets = [*named.values(), *stores]
     require_current(datasets, keys, log.warning, allow_outdated=allow_outdated, unused=held_out)
     for dataset in named.values():
-        if isinstance(dataset, Dataset):
-            readings.warn_of_other_readings(dataset, log.warning)
+        if isinstance(dataset, Dataset) and "gt" in keys and not allow_outdated:
+            readings.require_recorded_reading(dataset)
 
 
 def _open_splits(source: NameOrPath | Store) -> list[tuple[str | None, Reader, Dataset | Store]]:
