@@ -16,8 +16,9 @@ from vsodpipe.datasets.discovery import advice, matching
 from vsodpipe.datasets.discovery.found import FoundVideo
 from vsodpipe.datasets.naming import frame_names
 from vsodpipe.datasets.pixels import pixel_measures
-from vsodpipe.errors import DataError, few, use_slashes
+from vsodpipe.errors import DataError, few, shell, use_slashes
 from vsodpipe.io import images
+from vsodpipe.io.files import shorten_path
 
 MIN_CLIP_FRAMES = 3
 """Frames that have to share a prefix to count as a clip."""
@@ -115,11 +116,10 @@ def _describe_class_maps(videos: Sequence[FoundVideo]) -> Iterator[str]:
         others = [video for video in group if video.url not in label_videos]
         for labels in label_videos.values() if others else ():
             twin = max(others, key=lambda v: len(os.path.commonprefix([v.name, labels.name])))
-            arguments = _format_arguments(_find_pattern(twin), _find_pattern(labels))
+            arguments = shell(shorten_path(twin.path), "--masks", shorten_path(labels.path))
             yield (
                 f"{labels.path}: is read as a video, but its images look like class maps. If they "
-                f"are the masks of {twin.name}, name them "
-                f"{f'as in {arguments}' if arguments else 'with --masks.'}"
+                f"are the masks of {twin.name}, name them as in {arguments}"
             )
 
 
@@ -141,44 +141,27 @@ def _shows_class_maps(video: FoundVideo) -> bool:
     return False
 
 
-def _format_arguments(frame_pattern: str, mask_pattern: str | None) -> str:
-    """Return `FRAMES --masks MASKS`, or only `FRAMES` for None; empty unless these work."""
-    videos = advice.try_frame_pattern(frame_pattern)
-    if not videos or mask_pattern == "":
-        return ""
-    if mask_pattern is None:
-        return advice.quote_pattern(frame_pattern)
-    frames = {name: [entry.frame for entry in videos[name]] for name in videos}
-    aliases = {name: [name] for name in videos}
-    if not matching.try_label_pattern(mask_pattern, aliases, frames.__getitem__):
-        return ""
-    return f"{advice.quote_pattern(frame_pattern)} --masks {advice.quote_pattern(mask_pattern)}"
-
-
 def _describe_splits(splits: Sequence[FoundVideo]) -> str:
     """Return the warning that folders such as train and test may hold parts of one video."""
     names = [video.name for video in splits]
 
     def infer_pattern(files: Sequence[str]) -> str:
         template = advice.build_template(files, names)
-        return template.format(template.guess_frame_column(), second_number="*")
+        pattern = template.format(template.guess_frame_column(), second_number="*")
+        return pattern.replace("{video}", "*")
 
-    masks = [
-        video.masks.origins.get(file, file)
-        for video in splits
-        if video.masks is not None
-        for file in video.masks.list_files()
-    ]
+    all_masks = [video.masks for video in splits if video.masks]
+    masks = [found.origins.get(file, file) for found in all_masks for file in found.list_files()]
     frames = infer_pattern(_list_files(*splits))
-    # an export, which has several frames in one file, needs no pattern
-    labels = infer_pattern(masks) if masks and len(set(masks)) == len(masks) else None
-    separating = _format_arguments(frames, labels)
-    joining = _format_arguments(
-        frames.replace("{video}", "*"), labels and labels.replace("{video}", "*")
-    )
-    has_patterns = separating and joining and _reads_all(frames, _list_files(*splits))
+    remedy = f"with {advice.quote_pattern(frames)}"
+    works = _reads_all(frames, _list_files(*splits))
+    if masks and len(set(masks)) == len(masks):  # an export of several frames needs no pattern
+        remedy += f" --masks {advice.quote_pattern(infer_pattern(masks))}"
+        numbers = [e.frame for files in advice.try_frame_pattern(frames).values() for e in files]
+        works &= bool(
+            matching.try_label_pattern(infer_pattern(masks), {"": [""]}, lambda _: numbers)
+        )
     return (
-        f"{few(names)} are read as separate videos{f', as by {separating}' if has_patterns else ''}"
-        ". If the frames of one clip are dealt out to these splits, join them "
-        f"{f'with {joining}' if has_patterns else 'in one folder.'}"
+        f"{few(names)} are read as separate videos. If the frames of one clip are dealt out to "
+        f"these splits, join them {remedy if works else 'in one folder.'}"
     )

@@ -97,13 +97,13 @@ def test_times_are_no_prefixes(vsodpipe, name):
     assert code == 0 and "one video" not in said
 
 
-def test_class_maps_beside_their_frames_get_a_warning_with_patterns(vsodpipe):
+def test_class_maps_beside_their_frames_get_a_warning_with_arguments(vsodpipe):
     write_videos("in/{v}/a_{n}.png", ["road", "field"])
     for n in range(LENGTH):
         classes = 3 * render_mask(0, n) + 5 * render_mask(0, n, 1)
         save_image(Path(f"in/roadannot/a_{n}.png"), classes.astype(np.uint8))
     said = import_anew(vsodpipe, "in")[1]
-    frames, masks = list_patterns(said)
+    frames, masks = re.search(r"name them as in (\S+) --masks (\S+)", said).groups()
     assert "roadannot: is read as a video" in said
     assert import_anew(vsodpipe, frames, "--masks", masks)[0] == 0
     frame = read_dataset()["road"][2]
