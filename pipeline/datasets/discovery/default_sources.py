@@ -6,13 +6,15 @@ Each is read like a source that the user names. A video takes the nearest one th
 from collections.abc import Iterable, Sequence
 from dataclasses import replace
 from functools import cache
+from itertools import chain
 from pathlib import Path
 
-from vsodpipe.datasets.discovery import folder_videos, locations
+from vsodpipe.datasets.discovery import folder_videos, locations, roboflow
 from vsodpipe.datasets.discovery.found import FileSet, FoundVideo
 from vsodpipe.datasets.discovery.mask_source import MaskRequest, MaskSource
 from vsodpipe.datasets.discovery.video_names import VideoNames
 from vsodpipe.datasets.importing.annotations import annotation_masks, array_masks, yolo
+from vsodpipe.datasets.masks.mask_options import are_values
 from vsodpipe.datasets.naming import folders
 from vsodpipe.errors import DataError
 from vsodpipe.io import images
@@ -82,47 +84,76 @@ def read_default_sources(
     reporter: Reporter,
     may_be_part: bool,
 ) -> dict[str, FileSet]:
-    """Return the masks of some local `videos` by their URLs. Raises DataError.
+    """Return the masks of the `videos` that have none by their layout, by URL. Raises DataError.
 
     Args:
-        videos: The videos that need masks.
-        names: The index of all videos of the command.
+        videos: All videos of the command. Those of a pattern get no masks.
+        names: Their index.
         request: The selected classes, and the folders for temporary files.
         reporter: Receives warnings about the labels.
         may_be_part: Whether the videos may be part of a collection, whose sources they share. A
             damaged one is then passed over with a warning.
     """
-    sources_of = list_default_sources(video.path for video in videos)
+    needs_names = request.classes and not are_values(request.classes)  # which no layout has
+    local = [v for v in videos if "://" not in v.url and (needs_names or not v.has_masks)]
+    sources_of = list_default_sources(video.path for video in local)
+    unlabelled = [video for video in local if not video.pattern]
+    masks = _read_roboflow_exports(unlabelled, names, request, reporter)
     videos_near: dict[Path, list[FoundVideo]] = {}
-    for video in videos:
+    for video in unlabelled:
         for path in sources_of[video.path]:
             videos_near.setdefault(path, []).append(video)
-
-    @cache
-    def read(path: Path) -> dict[str, FileSet]:
-        first, *_ = near = videos_near[path]
-        is_private = len(near) == 1 and _is_private(path, first)
-        near_names = VideoNames.from_videos(near, names.absent_paths, has_neighbours=not is_private)
-        is_beside = path in (first.path, first.path.parent)
-        try:
-            source = MaskSource(str(path), near, near_names, request, reporter, is_beside=is_beside)
-        except DataError as error:
-            if is_private or not may_be_part:
-                raise
-            reporter.warn(f"no masks are taken from {shorten_location(str(path))}: {error}")
-            return {}
-        neighbours = names.neighbours if may_be_part else ()
-        is_only = len(names.aliases) == 1 and not any(map(names.is_other_video, neighbours))
-        masks = source.assign(first.url if is_private or is_only else "", is_private=is_private)
-        return {
-            url: replace(masks[url], is_among_videos=path == first.path.parent) for url in masks
-        }
-
-    found = {}
-    for video in videos:
+    read = cache(lambda p: _read_source(p, videos_near[p], names, request, reporter, may_be_part))
+    for video in (video for video in unlabelled if video.url not in masks):
         if source := next((s for s in sources_of[video.path] if video.url in read(s)), None):
-            found[video.url] = read(source)[video.url]
-    return found
+            masks[video.url] = read(source)[video.url]
+    unused = filter(folders.is_mask_or_result, chain.from_iterable(sources_of.values()))
+    if not masks and len(local) == len(videos) and (source := next(unused, None)):
+        reporter.say(
+            f"note: {shorten_location(str(source))} is not used. If it has masks of these videos, "
+            "name it with --masks."
+        )
+    return masks
+
+
+def _read_roboflow_exports(
+    videos: Sequence[FoundVideo], names: VideoNames, request: MaskRequest, reporter: Reporter
+) -> dict[str, FileSet]:
+    """Return the masks of those `videos` that lie in an export of the labelling tool Roboflow."""
+    clips_of: dict[Path, list[FoundVideo]] = {}
+    for clip in (video for video in videos if roboflow.is_clip(video.frames)):
+        clips_of.setdefault(roboflow.locate_export(clip.frames[0].img), []).append(clip)
+    masks: dict[str, FileSet] = {}
+    for export, clips in clips_of.items():
+        masks |= MaskSource(str(export), clips, names, request, reporter).assign_roboflow_masks()
+    return masks
+
+
+def _read_source(
+    path: Path,
+    near: Sequence[FoundVideo],
+    names: VideoNames,
+    request: MaskRequest,
+    reporter: Reporter,
+    may_be_part: bool,
+) -> dict[str, FileSet]:
+    """Return the masks that one source has for the videos `near` it."""
+    first = near[0]
+    is_private = len(near) == 1 and _is_private(path, first)
+    near_names = VideoNames.from_videos(near, names.absent_paths, has_neighbours=not is_private)
+    is_beside = path in (first.path, first.path.parent)
+    try:
+        source = MaskSource(str(path), near, near_names, request, reporter, is_beside=is_beside)
+    except DataError as error:
+        if is_private or not may_be_part:
+            raise
+        reporter.warn(f"no masks are taken from {shorten_location(str(path))}: {error}")
+        return {}
+    is_only = len(names.aliases) == 1 and not (
+        may_be_part and any(map(names.is_other_video, names.neighbours))
+    )
+    masks = source.assign(first.url if is_private or is_only else "", is_private=is_private)
+    return {url: replace(masks[url], is_among_videos=path == first.path.parent) for url in masks}
 
 
 def _is_private(source: Path, video: FoundVideo) -> bool:

@@ -1,23 +1,37 @@
 """Find each video's masks if `--masks` is a pattern, such as `labels/{video}/{frame}.json`.
 
 The entry point is `find_masks`. Label files among the matches are rendered to temporary mask
-images.
+images. `make_no_masks_error` proposes a pattern for a folder in which none could be inferred.
 """
 
 from collections.abc import Collection, Sequence
+from contextlib import suppress
+from dataclasses import replace
+from functools import partial
 from pathlib import Path
 
-from vsodpipe.datasets.discovery import locations
+from vsodpipe.datasets.discovery import advice, infer, locations, patterns
 from vsodpipe.datasets.discovery.found import FileSet, FoundVideo
 from vsodpipe.datasets.discovery.mask_source import MaskRequest, MaskSource
 from vsodpipe.datasets.discovery.patterns import PathPattern
 from vsodpipe.datasets.discovery.video_names import VideoNames
-from vsodpipe.datasets.importing.annotations import annotation_masks
+from vsodpipe.datasets.importing.annotations import annotation_masks, array_masks, label_files, yolo
 from vsodpipe.datasets.importing.annotations.label_review import LabelReview
 from vsodpipe.datasets.importing.annotations.label_targets import LabelTargets
-from vsodpipe.errors import DataError, UsageError
+from vsodpipe.datasets.masks import mask_survey
+from vsodpipe.datasets.naming import folders
+from vsodpipe.errors import DataError, UsageError, few
+from vsodpipe.io import images
+from vsodpipe.io import video as video_files
 from vsodpipe.io.files import shorten_location
 from vsodpipe.runtime.progress import Reporter
+
+_MASK_SUFFIXES = {
+    *images.IMAGE_SUFFIXES,
+    *annotation_masks.LABEL_SUFFIXES,
+    *array_masks.ARRAY_SUFFIXES,
+    yolo.SUFFIX,
+}
 
 
 def find_masks(
@@ -112,3 +126,47 @@ def _read_whole_video(
 def _check_local(file: str) -> None:
     if "://" in file:
         raise DataError(f"{file}: only mask images are read from URLs. Download the labels first.")
+
+
+def make_no_masks_error(
+    videos: Sequence[FoundVideo], names: VideoNames, request: MaskRequest
+) -> DataError:
+    """Return the error for a value of `--masks` that has no masks of the `videos`."""
+    source = request.source or ""
+    if patterns.is_pattern(source):
+        return DataError(
+            f"{shorten_location(source)}: no masks found in its files; "
+            f"{label_files.OTHER_FORMAT_REMEDY}."
+        )
+    if "://" in source:
+        remedy = " Exports of labelling tools have to be on this machine."
+    else:
+        remedy = folders.suggest_conversion(Path(source))
+        all_names = {*names.index, *names.neighbours}
+        works = partial(_try_pattern, videos, names, request)
+        if pattern := advice.propose_label_pattern(Path(source), all_names, _MASK_SUFFIXES, works):
+            remedy += f" A pattern can name other files: --masks {pattern}"
+    return DataError(
+        f"{shorten_location(source)}: no masks found. Expected a folder of images for each video "
+        f"({few([video.name for video in videos])}), the images of the only video, or the export "
+        f"of a labelling tool with polygons or masks of these videos.{remedy}"
+    )
+
+
+def _try_pattern(
+    videos: Sequence[FoundVideo], names: VideoNames, request: MaskRequest, text: str
+) -> bool:
+    """Return whether a pattern gives readable masks to frames of the videos."""
+    with suppress(DataError, UsageError):
+        request = replace(request, source=text)
+        masks = find_masks(PathPattern(text), videos, names, request, advice.TrialReporter())
+        labelled = [video for video in videos if video.url in masks]
+        for video in (video for video in labelled if "://" not in video.url):
+            matcher = infer.make_matcher(video, masks[video.url])
+            frames = matcher.frames or video_files.length(video.path)
+            replace(matcher, frames=frames).match("{frame}")
+        for video in labelled[:1]:
+            files = masks[video.url].list_files()
+            mask_survey.survey_masks(files, official=True, sample_size=3)  # refuses photos
+            return images.image_size(files[0]) == LabelTargets(videos, names).read_size(video)
+    return False

@@ -153,12 +153,13 @@ class MaskSource:
 
     def assign_roboflow_masks(self) -> dict[str, FileSet]:
         """Do the same for clips from Roboflow, whose file names are unique across all folders."""
+        clips = [video for video in self._videos if roboflow.is_clip(video.frames)]
         by_stem: dict[str, list[Path]] = {}
-        for folder in self._tree:
+        for folder in self._tree if clips else ():
             for file in folders.list_images(Path(self._root, folder)):
                 by_stem.setdefault(file.stem, []).append(file)
         masks = {}
-        for video in self._videos:
+        for video in clips:
             placed = []
             for frame in video.frames:
                 stems = (frame.img.stem + roboflow.MASK_SUFFIX, frame.img.stem)

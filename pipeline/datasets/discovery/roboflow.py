@@ -7,6 +7,7 @@ The entry point is `find_clips`.
 """
 
 import re
+from collections.abc import Sequence
 from pathlib import Path
 
 from vsodpipe.datasets.file_model import DatasetFolder, FrameFiles, VideoFiles
@@ -27,6 +28,11 @@ _NUMBERED = re.compile(r"(?P<clip>.*?)(?P<number>[0-9]+)(?P<rest>[^0-9]*)")
 def is_exported(stem: str) -> bool:
     """Return whether a file stem has the form of Roboflow's exports."""
     return _EXPORTED.fullmatch(stem) is not None
+
+
+def is_clip(frames: Sequence[FrameFiles]) -> bool:
+    """Return whether a video has frames, and all of them have such names."""
+    return bool(frames) and all(is_exported(frame.img.stem) for frame in frames)
 
 
 def locate_export(frame: Path) -> Path:

@@ -11,7 +11,7 @@ import glob
 import hashlib
 import os
 from collections.abc import Callable, Collection, Iterator, Sequence
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from functools import cached_property, partial
 from pathlib import Path
@@ -24,39 +24,25 @@ from vsodpipe.datasets.discovery import (
     grouping,
     local_videos,
     mask_patterns,
-    matching,
     patterns,
-    roboflow,
     video_lists,
     video_patterns,
 )
-from vsodpipe.datasets.discovery.default_sources import list_default_sources, read_default_sources
+from vsodpipe.datasets.discovery.default_sources import read_default_sources
 from vsodpipe.datasets.discovery.found import Convention, FileSet, FoundVideo
 from vsodpipe.datasets.discovery.locations import is_video_file, to_path
 from vsodpipe.datasets.discovery.map_folders import MapFolder
 from vsodpipe.datasets.discovery.mask_source import MaskRequest, MaskSource
 from vsodpipe.datasets.discovery.video_names import VideoNames
 from vsodpipe.datasets.file_model import DatasetFolder
-from vsodpipe.datasets.importing.annotations import annotation_masks, array_masks, label_files, yolo
-from vsodpipe.datasets.importing.annotations.label_targets import LabelTargets
-from vsodpipe.datasets.masks import mask_survey
-from vsodpipe.datasets.masks.mask_options import are_values
+from vsodpipe.datasets.importing.annotations import annotation_masks
 from vsodpipe.datasets.naming import folders
 from vsodpipe.datasets.user_maps import MapName
-from vsodpipe.errors import DataError, UsageError, few
+from vsodpipe.errors import DataError, UsageError
 from vsodpipe.io import archive, images
-from vsodpipe.io import video as video_files
-from vsodpipe.io.files import shorten_location
 from vsodpipe.io.remote import url_listing
 from vsodpipe.redaction import redact
 from vsodpipe.runtime.progress import Reporter
-
-_MASK_SUFFIXES = {
-    *images.IMAGE_SUFFIXES,
-    *annotation_masks.LABEL_SUFFIXES,
-    *array_masks.ARRAY_SUFFIXES,
-    yolo.SUFFIX,
-}
 
 
 @dataclass(frozen=True)
@@ -147,7 +133,9 @@ class Discovery:
     def _add_masks(self, request: MaskRequest) -> list[FoundVideo]:
         source = request.source
         if source is None:
-            masks = self._read_default_sources(request)
+            masks = read_default_sources(
+                self.videos, self._names, request, self.reporter, self.may_be_part
+            )
         elif patterns.is_pattern(source):
             pattern = patterns.PathPattern(source)
             request = replace(request, source=pattern.text)
@@ -159,44 +147,13 @@ class Discovery:
             request = replace(request, source=source)
             masks = self._read_named_source(source, request)
         if request.source is not None and request.is_required and not masks:
-            raise self._make_no_masks_error(request.source, request)
+            raise mask_patterns.make_no_masks_error(self.videos, self._names, request)
         return [replace(v, masks=masks[v.url]) if v.url in masks else v for v in self.videos]
 
     def _read_named_source(self, path: str, request: MaskRequest) -> dict[str, FileSet]:
         source = MaskSource(path, self.videos, self._names, request, self.reporter)
-        if any(map(_is_roboflow_clip, self.videos)) and (masks := source.assign_roboflow_masks()):
-            return masks
-        return source.assign(self.videos[0].url if len(self.videos) == 1 else "")
-
-    def _read_default_sources(self, request: MaskRequest) -> dict[str, FileSet]:
-        """Return the masks of the videos that have none by their layout, or need class names."""
-        needs_names = request.classes and not are_values(request.classes)
-        local = [v for v in self.videos if "://" not in v.url and (needs_names or not v.has_masks)]
-        videos = [video for video in local if not video.pattern]  # a pattern turns off defaults
-        masks = self._read_roboflow_exports(videos, request)
-        videos = [video for video in videos if video.url not in masks]
-        masks |= read_default_sources(videos, self._names, request, self.reporter, self.may_be_part)
-        if not masks and len(local) == len(self.videos):
-            sources = list_default_sources(video.path for video in local[:1])
-            for path in filter(folders.is_mask_or_result, next(iter(sources.values()), ())):
-                self.reporter.say(
-                    f"note: {shorten_location(str(path))} is not used. If it has masks of these "
-                    "videos, name it with --masks."
-                )
-        return masks
-
-    def _read_roboflow_exports(
-        self, videos: Sequence[FoundVideo], request: MaskRequest
-    ) -> dict[str, FileSet]:
-        """Return the masks of those `videos` that lie in an export of Roboflow."""
-        clips_of: dict[Path, list[FoundVideo]] = {}
-        for clip in filter(_is_roboflow_clip, videos):
-            clips_of.setdefault(roboflow.locate_export(clip.frames[0].img), []).append(clip)
-        masks: dict[str, FileSet] = {}
-        for export, clips in clips_of.items():
-            source = MaskSource(str(export), clips, self._names, request, self.reporter)
-            masks |= source.assign_roboflow_masks()
-        return masks
+        owner = self.videos[0].url if len(self.videos) == 1 else ""
+        return source.assign_roboflow_masks() or source.assign(owner)
 
     def find_map(
         self,
@@ -216,46 +173,6 @@ class Discovery:
             folder.require_files(self.reporter)
         folder.files = {by_url[url].name: files for url, files in folder.files.items()}
         return folder
-
-    def _try_mask_pattern(self, request: MaskRequest, text: str) -> bool:
-        """Return whether a pattern gives readable masks to frames of the videos."""
-        with suppress(DataError, UsageError):
-            request = replace(request, source=text)
-            pattern = patterns.PathPattern(text)
-            masks = mask_patterns.find_masks(
-                pattern, self.videos, self._names, request, advice.TrialReporter()
-            )
-            labelled = [video for video in self.videos if video.url in masks]
-            for video in (video for video in labelled if "://" not in video.url):
-                frames = [frame.name for frame in video.frames] or video_files.length(video.path)
-                matching.Matcher(video.name, video.url, masks[video.url], frames).match("{frame}")
-            for video in labelled[:1]:
-                files = masks[video.url].list_files()
-                mask_survey.survey_masks(files, official=True, sample_size=3)  # refuses photos
-                return images.image_size(files[0]) == LabelTargets([video], self._names).read_size(
-                    video
-                )
-        return False
-
-    def _make_no_masks_error(self, source: str, request: MaskRequest) -> DataError:
-        if patterns.is_pattern(source):
-            return DataError(
-                f"{shorten_location(source)}: no masks found in its files; "
-                f"{label_files.OTHER_FORMAT_REMEDY}."
-            )
-        if "://" in source:
-            remedy = " Exports of labelling tools have to be on this machine."
-        else:
-            remedy = folders.suggest_conversion(Path(source))
-            names = {*self._names.index, *self._names.neighbours}
-            works = partial(self._try_mask_pattern, request)
-            if pattern := advice.propose_label_pattern(Path(source), names, _MASK_SUFFIXES, works):
-                remedy += f" A pattern can name other files: --masks {pattern}"
-        return DataError(
-            f"{shorten_location(source)}: no masks found. Expected a folder of images for each "
-            f"video ({few([video.name for video in self.videos])}), the images of the only video, "
-            f"or the export of a labelling tool with polygons or masks of these videos.{remedy}"
-        )
 
 
 def discover_videos(
@@ -329,10 +246,6 @@ def _discover_for_pack(
     )
     rules.check_count(len(listed_videos) + len(dataset.videos) + len(missing_videos))
     return Discovery(dataset, reporter, listed_videos, missing_videos)
-
-
-def _is_roboflow_clip(video: FoundVideo) -> bool:
-    return bool(video.frames) and all(roboflow.is_exported(f.img.stem) for f in video.frames)
 
 
 def _locate_masks(source: str) -> str:
