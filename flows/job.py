@@ -49,6 +49,7 @@ class JobOptions(continuation.UpdateOptions):
     video: Sequence[str] | None = None
     preview: Path | None = None
     dry_run: bool = False
+    force: bool = False
     cluster: str | None = None
     device: str = "auto"
     data: Path | None = None
@@ -73,7 +74,7 @@ def run(options: JobOptions, reporter: Reporter) -> Outcome:
         kept = continuation.inherit_from_training(dataset.root, videos, options, reporter)
         kept = kept or continuation.inherit_settings(videos, options, reporter)
         options = replace(options, **kept)
-        if all_videos and not (options.cuts or options.force):  # with --video
+        if all_videos and not options.cuts:  # with --video
             options = replace(options, cuts=cut_setting.read_cut_rule(all_videos))
         engine, spec = create_job_engine(options, reporter)
         if options.dry_run:
@@ -170,7 +171,7 @@ def compute_dataset_flow(
             programs and, without `force`, flow with other settings.
     """
     started = time.monotonic()
-    new_rule = options.cuts or ("auto" if force else None)
+    new_rule = options.cuts  # before the recorded rule fills it in
     options = replace(options, cuts=new_rule or cut_setting.read_cut_rule(dataset.videos))
     tasks = plan_tasks(dataset, engine, options, force=force, say=reporter.say)
     unfinished_tasks = [task for task in tasks if task.pending_outputs]

@@ -38,7 +38,6 @@ EVERY_FOLDER = FlowOptions(formats=("jpg", "flo", "kitti", "vectors"), direction
 class UpdateOptions(EngineOptions, FlowOptions):
     """The options of `vsodpipe flow` that decide which settings of existing flow are kept."""
 
-    force: bool = False
     left_out: Collection[str] = ()
     """The fields of `FlowOptions` that only have their default, and so follow existing flow."""
 
@@ -48,14 +47,14 @@ def inherit_settings(
 ) -> dict[str, Any]:
     """Return the fields of `options` that follow from the flow that vsodpipe has computed.
 
-    The folders that the job updates pass on all their settings, except under `--force`. Other
+    The folders that the job updates pass on all their settings, also under `--force`. Other
     folders pass on their engine, unless the options make an engine by themselves.
     """
-    updated = None if options.force else next(_read_records(videos, options), None)
+    updated = next(_read_records(videos, options), None)
     kept = _inherit_output_settings(updated, options, reporter) if updated else {}
     lacks_engine = options.engine is None and options.preset is not None  # RAFT has no presets
     record = updated
-    if lacks_engine or not (options.force or options.engine_arguments):
+    if lacks_engine or not options.engine_arguments:
         record = updated or next(_read_records(videos, EVERY_FOLDER), None)
     if record and record.settings["engine"].get("precision") == "fp32":
         # One video from a CPU must not turn a dataset in TF32 to strict fp32.
@@ -71,11 +70,11 @@ def inherit_from_training(
 ) -> dict[str, Any]:
     """Return the fields of `options` that follow from the flow of DAVIS_train, for DAVIS_test.
 
-    `folder` is the dataset of the `videos`. There are no such fields if these have flow already, if
-    the user has chosen an engine, or under `--force`.
+    `folder` is the dataset of the `videos`. There are no such fields if these have flow already, or
+    if the user has chosen an engine.
     """
     training = _locate_training_split(folder)
-    if training is None or options.force or options.engine_arguments.keys() & RECORDED_OPTIONS:
+    if training is None or options.engine_arguments.keys() & RECORDED_OPTIONS:
         return {}
     record = flow_hints.read_first_record(training)
     if record is None or next(_read_records(videos, EVERY_FOLDER), None):
@@ -137,7 +136,9 @@ def _inherit_engine(
         return options.inherit_engine(replace(recorded, engine=options.engine))
     if options.replaces_engine(recorded) or (options.weights and not recorded.weights):
         return {}
-    _require_engine_files(record, options, "the existing flow", "--force to replace that flow")
+    _require_engine_files(
+        record, options, "the existing flow", "another --engine with --force to replace that flow"
+    )
     description = flow_hints.name_engine(record.settings)
     kept = options.inherit_engine(recorded)
     is_repeated = options.engine_arguments.items() <= recorded.engine_arguments.items()

@@ -52,7 +52,7 @@ def _list_flags(batch_flag: str) -> list[inspect.Parameter]:
             "tolerance",
             float | None,
             "Stop RAFT for a pair once an iteration moves its flow by less than this on average, "
-            "such as 0.1, but not before the third; --updates is then the maximum.",
+            "such as 0.1, but not before the third; --updates is then the maximum. 0 turns it off.",
             metavar="PX",
         ),
         _declare_flag("preset", choices.Preset | None, "DIS preset (default: medium)."),
@@ -85,8 +85,8 @@ def _list_flags(batch_flag: str) -> list[inspect.Parameter]:
         _declare_flag(
             "max_side",
             int | None,
-            "Compute flow on frames downscaled to this longest side, in pixels.",
-            min=1,
+            "Compute flow on frames downscaled to this longest side in pixels; 0 turns it off.",
+            min=0,
         ),
     ]
 

@@ -84,8 +84,8 @@ def flow(
         bool,
         Option(
             "--force",
-            help="Replace flow that has other settings or was edited. Intact flow with the same "
-            "settings is kept; delete its folder to compute it again.",
+            help="Replace flow that has other settings or was edited. Settings that you leave out "
+            "are kept, and so is intact flow; delete its folder to compute it again.",
         ),
     ] = False,
     cuts: app.CutsOption = None,

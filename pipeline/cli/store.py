@@ -132,6 +132,14 @@ OcclusionOption = Annotated[
         rich_help_panel=ENGINE_SECTION,
     ),
 ]
+NoOcclusionOption = Annotated[
+    bool,
+    Option(
+        "--no-occlusion",
+        help="With --force: drop the occlusion masks of the store.",
+        rich_help_panel=STORE_SECTION,
+    ),
+]
 
 VIDEO_SECTION = "Video files"
 """Title of the section of --help with the options for reading video files."""
@@ -215,6 +223,7 @@ def pack(
     classes: app.ClassOption = None,
     void: app.VoidOption = None,
     cuts: app.CutsOption = None,
+    no_occlusion: NoOcclusionOption = False,
     allow_outdated: app.AllowOutdatedOption = False,
 ) -> None:
     """Pack videos or a dataset, with masks and flow, into a zarr store."""

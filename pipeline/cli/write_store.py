@@ -19,7 +19,7 @@ from vsodpipe.store.reader import Store
 _KEYWORDS = (
     *("format", "size", "compression", "flow", "flow_error", "for_", "stage", "remove"),
     *(option.name for option in fields(EngineOptions)),
-    *("direction", "occlusion", "stride", "cuts", "skip_bad", "dry_run"),
+    *("direction", "occlusion", "no_occlusion", "stride", "cuts", "skip_bad", "dry_run"),
     *("cluster", "device", "data", "force", "quiet"),
 )
 """The options of `pack` that are not about files."""

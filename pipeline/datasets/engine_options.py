@@ -21,6 +21,8 @@ from vsodpipe.runtime import own_code
 from vsodpipe.runtime.option_fields import collect_given, inherit_options
 
 DEFAULT_ENGINE = "raft_large"
+_OFF_AT_ZERO = ("max_side", "tolerance")
+"""The options for which 0 takes back the value that an update would keep."""
 _PUBLISHED_WEIGHTS = re.compile("[A-Z0-9_]+")
 """The name of weights that can be downloaded, such as C_T_V2."""
 
@@ -53,7 +55,11 @@ class EngineOptions:
     @property
     def engine_settings(self) -> dict[str, Any]:
         """`engine_arguments` without the key "engine", as `create_engine` takes them."""
-        return {name: value for name, value in self.engine_arguments.items() if name != "engine"}
+        return {
+            name: value
+            for name, value in self.engine_arguments.items()
+            if name != "engine" and not (name in _OFF_AT_ZERO and value == 0)
+        }
 
     @property
     def engine_files(self) -> dict[str, str]:

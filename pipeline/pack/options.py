@@ -39,6 +39,7 @@ class PackOptions(FrameSelection, MaskOptions, EngineOptions):
     out: str | None = None
     remove: Sequence[str] = ()
     occlusion: bool = False
+    no_occlusion: bool = False
     direction: str | None = None
     cuts: str | None = None
     maps: Sequence[str] = ()
@@ -85,7 +86,7 @@ class PackOptions(FrameSelection, MaskOptions, EngineOptions):
         """Whether an option requires scanning the videos, so that copying files is not enough."""
         given = collect_given(self, PackOptions)
         return any(key in given for key in DECODE_KEYS) or bool(
-            self.own_mask_options or self.more or self.segments
+            self.own_mask_options or self.more or self.segments or self.no_occlusion
         )
 
     @property

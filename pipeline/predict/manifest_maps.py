@@ -210,9 +210,15 @@ def _check_manifest(saved: checkpoint.Checkpoint, dataset: Dataset) -> None:
 
 
 def _suggest_flow_commands(
-    saved: checkpoint.Checkpoint, source: Source, dataset: str, *, force: bool = False
+    saved: checkpoint.Checkpoint,
+    source: Source,
+    dataset: str,
+    conflicts: Sequence[flow_settings.FlowConflict] = (),
 ) -> str:
-    """Return the commands that give a dataset the flow of the training; empty if unknown."""
+    """Return the commands that give a dataset the flow of the training; empty if unknown.
+
+    `conflicts` are the settings of existing flow, which has to be replaced.
+    """
     roots = (Path(source.root), data_root(None))
     root = next((folder for folder in roots if (folder / dataset).is_dir()), None)
     if root is None or not (options := flow_settings.format_flow_options(saved, root)):
@@ -222,7 +228,14 @@ def _suggest_flow_commands(
     update = shell("vsodpipe", "manifest", *data)
     if source.local_file is not None:
         update = manifest_commands.format_command(source.local_file) or update
-    return f"Run: {flow}{options}{' --force' if force else ''}, then {update}"
+    for (
+        option,
+        _,
+        wanted,
+    ) in conflicts:  # `flow` would keep the existing value in place of a default
+        if f"--{option} " not in options:
+            options += f" {shell(f'--{option}', wanted)}"
+    return f"Run: {flow}{options}{' --force' if conflicts else ''}, then {update}"
 
 
 def _check_flow(saved: checkpoint.Checkpoint, files: FileReader) -> None:
@@ -235,7 +248,7 @@ def _check_flow(saved: checkpoint.Checkpoint, files: FileReader) -> None:
         remedy = ""
         if not (dataset.is_stored or isinstance(files, stored.VectorReader) or is_given(flow)):
             name = dataset.split.original_name
-            remedy = _suggest_flow_commands(saved, dataset.source, name, force=True)
+            remedy = _suggest_flow_commands(saved, dataset.source, name, conflicts)
         options = spell_options(**{conflict.option: conflict.wanted for conflict in conflicts})
         remedy = remedy or f"Test on a dataset whose flow was computed with {options}."
         raise DataError(

@@ -60,7 +60,7 @@ def test_a_function_returns_what_json_prints(vsodpipe, data_root, capsys):
     ("call", "message"),
     [
         (lambda c: c.flow("a", max_size=3), "Did you mean max_side"),
-        (lambda c: c.flow("a", max_side=0), r"max_side.*help\(vsodpipe.commands.flow\)"),
+        (lambda c: c.flow("a", max_side=-1), r"max_side.*help\(vsodpipe.commands.flow\)"),
         (lambda c: c.flow("a", gap=1.5), "gap"),
         (lambda c: c.flow("a", gap=True), "gap: expected int"),
         (lambda c: c.flow("a", force="no"), "force: expected bool"),

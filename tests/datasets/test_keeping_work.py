@@ -460,7 +460,7 @@ def test_an_idle_flow_keeps_unfinished_work(monkeypatch):
     interrupt_flow(monkeypatch, forced := f"{FLOW} --tail zero --force")
     assert "(up to date)" in succeed(FLOW).text
     assert "continuing after 2 frames" in succeed(forced).text
-    interrupt_flow(monkeypatch, f"{FLOW} --force")
+    interrupt_flow(monkeypatch, f"{FLOW} --tail backward --force")
     assert "discards the flow of 2 frames" in succeed(f"{FLOW} --tail none --force").text
 
 

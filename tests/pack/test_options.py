@@ -31,6 +31,7 @@ HARMLESS = {
     **dict.fromkeys(("dry_run", "as_json", "quiet"), "changes only what is printed"),
     "skip_bad": "the skipped videos are listed, and each update tries them again",
     "force": "rebuilds the store",
+    "no_occlusion": "takes back a setting, which is recorded",
     "allow_outdated": "only skips a check of the source",
 }
 CHANGES_PIXELS = {"size": "16x24", "compression": "jpeg"}

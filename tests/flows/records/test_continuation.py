@@ -23,7 +23,7 @@ def begun(vsodpipe, data_root):
     assert vsodpipe("flow", "TINY_train", "--video", "cube", *options)[0] == 0
 
 
-@pytest.mark.parametrize("words", [(), ("--video", "ball"), ("--format", "flo")])
+@pytest.mark.parametrize("words", [(), ("--video", "ball"), ("--format", "flo"), ("--force",)])
 def test_the_engine_of_the_existing_flow_is_kept(vsodpipe, begun, words):
     code, out, err = vsodpipe("flow", "TINY_train", "--json", *words)
     assert code == 0 and NOTE in err, err
@@ -31,20 +31,12 @@ def test_the_engine_of_the_existing_flow_is_kept(vsodpipe, begun, words):
     assert (engine["engine"], engine["preset"], engine["max_side"]) == ("dis", "ultrafast", 32)
 
 
-@pytest.mark.parametrize(
-    "words",
-    [
-        ("TINY_train", "--force"),
-        ("TINY_train", "--out", "elsewhere"),
-        ("TINY_test",),
-    ],
-)
-def test_the_default_stays_otherwise(vsodpipe, begun, monkeypatch, words):
+def test_the_default_stays_for_another_folder(vsodpipe, begun, monkeypatch):
     def stop(name, *_, **__):
         raise UsageError(f"the engine is {name or 'the default'}")
 
     monkeypatch.setattr(flow_job, "create_engine", stop)
-    err = vsodpipe("flow", *words)[2]
+    err = vsodpipe("flow", "TINY_train", "--out", "elsewhere")[2]
     assert "the engine is the default" in err and "continuing" not in err
 
 
