@@ -110,7 +110,8 @@ def flow(
         weights: RAFT weights: a file, which also selects its network, or a name such as C_T_V1.
         updates: RAFT iterations per frame pair (default: 20).
         tolerance: Stop RAFT for a pair once an iteration moves its flow by less than this on
-            average, such as 0.1, but not before the third; updates is then the maximum.
+            average, such as 0.1, but not before the third; updates is then the maximum. 0 turns it
+            off.
         preset: DIS preset (default: medium).
         precision: Precision of the convolutions of RAFT (default: as in PyTorch, tf32 on NVIDIA
             GPUs since Ampere, else fp32). bf16 may also be faster on a CPU with bf16 instructions;
@@ -119,7 +120,7 @@ def flow(
         compile: Use torch.compile for RAFT, with CUDA graphs on a GPU. It compiles for each frame
             size, so it pays for long jobs only.
         memory: Limit of RAFT's peak memory, RAM or VRAM (default: what is free).
-        max_side: Compute flow on frames downscaled to this longest side, in pixels.
+        max_side: Compute flow on frames downscaled to this longest side in pixels; 0 turns it off.
         direction: forward: frame t to t+gap; backward: t to t-gap.
         gap: Distance between the two frames of a pair (default: 1).
         tail: Flow of the last frame (default: backward, to the frame before it).
@@ -135,8 +136,8 @@ def flow(
         cluster: Dask cluster: local:N for N processes, or the tcp:// address of a scheduler.
         device: auto, cpu, cuda, cuda:1, xpu or mps.
         data: Data root (default: $VSODPIPE_DATA or ./datasets).
-        force: Replace flow that has other settings or was edited. Intact flow with the same
-            settings is kept; delete its folder to compute it again.
+        force: Replace flow that has other settings or was edited. Settings that you leave out are
+            kept, and so is intact flow; delete its folder to compute it again.
         cuts: none: the videos have no cuts, however much two frames differ, as in a time lapse
             (default: as in the existing result, else auto, which detects cuts).
         quiet: Print warnings and errors only.
@@ -451,6 +452,7 @@ def pack(
     class_: str | Path | Iterable[str | Path] | None = None,
     void: str | Path | Iterable[str | Path] | None = None,
     cuts: Literal["auto", "none"] | None = None,
+    no_occlusion: bool = False,
     allow_outdated: bool = False,
     quiet: bool = False,
 ) -> dict[str, Any]:
@@ -476,7 +478,8 @@ def pack(
         weights: RAFT weights: a file, which also selects its network, or a name such as C_T_V1.
         updates: RAFT iterations per frame pair (default: 20).
         tolerance: Stop RAFT for a pair once an iteration moves its flow by less than this on
-            average, such as 0.1, but not before the third; updates is then the maximum.
+            average, such as 0.1, but not before the third; updates is then the maximum. 0 turns it
+            off.
         preset: DIS preset (default: medium).
         precision: Precision of the convolutions of RAFT (default: as in PyTorch, tf32 on NVIDIA
             GPUs since Ampere, else fp32). bf16 may also be faster on a CPU with bf16 instructions;
@@ -485,7 +488,7 @@ def pack(
         compile: Use torch.compile for RAFT, with CUDA graphs on a GPU. It compiles for each frame
             size, so it pays for long jobs only.
         memory: Limit of RAFT's peak memory, RAM or VRAM (default: what is free).
-        max_side: Compute flow on frames downscaled to this longest side, in pixels.
+        max_side: Compute flow on frames downscaled to this longest side in pixels; 0 turns it off.
         direction: both: also store backward flow, as vectors (default: forward).
         occlusion: Also store occlusion masks (forward-backward consistency).
         masks: Folder, archive or URL with a folder of masks for each video, the export of a
@@ -515,6 +518,7 @@ def pack(
         void: Unlabelled pixels: a number or R,G,B in mask images, or none; or a list.
         cuts: none: the videos have no cuts, however much two frames differ, as in a time lapse
             (default: as in the existing result, else auto, which detects cuts).
+        no_occlusion: With force: drop the occlusion masks of the store.
         allow_outdated: Use the data as it is stored, even if its sources have changed.
         quiet: Print warnings and errors only.
 
@@ -605,7 +609,8 @@ def predict(
         weights: RAFT weights: a file, which also selects its network, or a name such as C_T_V1.
         updates: RAFT iterations per frame pair (default: 20).
         tolerance: Stop RAFT for a pair once an iteration moves its flow by less than this on
-            average, such as 0.1, but not before the third; updates is then the maximum.
+            average, such as 0.1, but not before the third; updates is then the maximum. 0 turns it
+            off.
         preset: DIS preset (default: medium).
         precision: Precision of the convolutions of RAFT (default: as in PyTorch, tf32 on NVIDIA
             GPUs since Ampere, else fp32). bf16 may also be faster on a CPU with bf16 instructions;
@@ -614,7 +619,7 @@ def predict(
         compile: Use torch.compile for RAFT, with CUDA graphs on a GPU. It compiles for each frame
             size, so it pays for long jobs only.
         memory: Limit of RAFT's peak memory, RAM or VRAM (default: what is free).
-        max_side: Compute flow on frames downscaled to this longest side, in pixels.
+        max_side: Compute flow on frames downscaled to this longest side in pixels; 0 turns it off.
         colour: Flow image normalisation: frame, video or radius:N (default: as in training).
         tail: Flow of the last frame (default: as in training).
         batch: Batch size; 0 means 8 frames on CUDA, else 1 frame or clip.
@@ -676,7 +681,8 @@ def run(
         weights: RAFT weights: a file, which also selects its network, or a name such as C_T_V1.
         updates: RAFT iterations per frame pair (default: 20).
         tolerance: Stop RAFT for a pair once an iteration moves its flow by less than this on
-            average, such as 0.1, but not before the third; updates is then the maximum.
+            average, such as 0.1, but not before the third; updates is then the maximum. 0 turns it
+            off.
         preset: DIS preset (default: medium).
         precision: Precision of the convolutions of RAFT (default: as in PyTorch, tf32 on NVIDIA
             GPUs since Ampere, else fp32). bf16 may also be faster on a CPU with bf16 instructions;
@@ -685,7 +691,7 @@ def run(
         compile: Use torch.compile for RAFT, with CUDA graphs on a GPU. It compiles for each frame
             size, so it pays for long jobs only.
         memory: Limit of RAFT's peak memory, RAM or VRAM (default: what is free).
-        max_side: Compute flow on frames downscaled to this longest side, in pixels.
+        max_side: Compute flow on frames downscaled to this longest side in pixels; 0 turns it off.
         out: Folder for runs, table and report (default: runs/NAME).
         manifests: Folder for the manifest.
         dry_run: Only print the plan.
