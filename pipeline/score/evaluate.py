@@ -325,7 +325,9 @@ def _report_matching(folder: Folder, reporter: Reporter) -> None:
             f"{folder.path}: {few(late)}: only the first frame has no map. If the maps "
             "are numbered from 1 and the frames from 0, these scores are wrong."
         )
-    if matched.extra and not folder.dataset.split.selections:
+    split = folder.dataset.split
+    lists_all_frames = split.videos[0].frames[0].has_image and not split.selections
+    if matched.extra and lists_all_frames:
         names = few(matched.extra)
         reporter.warn(
             f"{folder.path}: {counted(len(matched.extra), 'map', 'have')} no frame: {names}."
