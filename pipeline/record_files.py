@@ -18,6 +18,14 @@ If deleted: the folder no longer counts as imported, so its options are forgotte
     sources go unnoticed.
 """
 
+IMPORTED_VIDEOS = ".videos.json"
+"""In the folder of a dataset of `import --own`: the path, content and labels of each video.
+
+Writer: `datasets.importing.dataset_record`.
+Reader: the same module, for updates, `trace` and the check for outdated data.
+If deleted: the next import derives it from the dataset, as for one of an earlier release.
+"""
+
 IMPORT_SOURCES = ".sources.json"
 """In a dataset folder, or beside converted labels: the digests of the source files.
 

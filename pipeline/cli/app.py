@@ -235,6 +235,10 @@ EvalWorkersOption = Annotated[
     int | None, Option("--workers", min=1, help="Number of processes (default: one per core).")
 ]
 ForceOption = Annotated[bool, Option("--force", help="Replace existing results.")]
+CONFIRM_HELP = (
+    "Accept the masks, maps and rows of a video that was moved, replaced or deleted; repeatable, "
+    "* is any text."
+)
 AllowOutdatedOption = Annotated[
     bool,
     Option(

@@ -99,7 +99,10 @@ def import_(
         ),
     ],
     source: Annotated[
-        list[str] | None, Argument(help="Downloaded folder or archive; with --own, your videos.")
+        list[str] | None,
+        Argument(
+            help="Downloaded folder or archive; with --own, your videos (default: as before)."
+        ),
     ] = None,
     own: Annotated[
         bool,
@@ -111,7 +114,7 @@ def import_(
         Path | None,
         Option(
             help="With --own: folder, archive, export, or pattern such as "
-            "'gt/{video}_{frame+1}.png' (default: found near the videos)."
+            "'gt/{video}_{frame+1}.png' (default: found near the videos), or none."
         ),
     ] = None,
     classes: app.ClassOption = None,
@@ -135,6 +138,7 @@ def import_(
     ] = None,
     unlabelled: UnlabelledOption = None,
     attributes: app.AttributesOption = None,
+    confirm: Annotated[list[str] | None, Option(metavar="VIDEO", help=app.CONFIRM_HELP)] = None,
 ) -> None:
     """Check a downloaded dataset, or your own videos, and link it into the data root."""
 

@@ -108,6 +108,9 @@ RemoveOption = Annotated[
         rich_help_panel=STORE_SECTION,
     ),
 ]
+ConfirmOption = Annotated[
+    list[str] | None, Option(metavar="VIDEO", help=app.CONFIRM_HELP, rich_help_panel=STORE_SECTION)
+]
 
 EngineOption = Annotated[
     str | None,
@@ -225,6 +228,7 @@ def pack(
     cuts: app.CutsOption = None,
     no_occlusion: NoOcclusionOption = False,
     allow_outdated: app.AllowOutdatedOption = False,
+    confirm: ConfirmOption = None,
 ) -> None:
     """Pack videos or a dataset, with masks and flow, into a zarr store."""
 

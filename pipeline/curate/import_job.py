@@ -5,14 +5,14 @@ back, and returns a summary with the next command.
 """
 
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
+from functools import partial
 from pathlib import Path
 
 from vsodpipe.curate import read_back
 from vsodpipe.datasets import catalogue, scanning, video_layouts
 from vsodpipe.datasets.card import load_cards
 from vsodpipe.datasets.hints import flow_hints, next_step
-from vsodpipe.datasets.importing import update
 from vsodpipe.datasets.importing.attribute_import import AttributeImport
 from vsodpipe.datasets.importing.data_folder import lock_data_root
 from vsodpipe.datasets.importing.import_record import ImportCall, is_imported
@@ -24,9 +24,10 @@ from vsodpipe.datasets.naming import folders
 from vsodpipe.datasets.pixels import pixel_check, pixel_measures
 from vsodpipe.errors import UsageError, counted, shell, unknown
 from vsodpipe.io import images
-from vsodpipe.runtime.option_fields import name_flag
+from vsodpipe.runtime.option_fields import collect_given, format_flags, name_flag
 from vsodpipe.runtime.outcome import Outcome
 from vsodpipe.runtime.progress import Reporter
+from vsodpipe.updates.confirmation import propose_confirming
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -36,7 +37,7 @@ class ImportOptions(ImportSettings):
     name: str
     """A card, such as davis; with `own`, a new name."""
     source: Sequence[str] = ()
-    """Paths of the official download, or of the user's videos. Empty if videos are only removed."""
+    """Paths of the official download, or of the user's videos. Empty for the recorded ones."""
     data: Path | None = None
     """The data root (default: `catalogue.data_root`)."""
     own: bool = False
@@ -49,7 +50,7 @@ def run(options: ImportOptions, reporter: Reporter) -> Outcome:
     """Import a dataset into the data root. See `import_dataset` and `import_own` for errors."""
     root = catalogue.data_root(options.data)
     if not options.source:
-        _check_removal(options, root)
+        _check_without_source(options, root)
     elif file := next(filter(is_list, options.source), None):
         raise UsageError(
             f"{file}: a list needs no import. For frames, run {shell('vsodpipe', 'manifest', file)}"
@@ -64,25 +65,22 @@ def _import_and_summarize(options: ImportOptions, root: Path, reporter: Reporter
     """Import and verify the datasets; return their counts, a summary and the next command."""
     name = options.name
     card = None
-    attributes = AttributeImport(
-        options.attributes,
-        root / name,
-        reporter,
-        force=options.force,
-        has_sources=bool(options.source),
-    )
     is_first_import = not any(map(is_imported, folders.list_entries(root)))
     if options.own:
-        if options.source:
-            options = update.inherit_settings(options, root / name, options.source, reporter)
-        imported = [import_own(name, options.source, root, reporter, options)]
+        with propose_confirming(partial(_format_command, options)):
+            imported = [
+                import_own(name, options.source, root, reporter, options, options.attributes)
+            ]
+        read_back.verify_or_roll_back(imported[0], reporter)
     else:
         _check_official(options)
+        attributes = AttributeImport(options.attributes, reporter, force=options.force)
         imported = import_dataset(name, Path(options.source[0]), root, reporter, options)
         card = load_cards(root)[name]
-    for split in imported:
-        read_back.verify_or_roll_back(split, reporter)
-    attributes.update_datasets(imported)
+        for split in imported:
+            read_back.verify_or_roll_back(split, reporter)
+        attributes.update_benchmark(imported)
+
     lines = []
     for split in imported:
         if split.videos:  # the number of videos, which is 0 for still images
@@ -123,23 +121,28 @@ def _warn_of_pixels(folder: Path, reporter: Reporter) -> None:
     pixel_check.warn_of_dataset(folder.name, len(names), open_video, reporter)
 
 
-def _check_removal(options: ImportOptions, root: Path) -> None:
-    """Validate a call without SOURCE, which must be `--own NAME` with `--remove` or `--attributes`.
+def _format_command(options: ImportOptions, confirmed: Sequence[str]) -> str:
+    """Return the command line of an `import --own` that also confirms these videos."""
+    given = collect_given(replace(options, confirm=()), ImportOptions)
+    flags = {key: value for key, value in given.items() if key not in ("name", "source", "own")}
+    flags["confirm"] = [*(options.confirm or ()), *confirmed]
+    return shell("vsodpipe", "import", "--own", options.name, *options.source, *format_flags(flags))
 
-    Raises UsageError.
-    """
-    if not options.remove and not (options.attributes and options.own):
-        raise UsageError(
-            f"import {options.name}: missing argument SOURCE. Name the downloaded folder or "
-            "archive; with --own, your videos."
-        )
-    if not options.own:
+
+def _check_without_source(options: ImportOptions, root: Path) -> None:
+    """Raise UsageError unless a call without SOURCE names a dataset of `--own`."""
+    if options.remove and not options.own:
         raise UsageError(
             "--remove is only for your own videos. Add --own, or select videos of a benchmark with "
             "vsodpipe manifest --video."
         )
-    has_other_options = ImportCall.from_settings((), options) != ImportCall()
-    if has_other_options:
+    reads_nothing = bool(options.remove or options.attributes)
+    if not options.own or not (reads_nothing or is_imported(root / options.name)):
+        raise UsageError(
+            f"import {options.name}: missing argument SOURCE. Name the downloaded folder or "
+            "archive; with --own, your videos."
+        )
+    if reads_nothing and ImportCall.from_settings((), options) != ImportCall():
         only = "--remove only removes some" if options.remove else "only --attributes applies"
         raise UsageError(
             f"import {options.name}: without videos to import, {only}. Name the videos, or leave "
@@ -157,7 +160,7 @@ def _check_official(options: ImportOptions) -> None:
             f"import {options.name}: expected one folder or archive, got {count}. Name their "
             "parent folder, or add --own for your own videos."
         )
-    for name in (*options.own_mask_options, "maps", "damaged", "remove"):
+    for name in (*options.own_mask_options, "maps", "damaged", "remove", "confirm"):
         if getattr(options, name):
             raise UsageError(
                 f"{name_flag(name)} is only for your own videos. Add --own, or remove it."

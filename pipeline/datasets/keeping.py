@@ -130,15 +130,6 @@ def _is_flow_file(name: str, record: derived.Record) -> bool:
     return is_frame and path.suffix in (".jpg", ".png", ".flo")
 
 
-def warn_of_old_maps(key: str, videos: Sequence[str], reporter: Reporter) -> None:
-    """Warn that `videos`, if there are any, have new frames but the same files of a map."""
-    if videos:
-        reporter.warn(
-            f"the frames of {few(videos)} have changed, but not the files of --map {key}. If these "
-            "are other videos now, replace those files too, and repeat the command."
-        )
-
-
 def name_aside(result_name: str, fingerprints: object, kind: str = "old") -> str:
     """Return where videos or labels are set aside, relative to the folder of their result.
 

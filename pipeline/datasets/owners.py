@@ -1,27 +1,24 @@
-"""Decide which video a row of a table, or a folder of masks, was written for.
+"""Decide which video a cell of a table names, by the present paths of the videos.
 
-A row or mask belongs to that video whatever its file is called now, and to no other video if that
-one is absent. `find_owners` decides this for the tables of attributes and of segments.
-`list_free_paths` tells under which former paths a video may still have masks and maps.
-
-A *claim* is one way in which a cell may mean a video. `_Table` lists the claims of each cell, and
-`find_owners` chooses among them.
+`find_owners` does so for the tables of attributes and of segments. A *claim* is one way in which a
+cell may mean a video. `_Table` lists the claims of each cell, and `find_owners` chooses among them.
 """
 
 import os
 import re
 from collections import Counter, defaultdict
-from collections.abc import Callable, Container, Iterable, Mapping, Sequence
-from contextlib import suppress
+from collections.abc import Iterable, Mapping, Sequence
 from functools import cache
 from pathlib import PurePosixPath
 from typing import NamedTuple
 
 from vsodpipe.datasets.discovery import locations, video_lists
-from vsodpipe.datasets.discovery.recognition import clean_name, undo_vacating, vacate_path
+from vsodpipe.datasets.discovery.found import derive_video_name
+from vsodpipe.datasets.discovery.recognition import clean_name
 from vsodpipe.io.images import IMAGE_SUFFIXES, VIDEO_SUFFIXES
 from vsodpipe.io.text import make_name_key
 from vsodpipe.redaction import redact
+from vsodpipe.updates.record import is_vacated
 
 _ABSOLUTE = re.compile(r"(file:)?/|[A-Za-z]:/")
 _SUFFIXES = {*VIDEO_SUFFIXES, *IMAGE_SUFFIXES, ".eaf"}
@@ -37,12 +34,27 @@ class VideoPlace(NamedTuple):
     name: str
     url: str = ""
     """Its video file or its folder of frames; empty if that is unknown."""
-    former_urls: tuple[str, ...] = ()
-    """Where earlier commands have found it, the oldest first; see `give_up_paths`."""
     is_gone: bool = False
     """Whether its file was deleted."""
-    contents: tuple[str, ...] = ()
-    """Hashes of its frames. Two videos that share one of them are versions of the same video."""
+    has_pattern: bool = False
+    """Whether a pattern has named it, and not its file."""
+
+    @property
+    def is_renamed(self) -> bool:
+        """Whether its file is called otherwise than when the video got its name."""
+        if self.has_pattern or not self.url:
+            return False
+        *folders, stem = _split_path(self.url) or ("",)
+        if f"-{clean_name(stem)}-" in f"-{_strip_suffix(self.name)}-":  # `day1-cat`, `clips-cat-2`
+            return False
+        is_named_by_folder = folders and f"-{self.name}".endswith(f"-{clean_name(folders[-1])}")
+        return not (is_named_by_folder or locations.is_image_file(self.url))
+
+    @property
+    def present_name(self) -> str:
+        """The name that options take besides the stored one."""
+        is_new = self.is_renamed and not is_vacated(self.url)
+        return derive_video_name(self.url) if is_new else self.name
 
 
 class Owner(NamedTuple):
@@ -52,163 +64,51 @@ class Owner(NamedTuple):
     """One video; none if it is absent; several if nothing decides between them."""
     is_assumed: bool = False
     """Whether only the end of the cell fits the video."""
-    is_former: bool = False
-    """Whether the video is no longer where the cell says."""
-    rivals: Sequence[VideoPlace] = ()
-    """The other videos that the cell may mean now."""
 
 
 class _Claim(NamedTuple):
     video: VideoPlace
     url: str
-    """The present or former path that fits the cell; empty if the video's name fits."""
-    is_current: bool
-    """False for a former path, and for a deleted file."""
+    """The path that fits the cell; empty if the video's name fits."""
     shared_parts: int = 0
     """If the cell is a path that the video does not have: the length of their common end."""
     is_preferred: bool = False
     """Whether the table's folder speaks for this video."""
-    is_given_up: bool = False
-    """Whether another video has had the path since."""
 
 
-def list_free_paths(video: VideoPlace) -> list[str]:
-    """Return the former paths under which a video may have masks and maps, the latest first."""
-    return [path for path in reversed(_list_former_paths(video)) if undo_vacating(path) == path]
+def find_owners(table: str, cells: Iterable[str], videos: Sequence[VideoPlace]) -> dict[str, Owner]:
+    """Return the video of each of the `cells` of the table at a path or URL.
 
-
-def is_deleted(video: VideoPlace) -> bool:
-    """Return whether the file of a video is gone, but not its folder, as with an unmounted disk."""
-    return video.is_gone and os.path.isdir(os.path.dirname(undo_vacating(video.url)))
-
-
-def move_place(video: VideoPlace, url: str, is_gone: bool = False) -> VideoPlace:
-    """Return the place of a video that is at `url` now."""
-    paths = dict.fromkeys(map(redact, (*_list_former_paths(video), video.url)))
-    former_urls = tuple(path for path in paths if path != redact(url))
-    return video._replace(url=url, former_urls=former_urls, is_gone=is_gone)
-
-
-def give_up_paths(former_urls: Sequence[str], taken_urls: Container[str]) -> tuple[str, ...]:
-    """Mark those former paths that other videos have taken, which are never free again."""
-    return tuple(vacate_path(url) if url in taken_urls else url for url in former_urls)
-
-
-def _list_former_paths(video: VideoPlace) -> Sequence[str]:
-    """Earlier releases recorded no former paths, so that only the name tells of a renamed file."""
-    if video.former_urls or not video.url or not is_renamed(video.name, video.url):
-        return video.former_urls
-    path = locations.to_path(video.url)
-    suffix = path.suffix if locations.is_video_file(video.url) else ""
-    old_name = video.name.removeprefix(f"{path.parent.name}-").removesuffix(suffix)
-    return [f"{locations.get_folder(video.url)}/{old_name}{suffix}"]
-
-
-def is_renamed(name: str, url: str) -> bool:
-    """Return whether the file at `url` is called otherwise than when the video got its `name`."""
-    *folders, stem = _split_path(url) or ("",)
-    if f"-{clean_name(stem)}-" in f"-{_strip_suffix(name)}-":  # as in `day1-cat` and `clips-cat-2`
-        return False
-    is_named_by_folder = bool(folders) and f"-{name}".endswith(f"-{clean_name(folders[-1])}")
-    return not (is_named_by_folder or locations.is_image_file(url))
-
-
-def find_owners(
-    table: str,
-    cells: Iterable[str],
-    videos: Sequence[VideoPlace],
-    is_written_for: Callable[[str, VideoPlace], bool] = lambda cell, video: False,
-    settled: Iterable[VideoPlace] = (),
-) -> dict[str, Owner]:
-    """Return the video of each of the `cells` of a table.
-
-    If a cell may mean several videos, those that have a row under their present path drop out.
-    Among the others, a row stays with its video while it is unchanged. Else the present paths
-    decide, and last the former ones. If that leaves several, those with another row drop out.
-
-    Args:
-        table: The path or URL of the table.
-        cells: The cells that name videos.
-        videos: All videos that the table may speak of, the oldest first.
-        is_written_for: Whether an earlier command has given the row of a cell, as it is now, to a
-            video.
-        settled: The videos that have a row under their present path in another table.
+    If a cell may mean several `videos`, those that another cell names without doubt drop out.
     """
-    successors = _find_successors(videos)
-    claims_by_cell = _Table(table, cells, [*videos, *successors]).list_claims()
-    cell_by_video = dict.fromkeys(settled, "")
-    """The videos that have a row under their present path."""
+    claims_by_cell = _Table(table, cells, videos).list_claims()
+    certain = {
+        cell: claims[0].video
+        for cell, claims in claims_by_cell.items()
+        if len(claims) == 1 and not _is_loose(claims[0])
+    }
+    named_videos = set(certain.values())
     owners = {}
-    open_cells: dict[VideoPlace, list[str]] = defaultdict(list)
-    pending = []
     for cell, claims in claims_by_cell.items():
-        if len(claims) == 1 and claims[0].is_current and not _is_loose(claims[0]):
-            owners[cell] = Owner([claims[0].video])
-            cell_by_video[claims[0].video] = cell
-            continue
-        pending.append(cell)
-        for claim in claims:
-            open_cells[claim.video].append(cell)
+        free = [claim for claim in claims if cell in certain or claim.video not in named_videos]
+        chosen = _choose_claims(free)
+        owners[cell] = Owner([c.video for c in chosen], any(c.shared_parts for c in chosen))
 
-    def is_new(cell: str) -> bool:
-        return not any(is_written_for(cell, claim.video) for claim in claims_by_cell[cell])
-
-    pending.sort(key=is_new)  # so that an edited row takes no video from an unchanged one
-    for cell in pending:  # a video that gets its row frees its other rows, which are appended
-        claims = claims_by_cell[cell]
-        free_claims = [claim for claim in claims if cell_by_video.get(claim.video, cell) == cell]
-        chosen = _choose_claims(cell, free_claims, is_written_for)
-        owners[cell] = Owner(
-            [claim.video for claim in chosen],
-            any(claim.shared_parts for claim in chosen),
-            not any(claim.is_current for claim in chosen),
-            [claim.video for claim in claims if claim not in chosen],
-        )
-        if len(chosen) == 1 and chosen[0].is_current and chosen[0].video not in cell_by_video:
-            cell_by_video[chosen[0].video] = cell
-            pending += open_cells[chosen[0].video]
     with_row = {owner.videos[0] for owner in owners.values() if len(owner.videos) == 1}
     for cell, owner in owners.items():
-        candidates = [video for video in owner.videos if video not in with_row] or owner.videos
-        is_absent = all(video in successors for video in candidates)
-        owners[cell] = owner._replace(videos=[] if is_absent else candidates)
+        if len(owner.videos) > 1:
+            others = [video for video in owner.videos if video not in with_row]
+            owners[cell] = owner._replace(videos=others or owner.videos)
     return owners
-
-
-def _find_successors(videos: Sequence[VideoPlace]) -> dict[VideoPlace, None]:
-    """Return the unlisted files that lie at the former paths of `videos`, as an ordered set."""
-    urls = {video.url for video in videos}
-    return dict.fromkeys(
-        VideoPlace(get_stem(path), path)
-        for video in videos
-        for path in map(undo_vacating, video.former_urls)
-        if path not in urls and os.path.exists(path) and not _seem_equal(path, video.url)
-    )
-
-
-def _seem_equal(path: str, other: str) -> bool:
-    """Return whether two videos have the same size, or two folders the same names of files."""
-    with suppress(OSError):
-        if os.path.isdir(path):
-            return set(os.listdir(path)) == set(os.listdir(other))
-        return os.path.getsize(path) == os.path.getsize(other)
-    return False
 
 
 def _is_loose(claim: _Claim) -> bool:
     return bool(claim.shared_parts) or (not claim.url and bool(claim.video.url))
 
 
-def _choose_claims(
-    cell: str, claims: Sequence[_Claim], is_written_for: Callable[[str, VideoPlace], bool]
-) -> Sequence[_Claim]:
-    if len(claims) < 2:
-        return claims
-    if earlier := [claim for claim in claims if is_written_for(cell, claim.video)]:
-        return [min(earlier, key=lambda c: (c.video.is_gone, not c.is_preferred, c.is_current))]
+def _choose_claims(claims: Sequence[_Claim]) -> Sequence[_Claim]:
     preferred = [claim for claim in claims if claim.is_preferred] or claims
-    current = [claim for claim in preferred if claim.is_current]
-    return current or [claim for claim in preferred if not claim.is_given_up] or preferred
+    return [claim for claim in preferred if not claim.video.is_gone] or preferred
 
 
 def describe_choices(table: str, videos: Sequence[VideoPlace]) -> str:
@@ -237,12 +137,13 @@ class _Table:
         self._by_name: dict[str, list[VideoPlace]] = defaultdict(list)
         self._paths: list[tuple[Parts, _Claim]] = []
         for video in videos:
-            self._by_name[_strip_suffix(clean_name(video.name))].append(video)
-            for path in filter(None, (video.url, *reversed(_list_former_paths(video)))):
-                url = undo_vacating(path)
-                is_current = path == video.url and not video.is_gone
-                claim = _Claim(video, url, is_current, is_given_up=url != path)
-                self._paths.append((_split_path(url), claim))
+            if is_vacated(video.url):  # its rows are those of the video that has its path now
+                continue
+            if not video.is_renamed:
+                self._by_name[_strip_suffix(clean_name(video.name))].append(video)
+            if video.url:
+                self._paths.append((_split_path(video.url), _Claim(video, video.url)))
+
         self._by_path: dict[Parts, list[_Claim]] = defaultdict(list)
         for _, claim in self._paths:
             self._by_path[self._resolve(claim.url)].append(claim)
@@ -326,11 +227,9 @@ class _Table:
             claims = []
             for video in self._by_name.get(clean_name("-".join(parts[-length:])), ()):
                 if not video.url:
-                    claims.append(_Claim(video, "", True, 0 if length == len(parts) else length))
+                    claims.append(_Claim(video, "", 0 if length == len(parts) else length))
                 elif len(parts) == 1:
-                    has_name = clean_name(cell) == video.name
-                    is_current = has_name or not is_renamed(video.name, video.url)
-                    claims.append(_Claim(video, "", is_current and not video.is_gone))
+                    claims.append(_Claim(video, ""))
             if claims:
                 return [c for c in claims if c.video.name == clean_name(cell)] or claims
         return []
@@ -433,7 +332,7 @@ def _is_own_name(claim: _Claim) -> bool:
     name, url, *_ = claim.video
     if claim.url or not url:
         return not claim.url
-    return _strip_suffix(name) != get_stem(url) and not is_renamed(name, url)
+    return _strip_suffix(name) != get_stem(url)
 
 
 def _compare_suffixes(cell: str, claims: Sequence[_Claim]) -> list[_Claim]:
@@ -448,7 +347,7 @@ def _compare_suffixes(cell: str, claims: Sequence[_Claim]) -> list[_Claim]:
 def _merge_claims(claims: Iterable[_Claim]) -> list[_Claim]:
     """Return the strongest claim of each video."""
     by_video: dict[VideoPlace, _Claim] = {}
-    for claim in sorted(claims, key=lambda claim: (not claim.is_preferred, not claim.is_current)):
+    for claim in sorted(claims, key=lambda claim: not claim.is_preferred):
         by_video.setdefault(claim.video, claim)
     return list(by_video.values())
 

@@ -38,6 +38,7 @@ class PackOptions(FrameSelection, MaskOptions, EngineOptions):
     stage: str | None = None
     out: str | None = None
     remove: Sequence[str] = ()
+    confirm: Sequence[str] = ()
     occlusion: bool = False
     no_occlusion: bool = False
     direction: str | None = None
@@ -101,3 +102,7 @@ class PackOptions(FrameSelection, MaskOptions, EngineOptions):
         given = collect_given(options, PackOptions)
         flags = {key: value for key, value in given.items() if key not in ("name", "more")}
         return format_pack_command(*options.names, **flags)
+
+    def format_confirming(self, videos: Sequence[str]) -> str:
+        """Return the shell command that also confirms these videos."""
+        return self.format_command(confirm=[*self.confirm, *videos])

@@ -5,7 +5,6 @@ from contextlib import suppress
 from dataclasses import dataclass, replace
 from typing import Any
 
-from vsodpipe.datasets.removal import Removal
 from vsodpipe.errors import DataError
 from vsodpipe.pack.plan import PackPlan
 from vsodpipe.pack.source import PackSource
@@ -17,6 +16,7 @@ from vsodpipe.provenance.records import removed_videos, store_record
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.store.reader import Store
 from vsodpipe.store.settings import PackSettings, Size, check_frame_count
+from vsodpipe.updates.name_patterns import NamePatterns
 
 
 @dataclass(frozen=True)
@@ -65,7 +65,7 @@ def preview_update(
             metadata = recorded
     stored = describe_stored(url, metadata, stored_videos, settings)
 
-    removal = Removal(plan.remove)
+    removal = NamePatterns(plan.remove)
     by_name = {video.name: video for video in stored_videos}
     kept_out = {video.name for video in removed_videos.read_removed(metadata)} - by_name.keys()
     outlines = source.outline_videos([] if plan.open_sample else stored_videos)
@@ -73,8 +73,8 @@ def preview_update(
         lengths = {(video.name, video.count) for video in stored_videos}
         outlines = [replace(o, is_stored=(o.name, o.count) in lengths) for o in outlines]
     for name in (*by_name, *kept_out):  # which counts the patterns as used
-        removal.is_removed(name)
-    outlines = [o for o in outlines if not removal.is_removed(o.name) and o.name not in kept_out]
+        removal.matches(name)
+    outlines = [o for o in outlines if not removal.matches(o.name) and o.name not in kept_out]
     if not force:
         removal.check_used(url, list(by_name))
     arrays = stored.layout.arrays

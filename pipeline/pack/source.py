@@ -101,6 +101,9 @@ class ListContext(Generic[V]):
     """The videos that earlier commands have removed; see `sources.kept_out`."""
     is_forced: bool = False
     """Whether the command has `--force`."""
+
+    confirmed: Collection[str] = ()
+    """The values of `--confirm`."""
     failed: Mapping[str, str] = field(default_factory=dict)
     """Name -> error of each video whose flow the engine could not compute. It counts as bad."""
     journal: PackJournal
@@ -123,6 +126,9 @@ class Listing(Generic[V]):
     """The number of stored videos that stay, although the command has not named them."""
     removed: Collection[RemovedVideo] = ()
     """The videos of `--remove`, in this command or earlier, that later updates leave out."""
+
+    moved: Mapping[str, str] = field(default_factory=dict)
+    """The old URL of each stored recording that has moved -> its new one."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -195,8 +201,6 @@ class SourceAttributes:
     """Those of each table of segments that was read."""
     files: list[KeptTable] | None = None
     """The files of a dataset that `inherited` was read from; None if no dataset was read."""
-    select_overwritten: Callable[[Collection[str]], Collection[str]] | None = None
-    """For copied videos: returns those of some whose paths have other recordings now."""
 
     def list_segments(self) -> set[str]:
         return {video for video, recording in self.recordings.items() if recording}

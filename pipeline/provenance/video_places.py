@@ -7,8 +7,7 @@ from functools import cache
 from pathlib import Path
 
 from vsodpipe.datasets import catalogue
-from vsodpipe.datasets.discovery.recognition import vacate_path
-from vsodpipe.datasets.importing import renaming
+from vsodpipe.datasets.importing import dataset_record
 from vsodpipe.datasets.importing.import_record import is_imported
 from vsodpipe.datasets.owners import VideoPlace
 from vsodpipe.errors import DataError, UsageError
@@ -23,6 +22,7 @@ from vsodpipe.resolve.dataset import Dataset
 from vsodpipe.resolve.store_inputs import hash_stored_frames
 from vsodpipe.store import view
 from vsodpipe.store.reader import Store
+from vsodpipe.updates.record import vacate_path
 
 MAX_COPIES = 8
 """The longest chain of copies that is followed. Stores may be copies of each other."""
@@ -52,10 +52,7 @@ def trace_videos(videos: Iterable[ScannedVideo]) -> dict[str, VideoPlace]:
             and "://" not in dataset
             and (found := locate_imported(dataset).get(video))
         ):
-            former_urls = (place.url, *found.former_urls)
-            places[name] = found._replace(
-                name=place.name, former_urls=former_urls, contents=place.contents
-            )
+            places[name] = found._replace(name=place.name)
     return places
 
 
@@ -137,7 +134,7 @@ def _find_import(result: Dataset | Store) -> Path | None:
 
 
 def _trace_import(folder: Path | None) -> dict[str, VideoPlace]:
-    return renaming.locate_videos(folder) if folder and is_imported(folder) else {}
+    return dataset_record.locate_videos(folder) if folder and is_imported(folder) else {}
 
 
 def _vacate_replaced(
@@ -152,5 +149,5 @@ def _vacate_replaced(
         if copied_hash != copy.record.inputs.get(f"{name}/img"):
             place = places[name]
             places[f"{name}/origin"] = place
-            places[name] = VideoPlace(name, vacate_path(place.url, name), (place.url,), True)
+            places[name] = VideoPlace(name, vacate_path(place.url, name), is_gone=True)
     return places

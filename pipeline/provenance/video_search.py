@@ -16,18 +16,8 @@ from vsodpipe.datasets.discovery.locations import is_image_file
 from vsodpipe.datasets.naming import folders
 from vsodpipe.errors import DataError, UsageError
 from vsodpipe.io import archive
-from vsodpipe.runtime.progress import Reporter
+from vsodpipe.runtime.progress import Reporter, SilentReporter
 from vsodpipe.store.settings import check_video_count
-
-
-class SilentReporter(Reporter):
-    """A reporter that also hides warnings, which the user has seen during the first search."""
-
-    def __init__(self) -> None:
-        super().__init__(quiet=True)
-
-    def warn(self, text: str) -> None:
-        """Print nothing."""
 
 
 def discover_sources(

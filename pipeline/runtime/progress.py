@@ -224,6 +224,16 @@ class Reporter:
                 counter.show()
 
 
+class SilentReporter(Reporter):
+    """A reporter that also hides warnings, which the user has seen during the first search."""
+
+    def __init__(self) -> None:
+        super().__init__(quiet=True)
+
+    def warn(self, text: str) -> None:
+        """Print nothing."""
+
+
 def _shorten_paths(text: str) -> str:
     """Return `text` without the working directory at the start of its paths."""
     try:

@@ -27,7 +27,6 @@ from vsodpipe.datasets.importing.annotations import annotation_masks, yolo
 from vsodpipe.datasets.masks.mask_options import MaskReading
 from vsodpipe.datasets.naming import folders
 from vsodpipe.datasets.owners import VideoPlace, find_owners
-from vsodpipe.datasets.removal import Removal
 from vsodpipe.errors import DataError
 from vsodpipe.io import archive, images
 from vsodpipe.io.files import write_bytes
@@ -42,6 +41,7 @@ from vsodpipe.runtime.progress import Reporter
 from vsodpipe.service import used_datasets
 from vsodpipe.service.input_files import JobInputs, ServerVideo
 from vsodpipe.service.used_datasets import Kind, Used
+from vsodpipe.updates.name_patterns import NamePatterns
 
 _DECODING_OPTIONS = {
     *("engine", "weights", "direction", "occlusion"),
@@ -169,12 +169,10 @@ class _Job:
     def _find_removed(self, videos: Sequence[FoundVideo]) -> set[str]:
         """Return the URLs of the videos that this command or an earlier one removes."""
         if self.command == "import":
-            removal = Removal(self.arguments.get("remove", ()))
+            removal = NamePatterns(self.arguments.get("remove", ()))
             names = self.inputs.removed_names
             return {
-                v.url
-                for v in videos
-                if v.name in names or removal.is_removed(make_name_key(v.name))
+                v.url for v in videos if v.name in names or removal.matches(make_name_key(v.name))
             }
         removed = set(self.inputs.removed)
         return set() if all(v.url in removed for v in videos) else removed  # else they return

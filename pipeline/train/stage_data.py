@@ -20,8 +20,8 @@ from vsodpipe.manifest.source import Source
 from vsodpipe.models.checkpoint import Checkpoint
 from vsodpipe.models.data_hooks import NO_HOOKS, DataHooks
 from vsodpipe.models.recipe import Stage
-from vsodpipe.provenance.video_search import SilentReporter
 from vsodpipe.resolve.dataset import Dataset, list_datasets
+from vsodpipe.runtime.progress import SilentReporter
 from vsodpipe.runtime.python_call import spell_options
 from vsodpipe.stats.leaks import RelatedVideos
 from vsodpipe.stats.recordings import name_recording

@@ -3,7 +3,7 @@
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 
-from vsodpipe.errors import DataError
+from vsodpipe.errors import DataError, few, shell
 from vsodpipe.updates.name_patterns import NamePatterns
 
 MAX_EXPLAINED = 10
@@ -51,3 +51,13 @@ def propose_confirming(format_command: Callable[[Sequence[str]], str]) -> Iterat
     except UnconfirmedError as error:
         command = format_command(error.videos if len(error.videos) <= MAX_NAMED else ["*"])
         raise DataError(f"{error} If they are right as they are: {command}") from error
+
+
+def describe_absent(result: str, names: Sequence[str], command: Sequence[object]) -> str:
+    """Return the line that names absent videos, with the `command` completed to remove them."""
+    words = [word for name in names[:MAX_NAMED] for word in ("--remove", name)]
+    which = "them" if len(names) <= MAX_NAMED else f"the first {MAX_NAMED}"
+    return (
+        f"{result} keeps {few(names)}, which its sources no longer have. To remove {which}: "
+        + shell(*command, *words)
+    )

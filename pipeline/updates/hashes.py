@@ -6,37 +6,45 @@ import re
 from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path
 
-from vsodpipe.io import remote
-from vsodpipe.io.fingerprints import compute_digests
+from vsodpipe.errors import DataError
+from vsodpipe.io.fingerprints import combine_digests, compute_digests
 
 _LAST_NUMBER = re.compile(r"([0-9]+)[^0-9]*$")
 
 
-def hash_images(files: Mapping[str, Path | str]) -> dict[str, str]:
-    """Return `VideoEntry.images`, given frame name -> image. Raises DataError."""
-    return dict(zip(files, map(hash_image, files, compute_digests(files.values())), strict=True))
+def hash_folders(folders: Sequence[Mapping[str, Path | str]]) -> list[tuple[str, dict[str, str]]]:
+    """Return `content` and `images` of each folder, given frame name -> image.
 
-
-def hash_image(name: str, digest: str) -> str:
-    return hash_texts([f"{name}/{digest}"])[:8]
-
-
-def hash_labels(groups: Sequence[Iterable[str]], stamps: Mapping[str, str] = {}) -> list[str]:
-    """Return a hash of each group of masks or maps, or "" for an empty group. Raises DataError.
-
-    It covers the content and the number of each file, and so outlasts the renaming of a video. The
-    stamp of a remote file stands for its content, and costs a request unless `stamps` has it.
+    Both are empty for a folder with an unreadable image, which is reported once it is decoded.
     """
-    file_lists = [list(group) for group in groups]
-    local_files = [file for files in file_lists for file in files if "://" not in file]
-    digests = dict(zip(local_files, compute_digests(local_files), strict=True))
+    try:
+        digests = iter(compute_digests(file for files in folders for file in files.values()))
+    except DataError:
+        if len(folders) == 1:
+            return [("", {})]
+        return [hashes for files in folders for hashes in hash_folders([files])]
+    return [hash_digests(dict(zip(files, digests, strict=False))) for files in folders]
 
-    def describe_file(file: str) -> str:
-        number = _LAST_NUMBER.search(os.path.splitext(os.path.basename(file.partition("?")[0]))[0])
-        content = digests.get(file) or stamps.get(file) or remote.read_status(file).stamp
-        return f"{number[1] if number else ''}/{content}"
 
-    return [hash_texts(map(describe_file, files)) if files else "" for files in file_lists]
+def hash_digests(digests: Mapping[str, str]) -> tuple[str, dict[str, str]]:
+    """Do the same for one folder, given frame name -> digest."""
+    content = combine_digests({str(n): digest for n, digest in enumerate(digests.values())})
+    return content, {name: hash_texts([f"{name}/{digest}"])[:8] for name, digest in digests.items()}
+
+
+def hash_labels(groups: Sequence[Sequence[str]]) -> list[str]:
+    """Return a hash of each group of local masks or maps; "" for an empty one. Raises DataError.
+
+    It covers the content and the number of each file, and so outlasts the renaming of a video.
+    """
+    digests = iter(compute_digests(file for files in groups for file in files))
+    texts = ([f"{_read_number(file)}/{next(digests)}" for file in files] for files in groups)
+    return [hash_texts(group) if group else "" for group in texts]
+
+
+def _read_number(file: str) -> str:
+    number = _LAST_NUMBER.search(os.path.splitext(os.path.basename(file))[0])
+    return number[1] if number else ""
 
 
 def hash_texts(texts: Iterable[str]) -> str:

@@ -36,6 +36,15 @@ class UpdatePlan:
     def is_empty(self) -> bool:
         return not (self.added or self.moved or self.changed or self.parted or self.files)
 
+    def add_change(self, name: str, key: str) -> None:
+        self.changed[name] = tuple(dict.fromkeys((*self.changed.get(name, ()), key)))
+
+    def list_unsettled(self, recorded: Sequence[VideoEntry]) -> set[str]:
+        """Return the videos that keep no value which their present path does not give them."""
+        pairs = zip(recorded, self.entries, strict=True)
+        checked = (old.name for old, new in pairs if old.is_unchecked and not new.is_unchecked)
+        return {*self.moved, *checked}
+
     def list_outdated(
         self, keys: Collection[str] | None = None, videos: Container[str] | None = None
     ) -> list[str]:
@@ -74,17 +83,28 @@ def plan_update(
     matches = recognise_videos(recorded, found, unread)
     found_paths = {video.path for video in found}
     matched_paths = {video.path for video in matches.values()}
-    known_keys = {key for video in recorded for key in (*video.labels, *video.values)}
-    plan = UpdatePlan(added=[video.path for video in found if video.path not in matched_paths])
-
+    entries = []
     for position, old in enumerate(recorded):
         if position in matches:
-            new = _inherit_labels(old, matches[position])
+            entries.append(_inherit_labels(old, matches[position]))
         elif old.path in found_paths:
-            new = replace(old, path=vacate_path(old.path, old.name), is_absent=True)
+            entries.append(replace(old, path=vacate_path(old.path, old.name), is_absent=True))
         else:
-            new = replace(old, is_absent=bool(old.path) and old.path not in unread)
-        plan.entries.append(new)
+            entries.append(replace(old, is_absent=bool(old.path) and old.path not in unread))
+    known_keys = {key for video in recorded for key in (*video.labels, *video.values)}
+    added = [video.path for video in found if video.path not in matched_paths]
+    return replace(compare_videos(recorded, entries, known_keys), added=added)
+
+
+def compare_videos(
+    recorded: Sequence[VideoEntry], entries: Sequence[VideoEntry], known_keys: Container[str]
+) -> UpdatePlan:
+    """Return the plan for `recorded` videos that are recognised already, and become `entries`.
+
+    `known_keys` are the labels and attributes that the result has. Others are new to all videos.
+    """
+    plan = UpdatePlan(list(entries))
+    for old, new in zip(recorded, entries, strict=True):
         if not old.is_removed:
             _compare_video(old, new, known_keys, plan)
     return plan
@@ -142,7 +162,7 @@ def _compare_video(
     if outdated:
         plan.changed[name] = tuple(outdated)
 
-    if old is not new and not has_same_frames(old, new):
+    if old.content != new.content and not has_same_frames(old, new):
         plan.replaced.append(name)
         kept = [key for key, files in old.labels.items() if files and key not in differing]
         if old.values and old.values.keys().isdisjoint(differing):  # a row counts as one label

@@ -30,6 +30,8 @@ class VideoEntry:
     """
     values: Mapping[str, str] = field(default_factory=dict)
     """Attribute -> a hash of its value."""
+    has_pattern: bool = False
+    """Whether a pattern has named it, so that its name need not be that of its file."""
     is_removed: bool = False
     """Whether `--remove` keeps it out."""
     is_absent: bool = False

@@ -2,9 +2,9 @@
 
 from vsodpipe.datasets import catalogue
 from vsodpipe.datasets.discovery.local_videos import keep_videos
-from vsodpipe.datasets.removal import Removal
 from vsodpipe.manifest.subset import select_videos
 from vsodpipe.resolve.names import open_source
+from vsodpipe.updates.name_patterns import NamePatterns
 
 
 def test_manifest_flow_and_remove_take_only_the_named_video(data_root):
@@ -19,5 +19,5 @@ def test_manifest_flow_and_remove_take_only_the_named_video(data_root):
         (split,) = select_videos(manifest, [name]).datasets
         assert [video.name for video in split.videos] == [name]
         assert [video.name for video in keep_videos(dataset, [name]).videos] == [name]
-        assert list(filter(Removal([name]).is_removed, names)) == [name]
-    assert list(filter(Removal(["*dog"]).is_removed, names)) == ["dog", "hot-dog"]
+        assert list(filter(NamePatterns([name]).matches, names)) == [name]
+    assert list(filter(NamePatterns(["*dog"]).matches, names)) == ["dog", "hot-dog"]

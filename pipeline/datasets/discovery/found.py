@@ -57,6 +57,8 @@ class FileSet:
     """Whether the label format cannot tell a frame without objects from an unlabelled frame."""
     has_class_names: bool = False
     """Whether the labels name their classes, so that their conversion has applied `--class`."""
+    original_hash: str = field(default="", compare=False)
+    """For masks that `pack` has saved under other names: the `hash_labels` of those it found."""
     listing: bytes = field(default=b"", compare=False, repr=False)
     """The stamps of remote files from the listing that has found them; see `add_stamps`."""
 

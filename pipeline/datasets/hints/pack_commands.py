@@ -8,7 +8,7 @@ from vsodpipe.runtime.option_fields import format_flags
 _ORDER = (
     *("container", "size", "compression", "flow", "flow_error", "network", "stage", "out"),
     *("remove", "occlusion", "direction", "masks", "masks_as", "maps", "stride", "fps"),
-    *("skip_bad", "dry_run", "cluster", "device", "data", "force", "unlabelled"),
+    *("skip_bad", "dry_run", "cluster", "device", "data", "force", "unlabelled", "confirm"),
 )
 """Only the order of the flags. Options that are not listed, as those of the engine, come first."""
 

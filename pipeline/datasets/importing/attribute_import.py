@@ -14,22 +14,25 @@ from vsodpipe.arrays import get_file_array
 from vsodpipe.attribute_table import AttributeRows, AttributeTable
 from vsodpipe.datasets import catalogue
 from vsodpipe.datasets.attributes import dataset_file, kept_tables
-from vsodpipe.datasets.attributes.kept_tables import KeptTable, ReadTable, TableReader
+from vsodpipe.datasets.attributes.kept_tables import ReadTable, TableReader
 from vsodpipe.datasets.attributes.matching import EMPTY_CELL, VideoList, hash_value
-from vsodpipe.datasets.attributes.row_guard import RowGuard
-from vsodpipe.datasets.importing import identities, import_record, renaming
+from vsodpipe.datasets.importing import import_record
+from vsodpipe.datasets.importing.dataset_record import describe_place
 from vsodpipe.datasets.importing.import_record import ImportedTable
-from vsodpipe.datasets.importing.import_types import ImportedDataset
-from vsodpipe.datasets.owners import VideoPlace
+from vsodpipe.datasets.importing.import_types import NONE, ImportedDataset
 from vsodpipe.io.files import shorten_path
 from vsodpipe.io.set_aside import FileKeeper, Reason
 from vsodpipe.runtime.progress import Reporter
+from vsodpipe.updates.plan import UpdatePlan
+from vsodpipe.updates.record import VideoEntry
 
 Cells = dict[str, dict[str, str]]
 """Attribute -> video -> hash."""
 
 
-class _Update(NamedTuple):
+class AttributeUpdate(NamedTuple):
+    """The attributes of a dataset before and after an import."""
+
     folder: Path
     videos: list[str]
     tables: list[ReadTable]
@@ -40,76 +43,72 @@ class _Update(NamedTuple):
 
 
 class AttributeImport:
-    """The attributes of one command. Create it before the videos change; that raises DataError."""
+    """The attributes of one command. The methods raise DataError for a table that does not fit."""
 
     def __init__(
-        self, named: str | None, folder: Path, reporter: Reporter, *, force: bool, has_sources: bool
+        self,
+        named: str | None,
+        reporter: Reporter,
+        *,
+        force: bool = False,
+        has_sources: bool = True,
     ) -> None:
-        self._reader = TableReader(named, reporter)
+        self._forgets_tables = named == NONE
+        self._reader = TableReader(None if self._forgets_tables else named, reporter)
         self._reader.names_videos = has_sources
         self._force = force
         self._reporter = reporter
-        self._earlier_places = renaming.locate_videos(folder) if self._is_needed(folder) else {}
 
-    def update_datasets(self, datasets: Sequence[ImportedDataset]) -> None:
-        """Bring the attributes of the imported datasets up to date. Raises DataError."""
-        updates = [self._plan_update(d) for d in datasets if self._is_needed(d.folder, d.replaced)]
-        tables = [table for update in updates for table in update.tables]
-        self._reader.check_named_table(tables, [v for update in updates for v in update.videos])
-        kept_tables.warn_of_unmatched(
-            [(u.tables, u.videos, u.new) for u in updates], self._reporter
-        )
+    @property
+    def is_correction(self) -> bool:
+        return self._reader.is_correction
+
+    def update_benchmark(self, datasets: Sequence[ImportedDataset]) -> None:
+        """Bring the attributes of the splits of a benchmark up to date."""
+        updates = []
+        for folder in (dataset.folder for dataset in datasets):
+            if self._reader.has_named_table or import_record.read_tables(folder):
+                videos = catalogue.find(folder.name, folder.parent).videos
+                kinds = {kind for video in videos for f in video.frames[:1] for kind in f.maps}
+                labels = {get_file_array(kind).key: "" for kind in kinds}
+                entries = [VideoEntry(video.name, "", labels=labels) for video in videos]
+                updates.append(self.plan_update(folder, entries, (), UpdatePlan()))
+        self.check_updates(updates)
         for update in updates:
-            with FileKeeper(update.folder, self._reporter) as keeper:
-                if update.has_lost_edits:
-                    keeper.set_aside([update.folder / record_files.ATTRIBUTES], Reason.EDITED)
-                if update.new != update.old:
-                    dataset_file.write_folder(update.folder, update.new, update.videos)
-            import_record.replace_tables(update.folder, update.records)
-            place = str(shorten_path(update.folder))
-            kept_tables.report_changes(place, update.old, update.new, self._reporter)
+            self.write_update(update)
 
-    def _is_needed(self, folder: Path, replaced: Collection[str] = ()) -> bool:
-        if self._reader.has_named_table or import_record.read_tables(folder):
-            return True
-        has_file = (folder / record_files.ATTRIBUTES).is_file()
-        return has_file and bool(replaced or import_record.read_removed_contents(folder))
+    def plan_update(
+        self,
+        folder: Path,
+        entries: Sequence[VideoEntry],
+        recorded: Sequence[VideoEntry],
+        plan: UpdatePlan,
+    ) -> AttributeUpdate:
+        """Return the attributes of a dataset that is to have `entries`, given its `plan`."""
+        videos = [entry.name for entry in entries if not entry.is_removed]
+        earlier = import_record.read_tables(folder)
+        given = {table.file: _read_cells(table) for table in earlier}
+        tables = []
+        if (earlier and not self._forgets_tables) or self._reader.has_named_table:
+            place = str(shorten_path(folder))
+            tables = self._reader.read_tables(place, earlier, _list_places(entries))
 
-    def _plan_update(self, imported: ImportedDataset) -> _Update:
-        folder = imported.folder
-        dataset = catalogue.find(folder.name, folder.parent)
-        videos = [video.name for video in dataset.videos]
-        listed = self._list_videos(imported, videos)
-        earlier = {table.file: table for table in import_record.read_tables(folder)}
-        given = {file: _read_cells(record) for file, record in earlier.items()}
-
-        def read_hash(table: KeptTable, attribute: str, video: str) -> str:
-            return given[table.file][attribute].get(video, EMPTY_CELL)
-
-        # `--force` forgets the tables, unless only their records tell whose rows they have.
-        has_moves = any(place.former_urls for place in listed.places.values())
-        kept = [t for t in earlier.values() if not self._force or has_moves or t.held]
-        tables = self._reader.read_tables(str(shorten_path(folder)), kept, listed, read_hash)
-        old = dataset_file.read_folder(folder, videos)
-
-        def select_replaced(names: Collection[str]) -> list[str]:
-            return identities.select_replaced(folder, set(names).difference(imported.written))
-
-        data_option = catalogue.data_option(folder.parent)
-        command = ("vsodpipe", "import", "--own", folder.name, *data_option)
-        guard = RowGuard(listed.places, old, read_hash, select_replaced, command, self._reporter)
-        tables = list(map(guard.withhold_rows, tables))
         file = folder / record_files.ATTRIBUTES
+        old = dataset_file.read_folder(folder, videos)
         dataset_file.warn_of_lost_zeros(file, old.list_videos(), videos, self._reporter)
         new = old.select_columns(None)
-        new.erase(old.kinds, {place.name for place in listed.left_out}.difference(videos))
-        misled_videos = {video for table in tables for video in table.misled_videos}
-        for table in tables:
-            new.erase(table.earlier_columns, table.misled_videos)
+        new.erase(old.kinds, [entry.name for entry in entries if entry.is_removed])
+        if self._forgets_tables:
+            new.erase({name for table in earlier for name in table.columns}, videos)
+        # A moved video that has a row keeps the values that the user has edited in the dataset.
+        with_row = {video for table in tables if table.rows for video in table.rows.videos}
+        without_row = plan.list_unsettled(recorded) - with_row
+        kept_tables.erase_left_rows(new, earlier, without_row, plan.replaced)
+
         starts_anew = self._force or not file.is_file()
         records = []
         for table in tables:
-            cells = _drop_videos(given.get(table.record.file, {}), misled_videos)
+            cells = _drop_videos(given.get(table.record.file, {}), {*without_row, *plan.replaced})
             if table.rows is not None:
                 new.erase(set(table.earlier_columns) - {*table.record.columns}, table.rows.videos)
                 _write_changed_cells(new, table.rows, {} if starts_anew else cells)
@@ -117,25 +116,34 @@ class AttributeImport:
             rows = _join_cells(cells, table.record.columns, videos)
             records.append(ImportedTable.model_validate({**dict(table.record), "rows": rows}))
         new = new.sort_columns(old.kinds)
-        kinds = {kind for video in dataset.videos for f in video.frames[:1] for kind in f.maps}
-        new.check_names(str(shorten_path(folder)), [get_file_array(kind).key for kind in kinds])
-        kept_tables.warn_of_kept_values(imported.replaced, old, new, self._reporter)
-        has_lost_edits = any(_list_lost_edits(old, new, list(given.values())))
-        return _Update(folder, videos, tables, old, new, records, has_lost_edits)
 
-    def _list_videos(self, imported: ImportedDataset, videos: Sequence[str]) -> VideoList:
-        known = renaming.locate_videos(imported.folder)
-        places = {name: known.get(name) or VideoPlace(name) for name in videos}
-        removed = {
-            name: VideoPlace(name, contents=(content.source,) if content.source else ())
-            for name, content in import_record.read_removed_contents(imported.folder).items()
-        }
-        urls = {place.url for place in places.values()}
-        for name, place in self._earlier_places.items():
-            is_taken = place.url in urls
-            removed[name] = place._replace(is_gone=place.is_gone or is_taken)
-        left_out = [place for name, place in removed.items() if name not in places]
-        return VideoList(places, left_out=left_out, replaced=imported.replaced)
+        keys = {key for entry in entries for key in entry.labels}
+        new.check_names(str(shorten_path(folder)), sorted(keys))
+        has_lost_edits = any(_list_lost_edits(old, new, list(given.values())))
+        return AttributeUpdate(folder, videos, tables, old, new, records, has_lost_edits)
+
+    def check_updates(self, updates: Sequence[AttributeUpdate]) -> None:
+        """Raise DataError if a new table names no video, and warn of rows that name none."""
+        tables = [table for update in updates for table in update.tables]
+        self._reader.check_named_table(tables, [v for update in updates for v in update.videos])
+        kept_tables.warn_of_unmatched(
+            [(u.tables, u.videos, u.new) for u in updates], self._reporter
+        )
+
+    def write_update(self, update: AttributeUpdate) -> None:
+        with FileKeeper(update.folder, self._reporter) as keeper:
+            if update.has_lost_edits:
+                keeper.set_aside([update.folder / record_files.ATTRIBUTES], Reason.EDITED)
+            if update.new != update.old:
+                dataset_file.write_folder(update.folder, update.new, update.videos)
+        import_record.replace_tables(update.folder, update.records)
+        place = str(shorten_path(update.folder))
+        kept_tables.report_changes(place, update.old, update.new, self._reporter)
+
+
+def _list_places(entries: Sequence[VideoEntry]) -> VideoList:
+    places = {entry.name: describe_place(entry) for entry in entries if not entry.is_removed}
+    return VideoList(places, left_out=[describe_place(v) for v in entries if v.is_removed])
 
 
 def _drop_videos(cells: Cells, videos: Collection[str]) -> Cells:

@@ -8,7 +8,8 @@ the whole command, `mark_unfinished` a dataset, and `leftovers.drop_leftovers` a
 says how source masks are read (`mask_rules`), and `target` is the folder of one video.
 """
 
-from collections.abc import Iterator, Mapping, Sequence
+import shutil
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from functools import partial
 from pathlib import Path
@@ -16,15 +17,13 @@ from pathlib import Path
 from vsodpipe import arrays, record_files
 from vsodpipe.datasets import array_files, given_flow
 from vsodpipe.datasets.importing import leftovers, mask_rules
-from vsodpipe.datasets.importing.import_record import list_videos_with_flow
 from vsodpipe.datasets.importing.import_types import ImportFrame
 from vsodpipe.datasets.importing.label_folders import (
     MAP_INPUT,
     LabelFolders,
     is_file_or_link_to,
-    link_label,
 )
-from vsodpipe.datasets.importing.mask_writer import import_masks
+from vsodpipe.datasets.importing.mask_writer import import_masks, remove_masks
 from vsodpipe.datasets.naming import folders
 from vsodpipe.errors import UsageError
 from vsodpipe.io import derived, replacement
@@ -97,17 +96,11 @@ def index_images_by_name(frames: Sequence[ImportFrame]) -> dict[str, Path]:
 
 
 def import_maps(target: Path, frames: Sequence[ImportFrame], labels: LabelFolders) -> None:
-    """Link the maps of `frames` into a folder of `target` for each kind. Other maps are kept."""
+    """Copy the maps of `frames` into a folder of `target` for each kind. Other maps are kept."""
     files_of: dict[str, dict[str, Path]] = {}
     for frame in frames:
         for kind, file in frame.maps.items():
             files_of.setdefault(kind, {})[f"{frame.stem}{file.suffix}"] = file
-    if labels.force:  # given flow that is not named again is dropped, so that an engine can follow
-        for key in given_flow.FOLDER_SUFFIXES.keys() - files_of.keys():
-            folder = target / f"FLOW{given_flow.FOLDER_SUFFIXES[key]}"
-            is_given = "flow" in files_of or target.name in list_videos_with_flow(target.parent)
-            if is_given and not (folder / record_files.FLOW).is_file():
-                labels.drop_folder(folder)
     for kind, files in files_of.items():
         if kind in given_flow.KEYS:
             _link_flow(target / f"FLOW{given_flow.FOLDER_SUFFIXES[kind]}", files, labels)
@@ -118,6 +111,19 @@ def import_maps(target: Path, frames: Sequence[ImportFrame], labels: LabelFolder
         for existing_kind, folder in folders.list_map_folders(target):
             if existing_kind != kind and arrays.get_file_array(existing_kind).key == array.key:
                 labels.drop_folder(folder)
+
+
+def drop_labels(target: Path, keys: Collection[str], labels: LabelFolders) -> None:
+    """Take the masks (`gt`) and the maps with these `keys` out of a video. Computed flow stays."""
+    if "gt" in keys:
+        remove_masks(target, labels)
+    for key in given_flow.FOLDER_SUFFIXES.keys() & keys:
+        folder = target / f"FLOW{given_flow.FOLDER_SUFFIXES[key]}"
+        if not (folder / record_files.FLOW).is_file():
+            labels.drop_folder(folder)
+    for kind, folder in folders.list_map_folders(target) if keys else ():
+        if (array := arrays.get_file_array(kind)).key in keys and array.origin == "files":
+            labels.drop_folder(folder)
 
 
 def _link_flow(folder: Path, files: Mapping[str, Path], labels: LabelFolders) -> None:
@@ -133,9 +139,9 @@ def _link_flow(folder: Path, files: Mapping[str, Path], labels: LabelFolders) ->
 def _write_map(
     folder: Path, files: Mapping[str, Path], labels: LabelFolders, array: arrays.Array | None = None
 ) -> None:
-    """Fill the folder of a map with links, given new name -> file.
+    """Fill the folder of a map, given new name -> file.
 
-    For an `array`, NumPy files and float depth are converted.
+    The files of an `array` are copied or converted. Those of flow, which is large, are linked.
     """
 
     def fingerprint_inputs() -> dict[str, str]:
@@ -145,7 +151,8 @@ def _write_map(
     def is_whole(_: derived.Record) -> bool:
         converted = {file.stem for file in folders.list_images(folder) if not file.is_symlink()}
         return all(
-            Path(name).stem in converted or is_file_or_link_to(folder / name, source)
+            Path(name).stem in converted
+            or (array is None and is_file_or_link_to(folder / name, source))
             for name, source in files.items()
         )
 
@@ -161,7 +168,7 @@ def _write_map(
                 suffix, data = array_files.encode_array(array, array_files.read_array(array, file))
                 (draft / name).with_suffix(suffix).write_bytes(data)
             else:
-                link_label(file, draft / name)
+                shutil.copyfile(file, draft / name)
 
 
 def _link_frames(folder: Path, files: Mapping[str, Path], labels: LabelFolders) -> None:

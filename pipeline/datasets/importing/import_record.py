@@ -14,13 +14,12 @@ from pathlib import Path
 from pydantic import TypeAdapter
 
 from vsodpipe import record_files
-from vsodpipe.datasets import given_flow
 from vsodpipe.datasets.attributes.kept_tables import KeptTable
 from vsodpipe.datasets.discovery import patterns
 from vsodpipe.datasets.discovery.found import Convention
 from vsodpipe.datasets.frame_selection import FrameSelection
 from vsodpipe.datasets.importing import source_record
-from vsodpipe.datasets.importing.import_types import ImportSettings
+from vsodpipe.datasets.importing.import_types import NONE, ImportSettings, get_map_key
 from vsodpipe.datasets.masks import class_values
 from vsodpipe.datasets.masks.mask_options import MaskOptions, MaskReading
 from vsodpipe.errors import DataError
@@ -35,9 +34,6 @@ STILLS_READING = "mask_options"
 _REMOVED_KEY = "removed_contents"
 _TABLES_KEY = "attribute_tables"
 _CONVENTIONS_KEY = "conventions"
-_FORMER_KEY = "former_paths"
-_COPIED_KEY = "copied_paths"
-_PATH_KEYS = (_FORMER_KEY, _COPIED_KEY)
 _FIXED_KEYS = (
     *("sources", "masks", "classes", "masks_as", "stride"),
     *("damaged", "maps", "videos", "removed", "unlabelled"),
@@ -70,7 +66,7 @@ class ImportCall(FrameSelection, MaskOptions):
         call = cls(
             sources=tuple(sources),
             damaged=settings.damaged,
-            maps=tuple(settings.maps or ()),
+            maps=tuple(settings.given_maps),
             **settings.mask_arguments,
             **settings.frame_arguments,
         )
@@ -102,14 +98,14 @@ class ImportCall(FrameSelection, MaskOptions):
         return replace(
             self,
             sources=tuple(map(convert, self.sources)),
-            masks=self.masks and convert(self.masks),
+            masks=convert(self.masks) if self.masks and self.masks != NONE else self.masks,
             maps=tuple(f"{key}={convert(folder)}" for key, _, folder in maps),
         )
 
     def list_paths(self) -> list[str]:
         """Return the files, folders and globs of the videos, masks and maps."""
         paths = list(self.sources)
-        if self.masks:
+        if self.masks and self.masks != NONE:
             paths.append(self.masks)
         return paths + [text.partition("=")[2] for text in self.maps]
 
@@ -137,11 +133,9 @@ class RemovedContent:
     """What a video was when `--remove` took it out. A field is empty if it is unknown."""
 
     source: str = ""
-    """The digest of its video file, or of one of its images."""
+    """In earlier releases: the digest of its video file, or of one of its images."""
     frames: str = ""
     """The fingerprint of its frames in the dataset."""
-    mask: str = ""
-    """The `removal.sample_masks` of the sources of its masks."""
 
 
 class ImportedTable(KeptTable):
@@ -154,10 +148,10 @@ class ImportedTable(KeptTable):
 def _supersedes(new: str | None, old: str | None) -> bool:
     """Return whether a `new` source of masks or maps makes the `old` source obsolete.
 
-    It does if there was no old source, if both are equal, or if the new source is a pattern in the
+    It does if one of them is none, if both are equal, or if the new source is a pattern in the
     same folder, which is taken as a correction.
     """
-    if old is None or old == new:
+    if old in (None, NONE) or new in (old, NONE):
         return True
     if new is None or not patterns.is_pattern(new):
         return False
@@ -277,54 +271,6 @@ def add_removed_contents(folder: Path, contents: Mapping[str, RemovedContent]) -
         _write_calls(folder, record, read_calls(folder))
 
 
-def read_former_paths(folder: Path) -> dict[str, tuple[str, ...]]:
-    """Return for each moved or renamed video where earlier imports have found it."""
-    return _read_paths(folder, _FORMER_KEY)
-
-
-def replace_former_paths(folder: Path, paths: Mapping[str, Sequence[str]]) -> None:
-    _replace_paths(folder, _FORMER_KEY, paths)
-
-
-def read_copied_paths(folder: Path) -> dict[str, str]:
-    """Return for each folder of frames from an archive or a client its path in `.sources`."""
-    return {video: paths[0] for video, paths in _read_paths(folder, _COPIED_KEY).items() if paths}
-
-
-def replace_copied_paths(folder: Path, paths: Mapping[str, str]) -> None:
-    _replace_paths(folder, _COPIED_KEY, {video: (path,) for video, path in paths.items()})
-
-
-def forget_paths(folder: Path, videos: Collection[str]) -> None:
-    """Delete the former and copied paths of some `videos`."""
-    for key in _PATH_KEYS:
-        paths = _read_paths(folder, key)
-        _replace_paths(folder, key, {name: paths[name] for name in paths if name not in videos})
-
-
-def _read_paths(folder: Path, key: str) -> dict[str, tuple[str, ...]]:
-    with suppress(DataError, OSError, KeyError, TypeError, ValueError):
-        entries = read_json(folder / record_files.IMPORT, "")[key]
-        start = os.path.realpath(folder)
-        return {
-            video: tuple(os.path.normpath(os.path.join(start, path)) for path in paths)
-            for video, paths in TypeAdapter(dict[str, list[str]]).validate_python(entries).items()
-        }
-    return {}
-
-
-def _replace_paths(folder: Path, key: str, paths: Mapping[str, Sequence[str]]) -> None:
-    if paths != _read_paths(folder, key):
-        record = read_json(folder / record_files.IMPORT, "Import the dataset again.")
-        record.pop(key, None)
-        _write_calls(folder, record | _dump_paths(folder, key, paths), read_calls(folder))
-
-
-def _dump_paths(folder: Path, key: str, paths: Mapping[str, Sequence[str]]) -> dict[str, object]:
-    entries = {video: [_name_file(path, folder) for path in paths[video]] for video in paths}
-    return {key: entries} if entries else {}
-
-
 def _name_file(file: str, folder: Path) -> str:
     parent, name = os.path.split(file)
     return file if "://" in file else os.path.join(name_in_project(parent, folder), name)
@@ -366,7 +312,7 @@ def write_record(
     stride: int,
     files: Iterable[Path] = (),
     object_names: Mapping[str, dict[str, int]] = {},
-    drops_flow: bool = False,
+    dropped_maps: Collection[str] = (),
     conventions: Mapping[str, Mapping[str, Convention]] = {},
 ) -> None:
     """Record an import and the state of its sources in the dataset's folder.
@@ -379,15 +325,15 @@ def write_record(
         files: What was read besides the paths of `call`: the masks of a download, or the mask
             sources that were found near the user's videos.
         object_names: For each video that got masks, the ID for each text of {object}.
-        drops_flow: Whether the videos of `call` have lost the given flow of earlier calls.
+        dropped_maps: The keys of the maps that the videos of `call` have lost.
         conventions: How the files of these videos were read; see `read_conventions`.
     """
     calls = []
     videos = call.videos or ()
     earlier_calls = read_calls(folder) if card is None and is_imported(folder) else []
     for earlier in earlier_calls:
-        if drops_flow and {*(earlier.videos or ())} <= {*(call.videos or ())}:
-            maps = (text for text in earlier.maps if text.partition("=")[0] not in given_flow.KEYS)
+        if {*(earlier.videos or ())} <= {*(call.videos or ())}:
+            maps = (text for text in earlier.maps if get_map_key(text) not in dropped_maps)
             earlier = replace(earlier, maps=tuple(maps))
         if call.repeats(earlier):  # its videos stay, also if they have left their source
             videos = tuple(dict.fromkeys([*videos, *(earlier.videos or ())]))
@@ -411,8 +357,6 @@ def write_record(
     if still_removed := {name: asdict(contents[name]) for name in contents if name not in videos}:
         record[_REMOVED_KEY] = still_removed
     record |= _dump_tables(folder, read_tables(folder)) | _dump_conventions(folder, conventions)
-    for key in _PATH_KEYS:
-        record |= _dump_paths(folder, key, _read_paths(folder, key))
     _write_calls(folder, record, [*calls, replace(call, videos=videos or None)])
 
 
@@ -427,7 +371,7 @@ def copy_without_calls(folder: Path, copy: Path) -> None:
     """Give a `copy` of imported videos their stride and object names, but no sources."""
     if is_imported(folder):
         record = read_json(folder / record_files.IMPORT, "Delete it.")
-        for key in (_TABLES_KEY, _CONVENTIONS_KEY, *_PATH_KEYS):
+        for key in (_TABLES_KEY, _CONVENTIONS_KEY):
             record.pop(key, None)
         _write_calls(copy, record, [])
 

@@ -3,10 +3,14 @@
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
+from typing import NamedTuple
 
 from vsodpipe.datasets.frame_selection import FrameSelection
 from vsodpipe.datasets.masks.mask_options import MaskOptions, MaskReading
 from vsodpipe.io import images
+
+NONE = "none"
+"""In place of a source of masks, maps or attributes: the dataset is to have none."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -22,8 +26,21 @@ class ImportSettings(FrameSelection, MaskOptions):
     """Accept video files with corrupt frames."""
     remove: Sequence[str] = ()
     """Videos to take out of the dataset; `*` stands for any text."""
+    confirm: Sequence[str] = ()
+    """Videos whose labels are right, although they may have parted from their frames."""
     force: bool = False
-    """Replace what was imported before."""
+    """Import all videos again, with the recorded settings."""
+
+    @property
+    def given_maps(self) -> list[str]:
+        """The `maps` that name files."""
+        return [text for text in self.maps or () if not text.endswith(f"={NONE}")]
+
+    @property
+    def dropped_keys(self) -> set[str]:
+        """The labels that `none` takes out of the videos: `gt`, and the keys of maps."""
+        keys = {get_map_key(text) for text in self.maps or () if text.endswith(f"={NONE}")}
+        return keys | {"gt"} if self.masks == NONE else keys
 
     def __post_init__(self) -> None:
         self.require_stride()
@@ -31,6 +48,18 @@ class ImportSettings(FrameSelection, MaskOptions):
         object.__setattr__(self, "masks", None if self.masks is None else str(self.masks))
         for name, value in vars(MaskReading(**self.reading_arguments)).items():
             object.__setattr__(self, name, value)
+
+
+class ImportCommand(NamedTuple):
+    """Some sources of videos, with the settings that were given or recorded for them."""
+
+    sources: Sequence[str]
+    settings: ImportSettings
+
+
+def get_map_key(text: str) -> str:
+    """Return KEY of a `--map` value `KEY[:ROLE]=FOLDER`."""
+    return text.partition("=")[0].partition(":")[0]
 
 
 @dataclass(frozen=True, slots=True)
@@ -83,8 +112,6 @@ class ImportedDataset:
     """The videos of this import."""
     added: tuple[str, ...] = field(default=(), compare=False)
     """The `written` videos that the dataset did not have before."""
-    replaced: tuple[str, ...] = field(default=(), compare=False)
-    """Those that it had with other frames."""
 
 
 DEFAULT_SETTINGS = ImportSettings()

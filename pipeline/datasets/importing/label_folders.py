@@ -7,8 +7,7 @@ the source files of each label.
 """
 
 import os
-import shutil
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, replace
 from functools import cached_property, partial
@@ -21,11 +20,10 @@ from vsodpipe.datasets.masks.objects import Objects
 from vsodpipe.datasets.naming import folders
 from vsodpipe.errors import DataError
 from vsodpipe.io import derived, replacement
-from vsodpipe.io.files import link_or_copy, remove_atomically
+from vsodpipe.io.files import remove_atomically
 from vsodpipe.io.fingerprints import compute_fingerprints
 from vsodpipe.io.images import VIDEO_SUFFIXES
 from vsodpipe.io.inventory import KEY, FileInventory, index_files
-from vsodpipe.io.links import is_own_copy
 from vsodpipe.io.replacement import OldResult
 from vsodpipe.io.set_aside import FileKeeper, Reason
 from vsodpipe.runtime.progress import Reporter
@@ -33,9 +31,6 @@ from vsodpipe.runtime.progress import Reporter
 MAP_INPUT = "the map"
 """The key among the inputs of a record that marks the folder of a given map."""
 _MASK_FOLDERS = frozenset(arrays.TABLE[name].folder for name in ("gt", *Objects._fields))
-
-Sources = Mapping[str, Sequence[Path]]
-"""The file name of each label -> the files that it is made from."""
 
 
 @dataclass(frozen=True)
@@ -143,17 +138,6 @@ def has_masks(folder: Path) -> bool:
     return folder.name in _MASK_FOLDERS
 
 
-def link_label(source: Path, target: Path) -> None:
-    """Link `target` to a file of the user, but copy one that was unpacked or received.
-
-    An editor that saved through a link would change a file that no later import looks at.
-    """
-    if is_own_copy(source):
-        shutil.copyfile(source, target)
-    else:
-        link_or_copy(source, target, relative=True)
-
-
 def describe_labels(folder: Path) -> OldResult:
     """Return which files of a folder of labels an import has written."""
     record = _read_record(folder)
@@ -182,12 +166,9 @@ def _has_same_rule(old: derived.Record, new: derived.Record) -> bool:
     return all(old.inputs.get(key) == new.inputs.get(key) for key in (MASK_RULE, "IDs"))
 
 
-def has_all_files(folder: Path, sources: Sources) -> bool:
-    """Return whether `folder` has a file for each label, and its links lead to `sources`."""
-    return all(
-        is_file_or_link_to(folder / name, files[0]) if files else (folder / name).is_file()
-        for name, files in sources.items()
-    )
+def has_all_files(folder: Path, names: Iterable[str]) -> bool:
+    """Return whether `folder` has these files. The links of earlier releases do not count."""
+    return all((folder / name).is_file() and not (folder / name).is_symlink() for name in names)
 
 
 def is_file_or_link_to(file: Path, source: Path) -> bool:

@@ -3,7 +3,6 @@
 All that the user has made there is set aside first. `target` is the folder of the video.
 """
 
-import os
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import replace
@@ -11,7 +10,6 @@ from pathlib import Path
 
 from vsodpipe import record_files
 from vsodpipe.datasets import keeping
-from vsodpipe.datasets.importing import source_record
 from vsodpipe.datasets.importing.label_folders import LabelFolders, describe_labels, has_masks
 from vsodpipe.datasets.naming import folders
 from vsodpipe.errors import DataError, counted
@@ -102,36 +100,6 @@ def _drop_flow(
     if folder.name == "FLOW":  # keep the record of how the deleted flow was computed
         write_bytes(folder.parent.parent / record_files.DELETED_FLOW, read_bytes(record_file))
     remove_atomically(folder)
-
-
-def list_overwritten_videos(dataset: Path, sources: Mapping[str, Sequence[Path]]) -> set[str]:
-    """Return the videos whose linked images have changed, by one recorded image of each folder.
-
-    If that image was deleted, the record of the video's flow decides.
-    """
-    samples = source_record.read_samples(dataset)
-    by_folder = {file.parent: file for file in samples if os.access(file, os.R_OK)}
-    sample_by_video = {
-        name: by_folder[folder]
-        for name, files in sources.items()
-        if (folder := files[0].resolve().parent) in by_folder
-        and by_folder[folder].name in {file.name for file in files}
-    }
-    digests = compute_digests(sample_by_video.values())
-    pairs = zip(sample_by_video.items(), digests, strict=True)
-    overwritten = {name for (name, file), digest in pairs if samples[file] != digest}
-    unsampled = sources.keys() - sample_by_video.keys()
-    return overwritten | {n for n in unsampled if _has_flow_of_others(dataset / n, sources[n])}
-
-
-def _has_flow_of_others(video_dir: Path, images: Sequence[Path]) -> bool:
-    """Return whether a video links to its frames, and has flow that was made from none of them."""
-    record = None
-    with suppress(DataError):
-        record = derived.read_record(video_dir / "FLOW" / record_files.FLOW)
-    if not (record and record.inputs and any(map(Path.is_symlink, video_dir.glob("RGB/*")))):
-        return False
-    return set(record.inputs.values()).isdisjoint(compute_digests(images))
 
 
 def are_frames_renumbered(folder: Path, new_files: Mapping[str, Path]) -> bool:

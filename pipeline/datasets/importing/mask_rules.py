@@ -38,7 +38,7 @@ Rule = str | mask_decoding.MaskEncoding
 """One of the names above, or the detected encoding for `objects` and `soft`."""
 
 
-def can_link(rule: Rule, files: tuple[Path, ...]) -> bool:
+def can_copy(rule: Rule, files: tuple[Path, ...]) -> bool:
     """Return whether a mask needs no conversion, being a single grey PNG that is white on black.
 
     Raises DataError for a file that is not an image.

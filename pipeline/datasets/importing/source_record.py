@@ -6,7 +6,7 @@ compares the record with the disk, and the `forget_` functions remove entries.
 For each source folder, the record has a hash of the file names, and digests of the files that were
 converted. Linked files need no digest, because the dataset shows their current content. A pattern
 is recorded like a folder that holds its matches. A missing folder is not a change, since datasets
-are copied to other machines; `repair` looks for broken links.
+are copied to other machines.
 """
 
 import glob
@@ -49,7 +49,7 @@ class _FolderState(BaseModel):
     stamps: dict[str, str] = {}
     """Size and time of each video file. While these stay the same, the file is not hashed again."""
     sample: tuple[str, str] | None = None
-    """Name and digest of one linked file, by which the folder is recognised after a renaming."""
+    """Name and digest of one linked file, from which `older_records` knows the folder."""
 
 
 _RECORD = TypeAdapter(dict[str, _FolderState])

@@ -12,7 +12,6 @@ from vsodpipe.datasets import card, catalogue
 from vsodpipe.datasets.discovery import found
 from vsodpipe.datasets.hints import manifest_commands
 from vsodpipe.datasets.masks.mask_options import MaskReading
-from vsodpipe.datasets.removal import Removal
 from vsodpipe.errors import DataError, UsageError, counted, few
 from vsodpipe.flows import job as flow_job
 from vsodpipe.manifest import build, freshness, mask_encodings
@@ -41,6 +40,7 @@ from vsodpipe.resolve import names, stores
 from vsodpipe.resolve.dataset import Dataset, list_datasets
 from vsodpipe.resolve.store_inputs import has_vector_files
 from vsodpipe.store.settings import PackSettings
+from vsodpipe.updates.name_patterns import NamePatterns
 
 
 def plan_copies(command: PackCommand) -> list[PackPlan]:
@@ -71,11 +71,13 @@ def plan_copies(command: PackCommand) -> list[PackPlan]:
     for number, dataset in enumerate(datasets):
         videos = list_stored_names(Target.inspect(plans[number].url).metadata)
         videos += [video.name for video in dataset.videos if video.name not in videos]
-        matching = [text for text in options.remove if any(map(Removal([text]).is_removed, videos))]
+        matching = [
+            text for text in options.remove if any(map(NamePatterns([text]).matches, videos))
+        ]
         plans[number] = replace(plans[number], remove=matching)
         all_videos += videos
     unmatched = set(options.remove).difference(*(store_plan.remove for store_plan in plans))
-    Removal(unmatched).check_used(options.name, all_videos)
+    NamePatterns(unmatched).check_used(options.name, all_videos)
     return plans
 
 

@@ -22,7 +22,7 @@ from vsodpipe.pack.planner.command import PackCommand, Target
 from vsodpipe.pack.planner.engine import attach_engine
 from vsodpipe.pack.planner.kept_segments import choose_tables
 from vsodpipe.pack.source import PackSource
-from vsodpipe.pack.sources.decoded import label_exports, listing, naming
+from vsodpipe.pack.sources.decoded import label_exports, listing
 from vsodpipe.pack.sources.decoded.label_reading import MaskSettings
 from vsodpipe.pack.sources.decoded.segmented_source import SegmentedSource
 from vsodpipe.pack.sources.decoded.watched_source import WatchedSource
@@ -90,7 +90,9 @@ def plan_decoding(command: PackCommand) -> PackPlan:
             split_folders.check_single_split(options.names, discovery.dataset.videos)
         entries = None if is_whole else _read_source_list(target)
         if entries is not None:
-            discovery = naming.follow_store(discovery, entries, target.url, target.metadata)
+            listed = {video.url for video in discovery.videos}
+            absent_paths = [path for path in dict.fromkeys(entries.urls) if path not in listed]
+            discovery = replace(discovery, absent_paths=absent_paths) if absent_paths else discovery
         conventions = [] if options.force else _list_conventions(entries, target)
         videos = _find_masks(command, discovery, choice, conventions)
         review.check_classes(command, choice, stored_choices, videos)
@@ -99,10 +101,10 @@ def plan_decoding(command: PackCommand) -> PackPlan:
             readings.check_mask_file(mask, choice.reading, target.url)
         if choice.ignores_nearby:
             videos = _drop_layout_masks(videos, target)
-        choices = mask_choices.add_choice(stored_choices, choice, videos)
+        choices = mask_choices.add_choice(stored_choices, choice)
         _, split = catalogue.get_group_and_split(card.load_cards(command.root), dataset)
         inherited = replace(options, unlabelled=choice.unlabelled)
-        watched_names = () if is_whole or has_tables else options.names
+        watched_names = () if options.is_dataset or has_tables else options.names
         source = make_source(
             dataset=dataset,
             split=split,
@@ -121,7 +123,7 @@ def plan_decoding(command: PackCommand) -> PackPlan:
             arguments=merge_arguments(target.url, target.metadata, watched_names),
             choices=choices,
             tables=stored_tables,
-            has_new_choices=choices != stored_choices,
+            has_new_choices=not mask_choices.have_same_options(stored_choices, choices),
         )
         return attach_engine(source, options, command.reporter)
 

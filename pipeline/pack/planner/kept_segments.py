@@ -32,9 +32,9 @@ from vsodpipe.provenance.records.relocation import Relocator
 from vsodpipe.provenance.records.segment_tables import SegmentTable, read_tables
 from vsodpipe.provenance.records.source_list import load_videos
 from vsodpipe.provenance.source_checksums import hash_file
-from vsodpipe.provenance.video_search import SilentReporter
 from vsodpipe.redaction import redact
 from vsodpipe.runtime.option_fields import format_flags
+from vsodpipe.runtime.progress import SilentReporter
 
 
 class ChosenTables(NamedTuple):
@@ -143,7 +143,7 @@ def _recall_tables(command: PackCommand, target: Target) -> list[SegmentTable]:
     with suppress(DataError, UsageError):  # packing reports bad sources, and a damaged store
         stored = Relocator(target.url).locate_videos(load_videos(target.url))
         listed = PackCommand(command.options, None, SilentReporter()).discovery.videos
-        moves = recordings.list_moves(stored, recordings.locate_recordings(stored, listed))
+        moves = recordings.locate_recordings(stored, listed).moves
         return [table.follow_moves(moves) for table in tables]
     return tables
 

@@ -2,7 +2,8 @@
 
 `add_maps` wraps a source in a `MappedSource`, which matches the map files to the frames and passes
 everything else on. The store records the folders, so that later packs keep and update the maps. A
-map whose folder has been deleted stays as it is stored. `mapped_flow` has what is special to flow.
+map stays as it is stored if its folder has been deleted, or its files together with their video.
+`mapped_flow` has what is special to flow.
 """
 
 import hashlib
@@ -13,11 +14,10 @@ from pathlib import Path
 from typing import Any
 
 from vsodpipe.arrays import VECTOR_ARRAYS, Array, get_array
-from vsodpipe.datasets import array_files, given_flow, keeping, owners, user_maps
-from vsodpipe.datasets.discovery import infer, locations, matching, patterns, recognition
-from vsodpipe.datasets.discovery.found import FileSet, derive_video_name, list_aliases
+from vsodpipe.datasets import array_files, given_flow, user_maps
+from vsodpipe.datasets.discovery import infer, matching, patterns
+from vsodpipe.datasets.discovery.found import FileSet
 from vsodpipe.datasets.discovery.map_folders import MapFolder
-from vsodpipe.datasets.discovery.video_names import VideoNames
 from vsodpipe.datasets.importing import source_record
 from vsodpipe.datasets.left_out import ArrayCount, report_losses
 from vsodpipe.datasets.masks.mask_decoding import WHITE_ON_BLACK
@@ -38,6 +38,7 @@ from vsodpipe.pack.source import (
 )
 from vsodpipe.pack.sources import mapped_flow
 from vsodpipe.pack.sources.dataset.file_rows import plan_file_rows
+from vsodpipe.pack.sources.decoded.recordings import has_other_recording
 from vsodpipe.pack.sources.mapped_video import MappedVideo, VideoMap
 from vsodpipe.pack.writer.rows import ReadContext, RowReader
 from vsodpipe.provenance.records.relocation import Relocator
@@ -46,9 +47,9 @@ from vsodpipe.provenance.records.stored_maps import (
     RECORD_KEY,
     StoredMap,
     fingerprint_folders,
+    index_names,
     read_stored_maps,
 )
-from vsodpipe.provenance.video_comparison import VideoSources
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.store.frame_facts import FrameFacts
 from vsodpipe.store.reader import Store
@@ -146,7 +147,7 @@ class MappedSource:
         listing = self._source.list_videos(inner_context)
         stored = {} if context.is_rebuilt else {video.name: video for video in context.stored}
         by_name = {_name_owner(video): video for video in listing.videos}
-        video_names = _index_names(by_name)
+        video_names = index_names(by_name)
         aliases = video_names.aliases
         given_paths = set(map(str, self._given_maps.values()))
 
@@ -182,8 +183,6 @@ class MappedSource:
                 if video_map is not None:
                     maps_by_video[video.name] |= dict.fromkeys(names, video_map)
                     hashes[video.name] = video_map.content_hash
-            outdated = self._list_outdated_videos(names[0], pairs, context.stored)
-            keeping.warn_of_old_maps(name.key, outdated, self._reporter)
             owners = [_name_owner(video) for video, video_map in pairs if video_map]
             entry = StoredMap(
                 folders=paths,
@@ -198,7 +197,7 @@ class MappedSource:
         keys = {name.key for name in self._paths_by_map}
         videos = [MappedVideo(video, maps_by_video[video.name], keys) for video in listing.videos]
         is_stored = listing.is_stored and self._new_record == self._stored_maps
-        return Listing(videos, listing.skipped, is_stored, listing.unlisted_count, listing.removed)
+        return replace(listing, videos=videos, is_stored=is_stored)
 
     def _settle_names(
         self, folder: MapFolder, videos: Mapping[str, PackVideo], context: ListContext[MappedVideo]
@@ -237,24 +236,6 @@ class MappedSource:
             scanned.frames.dropped if scanned else 0,
             is_partial,
         )
-
-    def _list_outdated_videos(
-        self,
-        array: str,
-        pairs: Sequence[tuple[PackVideo, VideoMap | None]],
-        stored: Sequence[MappedVideo],
-    ) -> list[str]:
-        """Return the videos that get other frames, but the map that is stored in `array`."""
-        settings = self.context.settings
-        stored_by_name = {video.name: video for video in stored if array in video.maps}
-        return [
-            video.name
-            for video, video_map in pairs
-            if video_map
-            and (old := stored_by_name.get(video.name))
-            and old.maps[array].content_hash == video_map.content_hash
-            and old.hash_arrays(settings)["img"] != video.hash_arrays(settings)["img"]
-        ]
 
     def _fingerprint_map(
         self, array: Array, paths: Sequence[str], folders: Sequence[MapFolder]
@@ -303,8 +284,8 @@ class MappedSource:
                 )
             elif (
                 array
-                and keeps_stored_maps
                 and stored_video
+                and (keeps_stored_maps or (array == stored_array and _is_absent(video)))
                 and self._has_same_frames(stored_video, video)
             ):
                 video_maps.append(stored_video.maps.get(array.name))
@@ -332,7 +313,7 @@ class MappedSource:
         try:
             return self._match_video(key, video, folder.files[_name_owner(video)], pattern)
         except DataError:
-            is_outdated = isinstance(video, ScannedVideo) and VideoSources(video).has_other_frames()
+            is_outdated = isinstance(video, ScannedVideo) and has_other_recording(video)
             if stored_map is None or not is_outdated:
                 raise
         self._reporter.say(
@@ -469,25 +450,11 @@ def _collect_search_paths(
 
 def _name_owner(video: PackVideo) -> str:
     """Return the name under which a video has its map files; a segment has its recording's."""
-    return (
-        video.segment.recording if isinstance(video, ScannedVideo) and video.segment else video.name
-    )
+    return video.recording if isinstance(video, ScannedVideo) else video.name
 
 
-def _index_names(videos: Mapping[str, PackVideo]) -> VideoNames:
-    """Return the names by which map files may refer to each of the `videos`, by its own name."""
-    aliases = {name: [name] for name in videos}
-    paths = {}
-    for name, video in videos.items():
-        if isinstance(video, ScannedVideo):
-            is_renamed = video.former_urls and owners.is_renamed(name, video.url)
-            own_name = derive_video_name(video.url) if is_renamed else name
-            paths[name] = video.url
-            path = Path(locations.to_path(video.url))
-            aliases[name] = list_aliases(own_name, path, is_file=not video.frames.files)
-            if recognition.undo_vacating(video.url) != video.url:
-                aliases[name] = [path.parent.name]  # which no map has
-    return VideoNames(aliases, paths)
+def _is_absent(video: PackVideo) -> bool:
+    return isinstance(video, ScannedVideo) and video.place.is_gone
 
 
 def _has_gaps(names: Sequence[str]) -> bool:

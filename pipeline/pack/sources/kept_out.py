@@ -12,22 +12,20 @@ from vsodpipe.provenance.records.removed_videos import RemovedVideo
 def keep_out(
     videos: Collection[RemovedVideo],
     context: ListContext[Any],
-    remedy: str,
+    remedy: str = "add --confirm with its full name",
     *,
     is_alone: bool = False,
     has_changed: Callable[[RemovedVideo], bool] = lambda _: False,
 ) -> set[RemovedVideo]:
     """Return those of the removed `videos` of a source that stay out, and tell the user.
 
-    They return with `--force`, and if the command names no other video (`is_alone`). A changed
-    source may be an edit or another recording, so its video stays out with a warning.
+    They return if the command names no other video (`is_alone`), or confirms them by name. A
+    changed source may be an edit or another recording, so its video stays out with a warning.
     """
-    if not videos:
-        return set()
-    names = few(sorted(video.name for video in videos))
-    if context.is_forced or is_alone:
+    if returning := [video for video in videos if is_alone or video.name in context.confirmed]:
+        names = few(sorted(video.name for video in returning))
         context.reporter.say(f"note: the store gets back {names}, which --remove had taken out")
-        return set()
+    videos = set(videos).difference(returning)
     if changed := set(filter(has_changed, videos)):
         context.reporter.warn(describe_changed("the store", [v.name for v in changed], remedy))
     if others := sorted(video.name for video in videos if video not in changed):
@@ -35,4 +33,4 @@ def keep_out(
             f"note: the store stays without {few(others)}, even if the frames are new. "
             f"To undo a --remove, {remedy}."
         )
-    return set(videos)
+    return videos

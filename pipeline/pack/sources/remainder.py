@@ -22,7 +22,6 @@ from vsodpipe.pack.source import (
     SourceSample,
     VideoOutline,
 )
-from vsodpipe.pack.sources import overwritten
 from vsodpipe.pack.sources.dataset import file_source
 from vsodpipe.pack.sources.dataset.file_source import FileVideo
 from vsodpipe.pack.writer.rows import ReadContext, RowReader
@@ -121,7 +120,6 @@ class RemainderSource:
         return SourceAttributes(
             {video.name: recordings.get(video.name, "") for video in videos},
             partial(video_places.trace_store, self.store),
-            select_overwritten=partial(overwritten.select_copied, self.store),
         )
 
     def report_videos(self, videos: Sequence[FileVideo], reporter: Reporter) -> None:

@@ -15,7 +15,6 @@ from typing import Any
 from vsodpipe.arrays import get_array
 from vsodpipe.datasets import keeping
 from vsodpipe.datasets.keeping import OutgoingVideo, SetAside
-from vsodpipe.datasets.removal import Removal
 from vsodpipe.errors import DataError, shell
 from vsodpipe.io.files import shorten_location
 from vsodpipe.io.output import OutputFolder
@@ -38,6 +37,7 @@ from vsodpipe.store import hdf5_format
 from vsodpipe.store.reader import Store
 from vsodpipe.store.settings import PackSettings
 from vsodpipe.store.zarr_format import METADATA_FILE
+from vsodpipe.updates.name_patterns import NamePatterns
 
 
 def list_outgoing(
@@ -54,12 +54,12 @@ def list_outgoing(
     old_hashes = {video.name: video.hash_arrays(settings)["img"] for video in stored_videos}
     new_hashes = {video.name: video.hash_arrays(settings)["img"] for video in layout.videos}
     staying_hashes = set(new_hashes.values())
-    removal = Removal(request.remove)
+    removal = NamePatterns(request.remove)
     # `--force` agrees to replace videos. It is often given for new settings, and not to lose any.
     may_replace = request.force or isinstance(settings, MemorySettings)
     outgoing = []
     for name in list_stored_names(metadata):
-        is_removed = removal.is_removed(name)
+        is_removed = removal.matches(name)
         old_hash = old_hashes.get(name) or read_image_hash(metadata, name)
         stays = old_hash in staying_hashes if old_hash else name in new_hashes
         if is_removed or not stays:

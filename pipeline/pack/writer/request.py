@@ -22,7 +22,10 @@ class PackRequest(Generic[V]):
     url: str
     force: bool = False
     remove: Sequence[str] = ()
-    """Names of videos to remove; see `datasets.removal`."""
+    """Names of videos to remove; see `updates.name_patterns`."""
+
+    confirm: Sequence[str] = ()
+    """Names of videos whose labels are right, although they may have parted from their frames."""
     root: Path | None = None
     """The data root, in which the files of a dropped video are looked for."""
     is_disposable: bool = False

@@ -13,9 +13,9 @@ from pathlib import Path
 from posixpath import dirname
 from typing import Any, Generic
 
+from vsodpipe.attribute_table import AttributeTable
 from vsodpipe.datasets import keeping
 from vsodpipe.datasets.attributes import kept_tables
-from vsodpipe.datasets.removal import Removal
 from vsodpipe.errors import DataError, VsodpipeError, counted, few
 from vsodpipe.flows.compute.engine_errors import EngineError
 from vsodpipe.flows.records.record import is_given
@@ -33,13 +33,14 @@ from vsodpipe.pack.transaction import journal as journal_files
 from vsodpipe.pack.transaction.destination import Destination
 from vsodpipe.pack.transaction.journal import PackJournal
 from vsodpipe.pack.writer import copy_notice, review
-from vsodpipe.pack.writer.attribute_update import AttributeUpdate, Turnover, plan_attributes
+from vsodpipe.pack.writer.attribute_update import AttributeUpdate, plan_attributes
 from vsodpipe.pack.writer.given_vectors import GivenVectors
 from vsodpipe.pack.writer.layout import ShardChange, ShardLayout, StoredState, describe_stored
 from vsodpipe.pack.writer.outgoing import copy_aside, list_outgoing, release_edited_files
 from vsodpipe.pack.writer.outgoing_labels import list_dropped_labels, release_labels, report_labels
 from vsodpipe.pack.writer.request import PackRequest, PackResult
 from vsodpipe.pack.writer.shard_writer import ShardWriter, plan_task
+from vsodpipe.pack.writer.turnover import Turnover
 from vsodpipe.provenance.records import removed_videos, store_record
 from vsodpipe.provenance.records.relocation import Relocator
 from vsodpipe.provenance.records.removed_videos import RemovedVideo
@@ -50,6 +51,8 @@ from vsodpipe.runtime.progress import Reporter
 from vsodpipe.store import optional_tables, pack_record, video_attributes, view
 from vsodpipe.store.settings import Size, check_frame_count
 from vsodpipe.store.updates import COMMIT
+from vsodpipe.updates.confirmation import UnconfirmedError
+from vsodpipe.updates.name_patterns import NamePatterns
 
 MAX_SHARDS_PER_TASK = 4
 """Maximum shards that one task writes. A worker uploads one while it computes the next."""
@@ -124,8 +127,15 @@ def _update_store(
     stored_videos, stored = update.load_stored()
     listing = update.list_videos(stored_videos, is_rebuilt=not stored.layout.videos)
     layout = ShardLayout(listing.videos, settings, stored.layout.capacities)
-
-    review.check_not_empty(name, listing)
+    with update.discard_scans_if_unconfirmed():
+        turnover = Turnover(request, target.url, stored_videos, listing)
+        if not listing.videos:  # all rows may have stayed behind
+            turnover.require_confirmed(AttributeTable(), AttributeTable(), {}, reporter)
+        review.check_not_empty(name, listing)
+        given = update.source.collect_attributes(listing.videos, reporter)
+        table = plan_attributes(
+            request, target.url, metadata, given, turnover, layout.arrays, reporter
+        )
     check_frame_count(layout.offsets[-1])
     sources = OldSources(request, metadata)
     outgoing = list_outgoing(sources, stored_videos, layout)
@@ -133,10 +143,6 @@ def _update_store(
     removed = [video.name for video in outgoing if video.name not in planned_names]
     if not request.is_disposable:
         review.check_lost_arrays(request, metadata, stored_videos, layout, outgoing, reporter)
-
-    given = update.source.collect_attributes(listing.videos, reporter)
-    turnover = Turnover(stored_videos, listing)
-    table = plan_attributes(request, target.url, metadata, given, turnover, layout.arrays, reporter)
 
     # At a URL, listing all shards takes many requests; so do it only if no video has changed.
     stored = update.find_damage(stored, compare_sizes=listing.is_stored or target.output.is_local)
@@ -264,20 +270,21 @@ class _StoreUpdate(Generic[V]):
         return videos, empty_state
 
     def list_videos(self, stored_videos: Sequence[V], is_rebuilt: bool) -> Listing[V]:
-        removal = Removal(self._request.remove)
+        removal = NamePatterns(self._request.remove)
         stored_names = store_record.list_stored_names(self.metadata)
         removed = self._read_removed()
         # A pattern counts as used if it matches a stored video, or one that it has removed before.
         for name in (*stored_names, *(video.name for video in removed)):
-            removal.is_removed(name)
+            removal.matches(name)
         context = ListContext(
             metadata=self.metadata,
             stored=stored_videos,
             is_rebuilt=is_rebuilt,
-            is_removed=removal.is_removed,
+            is_removed=removal.matches,
             # The store of a training has to have all videos of its dataset.
             removed_earlier=set() if self._request.is_disposable else removed,
             is_forced=self._request.force,
+            confirmed=self._request.confirm,
             failed=self._failed,
             journal=self._journal,
             files=self._files,
@@ -293,6 +300,16 @@ class _StoreUpdate(Generic[V]):
         locate = Relocator(self._target.name).locate
         videos = removed_videos.read_removed(self.metadata)
         return {video.relocate(locate) for video in videos}
+
+    @contextmanager
+    def discard_scans_if_unconfirmed(self) -> Iterator[None]:
+        """Leave the store exactly as it was if the block stops for `--confirm`."""
+        try:
+            yield
+        except UnconfirmedError:
+            if not any(map(journal_files.is_journal_file, self._files)):
+                self._journal.discard()
+            raise
 
     def find_damage(self, stored: StoredState[V], compare_sizes: bool) -> StoredState[V]:
         """Return `stored` with its damaged shards marked, and tell the user about them.

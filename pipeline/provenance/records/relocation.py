@@ -103,8 +103,7 @@ class Relocator:
             source = self.locate_argument(labels.convention.source)
             labels = replace(labels, convention=replace(labels.convention, source=source))
         pattern = self.locate_argument(video.pattern) if video.pattern else ""
-        video = replace(video, url=url, frames=frames, labels=labels, pattern=pattern)
-        return replace(video, former_urls=tuple(map(self.locate, video.former_urls)))
+        return replace(video, url=url, frames=frames, labels=labels, pattern=pattern)
 
     def _infer_old_prefix(self, path: Path, relative_store: Path) -> str | None:
         """Return the ancestor of `path` that was the project folder, with a final slash, or None.

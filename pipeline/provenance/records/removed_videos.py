@@ -20,22 +20,18 @@ class RemovedVideo:
     """The stamp of that file or folder when it was last scanned; empty if unknown."""
     content: str = field(default="", compare=False)
     """The hash of its frames at that time."""
-    former_urls: tuple[str, ...] = field(default=(), compare=False)
-    """Its earlier paths, under which a table may still have its row."""
     recording: str = field(default="", compare=False)
     """The name of a segment's recording."""
-    mask: str = field(default="", compare=False)
-    """The `removal.sample_masks` of a whole video."""
+    images: tuple[tuple[str, str], ...] = field(default=(), compare=False)
+    """For a folder: a few of its `VideoEntry.images`."""
 
     @property
     def place(self) -> VideoPlace:
-        contents = (self.content,) if self.content else ()
-        return VideoPlace(self.name, self.url, self.former_urls, contents=contents)
+        return VideoPlace(self.name, self.url)
 
     def relocate(self, locate: Callable[[str], str]) -> Self:
         """Return the video with the paths that `locate` gives, as in a copied project."""
-        former_urls = tuple(map(locate, self.former_urls))
-        return replace(self, url=self.url and locate(self.url), former_urls=former_urls)
+        return replace(self, url=self.url and locate(self.url))
 
 
 def read_removed(metadata: Mapping[str, Any]) -> list[RemovedVideo]:

@@ -101,8 +101,10 @@ class Frames:
     """
     ignored_cuts: tuple[int, ...] = ()
     """The detected cuts that do not count, as with `--cuts none`."""
+    images: str = ""
+    """For a folder: `VideoEntry.images` of all its frames, or of those of a segment; compressed."""
     samples: str = ""
-    """For a folder: short hashes of a few stored images with their names. It may be empty."""
+    """What earlier releases have in place of `images`; see `older_records`."""
 
     @property
     def candidates(self) -> range:
@@ -192,6 +194,8 @@ class Labels:
     """Those of the `mask_survey.Survey`."""
     convention: Convention | None = None
     """How the source of the masks is read; None in earlier versions."""
+    hashes: tuple[tuple[str, str], ...] = ()
+    """`VideoEntry.labels` of the video or its whole recording. Earlier versions have none."""
 
     @property
     def chosen_reading(self) -> MaskReading:
@@ -229,7 +233,7 @@ class ScannedVideo:
     segment: Segment | None = None
     """The row of `--segments`, if the video is only a part of the recording at `url`."""
     former_urls: tuple[str, ...] = ()
-    """Where earlier commands have found it, without passwords."""
+    """Where earlier releases have found it; see `VideoEntry.is_unchecked`."""
 
     @property
     def size(self) -> Size:
@@ -252,16 +256,15 @@ class ScannedVideo:
         return self.frames.cuts
 
     @property
+    def recording(self) -> str:
+        """Its own name, or for a segment that of its recording."""
+        return self.segment.recording if self.segment else self.name
+
+    @property
     def place(self) -> VideoPlace:
         """The video or its recording, as a table may name it."""
         is_gone = "://" not in self.url and not os.path.exists(self.url)
-        name = self.segment.recording if self.segment else self.name
-        contents = [self.frames.recording_hash]
-        if self.frames.files:  # the stamp of a folder is a hash of all its images
-            contents.append(self.stamp)
-        if not self.segment:
-            contents.insert(0, self.frames.content)
-        return VideoPlace(name, self.url, self.former_urls, is_gone, tuple(filter(None, contents)))
+        return VideoPlace(self.recording, self.url, is_gone, bool(self.pattern))
 
     @property
     def facts(self) -> FrameFacts:

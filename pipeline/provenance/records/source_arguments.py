@@ -17,9 +17,11 @@ from pathlib import Path
 from typing import Any
 
 from vsodpipe.datasets.discovery import patterns
+from vsodpipe.datasets.discovery.locations import is_video_file
 from vsodpipe.datasets.naming import folders
 from vsodpipe.io import images
 from vsodpipe.provenance.records.relocation import Relocator
+from vsodpipe.redaction import redact
 from vsodpipe.store import pack_record
 
 RECORD_KEY = "places"
@@ -33,14 +35,16 @@ _SUFFIXES = tuple(images.VIDEO_SUFFIXES)
 def merge_arguments(url: str, metadata: Mapping[str, Any], names: Sequence[str]) -> SourceArguments:
     """Return the recorded arguments together with `names`, the arguments of a new command.
 
-    URLs and single files are not recorded. A new argument maps to None, since its left-out videos
-    are not known yet.
+    Single videos and URLs with secrets are not recorded. A new argument maps to None, since its
+    left-out videos are not known yet.
     """
     arguments: dict[str, Sequence[str] | None] = {**read_arguments(url, metadata)}
     for name in names:
-        if "://" in name or os.path.isfile(name):
+        if is_video_file(name) and not (glob.has_magic(name) or patterns.is_pattern(name)):
             continue
-        if os.path.isdir(name) or glob.has_magic(name) or patterns.is_pattern(name):
+        if "://" in name:
+            arguments |= {name: None} if redact(name) == name else {}
+        elif os.path.exists(name) or glob.has_magic(name) or patterns.is_pattern(name):
             arguments[os.path.abspath(name)] = None
     return arguments
 

@@ -30,14 +30,13 @@ _ENTRY_START = re.compile(
 _CONVENTION = re.compile(rb'"convention": \{"source": "[^"]*"')
 _NONEMPTY_FILES = re.compile(rb'"files": "[^"]')
 """Matches a field `files` whose text is not empty."""
-_FORMER_URLS = re.compile(rb'"former_urls": ')
 _FILE_END = b"]}}"
 """What follows the last entry in the output of `encode_videos`."""
 _RARE_KEYS = {
     *("pattern", "object_ids", "is_filled", "has_overlap", "doubt", "shares"),
     *("options", "void_frames", "filling_values", "segment", "span", "dropped", "first_image"),
     *("has_nearest_bounds", "distortion", "times", "former_urls", "samples", "pixel_ratio"),
-    "convention",
+    *("convention", "images", "hashes"),
 }
 """Fields that are written only if they are set, since every check reads the whole list."""
 
@@ -101,10 +100,6 @@ class SourceList:
     def list_with_files(self) -> list[int]:
         """Return the numbers of the videos that have image files: frames, masks or maps."""
         return self._find_entries(_NONEMPTY_FILES)
-
-    def list_moved(self) -> list[int]:
-        """Return the numbers of the videos that have former paths."""
-        return self._find_entries(_FORMER_URLS)
 
     def sample_conventions(self) -> list[ScannedVideo]:
         """Return one video for each source of masks that has a recorded convention."""

@@ -1,7 +1,7 @@
 """What a store records of `pack --map KEY=FOLDER`, and whether these folders have changed.
 
 A map is an additional array of each frame, such as depth or edges. `pack.sources.added_maps` writes
-this record, with a hash from `fingerprint_folders`. `find_changed_folders` computes the hash again.
+this record, with a hash from `fingerprint_folders`. `store_plan` computes the hash again.
 """
 
 from collections.abc import Mapping, Sequence
@@ -11,6 +11,8 @@ from typing import Any
 from pydantic import BaseModel
 
 from vsodpipe.arrays import find_array, get_array
+from vsodpipe.datasets.discovery import locations
+from vsodpipe.datasets.discovery.found import list_aliases
 from vsodpipe.datasets.discovery.map_folders import MapFolder
 from vsodpipe.datasets.discovery.video_names import VideoNames
 from vsodpipe.datasets.importing import source_record
@@ -19,9 +21,11 @@ from vsodpipe.errors import DataError
 from vsodpipe.io.fingerprints import compute_fingerprints
 from vsodpipe.manifest.inheritance import read_part
 from vsodpipe.provenance.records.relocation import Relocator
+from vsodpipe.provenance.records.scanned import ScannedVideo
 from vsodpipe.provenance.records.source_list import SourceList, is_from_videos
 from vsodpipe.store import pack_record
 from vsodpipe.store.reader import Store
+from vsodpipe.updates.record import is_vacated
 
 RECORD_KEY = "maps"
 """The key of the maps in `packed_from.made`, the details of how a store was packed."""
@@ -51,6 +55,20 @@ def read_stored_maps(metadata: Mapping[str, Any]) -> dict[str, StoredMap]:
     """Return array name -> its record, for each `--map`; empty if missing or corrupt."""
     maps = pack_record.read_record(metadata).read_detail(RECORD_KEY, dict[str, StoredMap]) or {}
     return {name: entry for name, entry in maps.items() if find_array(name)}
+
+
+def index_names(videos: Mapping[str, object]) -> VideoNames:
+    """Return what map files may call each of the `videos`, by its name or that of its recording."""
+    aliases = {name: [name] for name in videos}
+    paths = {}
+    for name, video in videos.items():
+        if isinstance(video, ScannedVideo):
+            paths[name] = video.url
+            path = Path(locations.to_path(video.url))
+            aliases[name] = list_aliases(video.place.present_name, path, not video.frames.files)
+            if is_vacated(video.url):
+                aliases[name] = [path.parent.name]  # which no map has
+    return VideoNames(aliases, paths)
 
 
 def find_changed_folders(store: Store) -> list[str]:

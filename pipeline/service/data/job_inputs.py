@@ -11,7 +11,7 @@ from typing import Any
 from vsodpipe.arrays import get_array
 from vsodpipe.datasets import card
 from vsodpipe.datasets.discovery import search
-from vsodpipe.datasets.importing import import_record, update
+from vsodpipe.datasets.importing import import_record, kept_settings, update
 from vsodpipe.datasets.importing.import_types import ImportSettings
 from vsodpipe.io import archive
 from vsodpipe.pack.options import PackOptions
@@ -22,7 +22,7 @@ from vsodpipe.provenance.records import attribute_sources, mask_choices, source_
 from vsodpipe.provenance.records.removed_videos import read_removed
 from vsodpipe.provenance.records.segment_tables import read_tables
 from vsodpipe.provenance.records.stored_maps import read_stored_maps
-from vsodpipe.provenance.video_search import SilentReporter
+from vsodpipe.runtime.progress import SilentReporter
 from vsodpipe.service.data import stores
 from vsodpipe.service.input_files import ClientFiles, JobInputs, ServerVideo
 from vsodpipe.service.jobs.ownership import is_target_new
@@ -56,13 +56,11 @@ def describe_inputs(
             masks=inputs.masks,
             classes=tuple(inputs.classes),
             maps=inputs.maps,
-            force="force" in values,
         )
-        kept = update.inherit_settings(given, target, sources, SilentReporter())
+        kept = kept_settings.inherit_settings(given, target, sources, SilentReporter())
         inputs.masks, inputs.classes, inputs.maps = kept.masks, [*kept.classes], [*kept.maps]
-        if not given.force:
-            inputs.removed_names = update.list_left_out(target, sources)
-            inputs.attributes += (table.file for table in import_record.read_tables(target))
+        inputs.removed_names = update.list_left_out(target, sources)
+        inputs.attributes += (table.file for table in import_record.read_tables(target))
     elif stores.locate_metadata(target).is_file():
         _plan_update(inputs, values, Target.inspect(str(target)), settings, client or ClientFiles())
     labels = [inputs.masks or "", *inputs.maps]

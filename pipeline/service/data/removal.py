@@ -16,7 +16,6 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
 
-from vsodpipe.datasets.removal import Removal
 from vsodpipe.errors import DataError, UsageError, few
 from vsodpipe.io.files import remove, remove_atomically, write_bytes
 from vsodpipe.manifest import schema
@@ -31,6 +30,7 @@ from vsodpipe.service.data.pairing_process import Pairing
 from vsodpipe.service.data.sorting import LABEL_SUFFIXES, get_stem, list_files
 from vsodpipe.service.server.settings import MASKS, VIDEOS, Settings
 from vsodpipe.store.reader import Store
+from vsodpipe.updates.name_patterns import NamePatterns
 
 
 @dataclass(frozen=True)
@@ -101,7 +101,7 @@ def plan_removal(
         return removal
     store = Store(str(settings.data / removal.store_name))
     names = [video.name for video in leaving]
-    is_removed = Removal(names).is_removed
+    is_removed = NamePatterns(names).matches
     if matching := [name for name in store.videos if name not in names and is_removed(name)]:
         raise UsageError(
             f"{upload}: the * in its name would also remove {few(matching)}. Leave it out with a "

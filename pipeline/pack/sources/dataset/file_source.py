@@ -36,7 +36,6 @@ from vsodpipe.pack.source import (
     SourceSample,
     VideoOutline,
 )
-from vsodpipe.pack.sources import overwritten
 from vsodpipe.pack.sources.dataset.file_rows import plan_file_rows
 from vsodpipe.pack.sources.inherited_attributes import inherit_attributes
 from vsodpipe.pack.sources.kept_out import keep_out
@@ -279,7 +278,7 @@ class FileSource:
         offered = {RemovedVideo(video.name) for video in self.videos}
         removed = {video for video in offered if context.is_removed(video.name)}
         earlier = offered.intersection(context.removed_earlier) - removed
-        removed |= keep_out(earlier, context, "add --force")
+        removed |= keep_out(earlier, context)
         videos = [video for video in self.videos if RemovedVideo(video.name) not in removed]
         stored = {} if context.is_rebuilt else {video.name: video for video in context.stored}
         skipped = self._find_bad_videos(videos, stored, context) if self.skip_bad else {}
@@ -430,7 +429,6 @@ class FileSource:
         given = SourceAttributes(
             {video.name: recordings.get(video.name, "") for video in videos},
             partial(video_places.trace_dataset, self.listed),
-            select_overwritten=partial(overwritten.select_copied, self.listed),
         )
         listed_names = [video.name for video in videos if video.name in recordings]
         files = [] if self.listed.is_stored else self.listed.attribute_files

@@ -9,7 +9,7 @@ its frames and masks, which stay the same when files are moved.
 """
 
 from collections import Counter
-from collections.abc import Container, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 
 import numpy as np
 
@@ -23,11 +23,13 @@ from vsodpipe.datasets.masks.mask_options import describe_mixed_readings
 from vsodpipe.datasets.uneven_steps import VARYING_RATE, has_uneven_steps, note_uneven_steps
 from vsodpipe.errors import DataError, UsageError, counted, few, shell
 from vsodpipe.flows import review as flow_review
+from vsodpipe.io.files import shorten_location
 from vsodpipe.pack.sources.decoded.recordings import has_unchanged_source
 from vsodpipe.provenance.records.scanned import ScannedVideo
 from vsodpipe.provenance.records.store_record import DecodeSettings
 from vsodpipe.redaction import redact
 from vsodpipe.runtime.progress import Reporter
+from vsodpipe.updates.confirmation import describe_absent
 
 MAX_NOTES = 10
 """Notes on the matching of masks that are shown."""
@@ -78,36 +80,10 @@ def _check_no_masks_lost(video: ScannedVideo, old: ScannedVideo | None, is_force
         )
 
 
-def check_moved_masks(
-    videos: Sequence[ScannedVideo], stored_videos: Sequence[ScannedVideo]
-) -> None:
-    """Raise DataError if a video has both moved and got new masks, and would lose stored masks.
-
-    The scan adds new masks to the stored ones, but recognises only local videos that have moved.
-    """
-    stored_by_name = {video.name: video for video in stored_videos if "gt" in video.labels.arrays}
-    for video in videos:
-        old = stored_by_name.get(video.name)
-        if old is None or old.url == video.url or "gt" not in video.labels.arrays:
-            continue
-        if "://" not in video.url or old.frames.numbers != video.frames.numbers:
-            continue
-        pairs = zip(old.labels.list_files()["gt"], video.labels.list_files()["gt"], strict=True)
-        if lost := sum(bool(earlier) and not later for earlier, later in pairs):
-            raise DataError(
-                f"{video.url}: has moved, and would lose {counted(lost, 'stored mask')}. Pack it "
-                "with --masks none first, then add the new masks."
-            )
-
-
-def check_reused_names(
+def warn_of_lost_masks(
     videos: Sequence[ScannedVideo], stored_videos: Sequence[ScannedVideo], reporter: Reporter
 ) -> None:
-    """Check each file name that now holds different frames, but still has the same masks.
-
-    Raises DataError if the original video is in the store under another file name, without these
-    masks. Otherwise it only warns, since the video may just have been encoded again.
-    """
+    """Warn of each path that had masks, and now has other frames without any."""
     by_url = {video.url: video for video in stored_videos if "gt" in video.labels.arrays}
     if unlabelled := [
         video.name
@@ -117,24 +93,13 @@ def check_reused_names(
         and earlier.frames.content != video.frames.content
     ]:
         reporter.warn(f"the new frames of {few(unlabelled)} have no masks. Name any with --masks.")
-    known_pairs = {(video.frames.content, video.labels.content) for video in stored_videos}
-    by_content = {video.frames.content: video for video in videos}
-    changed = []
-    for video in videos:
-        old = by_url.get(video.url)
-        if old is None or old.stamp == video.stamp or old.labels.content != video.labels.content:
-            continue
-        if (video.frames.content, video.labels.content) in known_pairs:
-            continue
-        owner = by_content.get(old.frames.content)
-        if owner is not None and owner.labels.content != old.labels.content:
-            raise recognition.refuse_masks_of_namesake(video.url, owner.url)
-        changed.append(video.name)
-    if changed:
-        reporter.warn(
-            f"the frames of {few(changed)} have changed, but not the masks. If these are other "
-            "videos now, replace their masks too, and pack again."
-        )
+
+
+def report_absent(url: str, unlisted: Sequence[ScannedVideo], reporter: Reporter) -> None:
+    """Name those of the stored videos that a command has not found whose files are gone."""
+    if names := [video.name for video in unlisted if video.place.is_gone]:
+        store = redact(shorten_location(url))
+        reporter.say(f"note: {describe_absent(store, names, ('vsodpipe', 'pack', store))}")
 
 
 def check_related(
@@ -188,27 +153,6 @@ def report_changes(
         reporter.warn(
             f"the store gets identical copies of videos: {few(copies)}. To keep one, delete the "
             "file of the other, and use --remove."
-        )
-    if any(video.name not in stored_by_name for video in videos):
-        _warn_of_unrecognised_folders(videos, stored_by_name, reporter)
-
-
-def _warn_of_unrecognised_folders(
-    videos: Sequence[ScannedVideo], stored_names: Container[str], reporter: Reporter
-) -> None:
-    """Warn of a folder that was renamed and edited in one step, and so counts as a new video."""
-    in_folders = [video for video in videos if video.frames.first_image]
-    new_names = {v.frames.first_image: v.name for v in in_folders if v.name not in stored_names}
-    pairs = [
-        f"{new_names[video.frames.first_image]} begins like {video.name}"
-        for video in in_folders
-        if video.name in stored_names and video.frames.first_image in new_names
-        if video.place.is_gone
-    ]
-    if pairs:
-        reporter.warn(
-            f"{few(pairs)}, whose folder is gone. If both are one video, take the earlier one out "
-            "with --remove."
         )
 
 

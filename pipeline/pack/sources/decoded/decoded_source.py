@@ -18,7 +18,6 @@ from typing import Any, NamedTuple
 from vsodpipe import record_files
 from vsodpipe.arrays import get_array
 from vsodpipe.attribute_table import AttributeTable
-from vsodpipe.datasets import owners
 from vsodpipe.datasets.attributes import dataset_file, matching, table_file
 from vsodpipe.datasets.discovery import locations
 from vsodpipe.datasets.discovery.found import FoundVideo, warn_of_conversion
@@ -53,12 +52,11 @@ from vsodpipe.pack.sources.decoded import (
     naming,
     outlines,
     scan,
-    taken_masks,
 )
 from vsodpipe.pack.sources.decoded.credentials import Credentials, redact_video
 from vsodpipe.pack.sources.decoded.label_reading import MaskSettings
 from vsodpipe.pack.sources.decoded.recordings import (
-    describe_removed,
+    drop_left_labels,
     has_other_content,
     locate_recordings,
 )
@@ -69,12 +67,14 @@ from vsodpipe.provenance import video_places
 from vsodpipe.provenance.records import source_list
 from vsodpipe.provenance.records.removed_videos import RemovedVideo
 from vsodpipe.provenance.records.scanned import Labels, ScannedVideo, compress
+from vsodpipe.provenance.records.store_entries import record_removal
 from vsodpipe.provenance.records.store_record import DecodeSettings, read_cuts_setting
 from vsodpipe.redaction import redact
 from vsodpipe.runtime.cluster import split_tasks
 from vsodpipe.runtime.cores import choose_threads
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.store.settings import Size, check_frame_count, check_video_count
+from vsodpipe.updates.record import vacate_path
 
 MAX_VIDEOS_PER_TASK = 64
 """Maximum videos that one task scans."""
@@ -82,7 +82,7 @@ MEASURED_VIDEOS = 16
 """Videos whose headers an estimate reads."""
 
 
-_UNDO_REMOVAL = "pack that video alone into the store, or add --force"
+_UNDO_REMOVAL = "pack that video alone into the store"
 
 
 class CollectedVideos(NamedTuple):
@@ -137,7 +137,21 @@ class DecodedSource:
 
     def locate_sources(self, stored: Sequence[ScannedVideo]) -> list[ScannedVideo]:
         """Return stored videos with the paths at which this command finds their recordings."""
-        return locate_recordings(list(map(self._credentials.restore_video, stored)), self.videos)
+        restored = list(map(self._credentials.restore_video, stored))
+        return locate_recordings(restored, self.videos).videos
+
+    def _follow_moves(
+        self, context: ListContext[ScannedVideo]
+    ) -> tuple[ListContext[ScannedVideo], dict[str, str]]:
+        """Return the context with the present paths of its videos, and old URL -> new URL."""
+        located, removed, moves = locate_recordings(
+            context.stored, self.videos, context.removed_earlier
+        )
+        stored = drop_left_labels(context.stored, located, self.videos)
+        is_removed = naming.add_present_names(context.is_removed, stored)
+        return replace(
+            context, stored=stored, removed_earlier=removed, is_removed=is_removed
+        ), moves
 
     def list_videos(self, context: ListContext[ScannedVideo]) -> Listing[ScannedVideo]:
         """Return the videos that the store is to have.
@@ -151,7 +165,8 @@ class DecodedSource:
         )
 
         self._check_headers(context)
-        videos, skipped, removed = self._collect_videos(context)
+        located, moves = self._follow_moves(context)
+        videos, skipped, removed = self._collect_videos(located, moves)
         check_video_count(len(videos))
         failed = context.failed
         skipped += [BadVideo(v.url, failed[v.name]) for v in videos if v.name in failed]
@@ -166,7 +181,7 @@ class DecodedSource:
             for v in videos
         ]
         videos = cut_rule.apply_cut_rule(videos, self.settings, self._by_url, context.reporter)
-        videos = naming.give_up_paths(label_arrays.complete_arrays(videos))
+        videos = label_arrays.complete_arrays(videos)
 
         if not self.videos and not self.unreadable:  # `pack STORE --remove` keeps the old list
             skipped = [
@@ -183,26 +198,19 @@ class DecodedSource:
 
         report_losses(checks.count_arrays(videos, self._by_url), context.reporter)
         if videos and not is_stored:
-            store_url = context.journal.output.url
-            videos = taken_masks.settle_taken_masks(videos, context.stored, self._by_url, store_url)
-            taken_masks.check_renamed_videos(videos, context.stored, store_url)
-            taken_masks.check_edited_videos(videos, context.stored, store_url)
-            checks.check_masks(videos, context.stored, context.is_forced)
-            checks.check_moved_masks(videos, context.stored)
-            checks.check_reused_names(videos, context.stored, context.reporter)
+            checks.check_masks(videos, located.stored, context.is_forced)
+            checks.warn_of_lost_masks(videos, located.stored, context.reporter)
             checks.report_changes(videos, context.stored, context.reporter)
             checks.warn_of_gaps(videos, context.stored, self._by_url, context.reporter)
             if self.settings.engine is not None:
                 checks.report_uneven_steps(videos, context.stored, self.settings, context.reporter)
             stored_contents = {video.frames.content for video in context.stored}
             new_urls = {v.url for v in videos if v.frames.content not in stored_contents}
-            new_videos = [video for video in videos if video.url in new_urls]
-            taken_masks.warn_of_removed_masks(new_videos, context.removed_earlier, context.reporter)
             warn_of_conversion((v for v in self.videos if v.url in new_urls), context.reporter)
             context.journal.save_order([redact(video.url) for video in videos])
-        listed_urls = {video.url for video in self.videos}
-        unlisted_count = sum(video.url not in listed_urls for video in videos)
-        return Listing(videos, skipped, is_stored, unlisted_count if self.videos else 0, removed)
+        unlisted = [v for v in videos if v.url not in self._by_url] if self.videos else []
+        checks.report_absent(context.journal.output.url, unlisted, context.reporter)
+        return Listing(videos, skipped, is_stored, len(unlisted), removed, moves)
 
     def _check_headers(self, context: ListContext[ScannedVideo]) -> None:
         """Raise UsageError if the headers of the videos promise more frames than a store holds."""
@@ -223,34 +231,35 @@ class DecodedSource:
             self.videos, stored, self.keep_unlisted, lambda v: self._measure_video(v, 1)[:2]
         )
 
-    def _collect_videos(self, context: ListContext[ScannedVideo]) -> CollectedVideos:
-        """Scan the videos of the command, and merge them with those of the store."""
-        if self.keep_unlisted:
-            context = replace(context, stored=locate_recordings(context.stored, self.videos))
+    def _collect_videos(
+        self, context: ListContext[ScannedVideo], moves: Mapping[str, str]
+    ) -> CollectedVideos:
+        """Scan the videos of the command, and merge them with those of the store.
+
+        The arguments are the results of `_follow_moves`.
+        """
         removed = self._list_removed(context)
         removed_urls = {video.url for video in removed}
         named_videos = [video for video in self.videos if redact(video.url) not in removed_urls]
         scanned_videos, skipped = self._scan_videos(named_videos, context, self.skip_bad)
         skipped += self.unreadable.values()
-        renamed = self._follow_removed(scanned_videos, context)
-        removed |= renamed
-        renamed_urls = {video.url for video in renamed}
-        scanned_videos = [v for v in scanned_videos if redact(v.url) not in renamed_urls]
         if self.default_url is not None:
             checks.check_related(self.default_url, scanned_videos, context.stored)
         videos = self._merge_with_stored(scanned_videos, skipped, context)
         # Only now do the new videos have their names.
-        removed |= {_describe_whole(v) for v in videos if context.is_removed(v.name)}
+        removed |= {record_removal(v) for v in videos if context.is_removed(v.name)}
         videos = [video for video in videos if not context.is_removed(video.name)]
         if context.is_rebuilt:
             videos = self._rescan_unlisted(videos, context)
         # A new file at the path of a deleted one is another video.
-        removed = {video for video in removed if not _is_deleted(video.url)}
+        removed = {
+            replace(v, url=vacate_path(v.url, v.name)) if _is_deleted(v.url) else v for v in removed
+        }
         return CollectedVideos(videos, skipped, removed)
 
     def _list_removed(self, context: ListContext[ScannedVideo]) -> set[RemovedVideo]:
         """Return the videos that this command removes from the store, and those that stay out."""
-        stored = (_describe_whole(v) for v in context.stored if context.is_removed(v.name))
+        stored = (record_removal(v) for v in context.stored if context.is_removed(v.name))
         # A stored video may have moved to the path of a removed one.
         whole_videos = (video for video in context.stored if not video.segment)
         kept_urls = {redact(v.url) for v in whole_videos if not context.is_removed(v.name)}
@@ -263,22 +272,6 @@ class DecodedSource:
             named, context, _UNDO_REMOVAL, is_alone=is_alone, has_changed=self._has_changed
         )
         return removed | staying_out | (earlier - named)
-
-    def _follow_removed(
-        self, videos: Sequence[ScannedVideo], context: ListContext[ScannedVideo]
-    ) -> set[RemovedVideo]:
-        """Return those of the scanned `videos` that stay out, as they are renamed removed ones."""
-        whole_videos = (video for video in sorted(context.removed_earlier) if not video.recording)
-        lost = {video.content: video for video in whole_videos if _is_deleted(video.url)}
-        for video in context.stored:  # a copy may have been removed
-            lost.pop(video.frames.content, None)
-        renamed = []
-        for video in videos:
-            if old := lost.get(video.frames.content):
-                former_urls = owners.move_place(old.place, video.url).former_urls
-                url = redact(video.url)
-                renamed.append(replace(old, url=url, stamp=video.stamp, former_urls=former_urls))
-        return keep_out(renamed, context, _UNDO_REMOVAL, is_alone=len(renamed) == len(self.videos))
 
     def _has_changed(self, removed: RemovedVideo) -> bool:
         source = self._by_url.get(self._credentials.restore_url(removed.url))
@@ -394,9 +387,7 @@ class DecodedSource:
                 remaining_videos.append(video)
             elif video.url in scan_by_url:
                 scanned = scan_by_url[video.url]
-                remaining_videos.append(
-                    replace(scanned, name=video.name, former_urls=video.former_urls)
-                )
+                remaining_videos.append(replace(scanned, name=video.name))
         return remaining_videos
 
     @cached_property
@@ -603,11 +594,6 @@ def _describe_selection(
 
 # The tasks of a video follow each other, so one cached video is enough.
 _list_sources = lru_cache(maxsize=1)(label_arrays.collect_source_files)
-
-
-def _describe_whole(video: ScannedVideo) -> RemovedVideo:
-    mask = "" if video.segment else taken_masks.sample_masks(video)
-    return replace(describe_removed(video), mask=mask)
 
 
 def _is_deleted(url: str) -> bool:

@@ -42,6 +42,7 @@ from vsodpipe.provenance.records.converted_labels import (
 from vsodpipe.provenance.records.mask_choices import NO_MASKS
 from vsodpipe.redaction import redact
 from vsodpipe.runtime.progress import Reporter
+from vsodpipe.updates.hashes import hash_labels
 
 USE_IMPORT = "Use vsodpipe import --own, then pack its dataset."
 _VOID_ID = 255
@@ -182,6 +183,8 @@ def _save_video_masks(masks: FileSet, folder: Path) -> FileSet:
         stems = {file: f"{stem}_{Path(file).parent.name}" for file, stem in stems.items()}
     for entry in masks.placed:  # files whose frame and object are known already
         stems[entry.file] = f"{entry.frame}_{entry.object}" if entry.object else entry.frame
+    if "://" not in masks.source:
+        masks = replace(masks, original_hash=hash_labels([masks.list_files()])[0])
     copies = _sync_mask_folder(folder, stems, converted=masks.origins)
     origins = {copy: masks.origins.get(file, file) for file, copy in copies.items()}
     if masks.placed and patterns.is_pattern(masks.source):

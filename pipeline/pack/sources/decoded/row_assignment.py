@@ -6,23 +6,18 @@ keeps its name. A newcomer gets the longer name.
 
 import re
 from collections import Counter, defaultdict
-from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from functools import cache, cached_property
-from typing import NamedTuple, NoReturn, Self
+from functools import cached_property
+from typing import NamedTuple, Self
 
-from vsodpipe.attribute_table import AttributeTable
 from vsodpipe.datasets import owners
-from vsodpipe.datasets.attributes.matching import hash_value
 from vsodpipe.datasets.discovery import locations
 from vsodpipe.datasets.discovery.found import FoundVideo
-from vsodpipe.datasets.discovery.recognition import clean_name, undo_vacating
+from vsodpipe.datasets.discovery.recognition import clean_name
 from vsodpipe.datasets.owners import Owner, VideoPlace
 from vsodpipe.datasets.segments import (
-    FurtherColumns,
-    Segment,
     SegmentRow,
-    parse_further_columns,
     parse_rows,
 )
 from vsodpipe.datasets.video_table import VideoTable
@@ -83,8 +78,8 @@ class RowAssigner:
     skip_bad: bool
     stored: Sequence[ScannedVideo] = ()
     removed: Collection[RemovedVideo] = ()
-    read_attributes: Callable[[], AttributeTable] = AttributeTable
-    """Returns those of the `stored` videos."""
+    moved_urls: Collection[str] = ()
+    """The stored recordings that this command has found at a new path."""
     notes: list[str] = field(default_factory=list)
     """What was assumed."""
     bad_rows: list[BadVideo] = field(default_factory=list)
@@ -129,33 +124,19 @@ class RowAssigner:
     @cached_property
     def _names(self) -> dict[str, str]:
         """URL -> name of each recording, also of those that were deleted after packing."""
-        kept = {v.url: v.recording for v in self._removed_segments if v.url in self.videos}
+        kept = {
+            v.url: v.recording for v in sorted(self.removed) if v.recording and v.url in self.videos
+        }
         kept |= {video.url: video.segment.recording for video in self.stored if video.segment}
         return name_recordings(list(self.videos.values()), kept)
 
     @cached_property
     def _places(self) -> dict[str, VideoPlace]:
         """The same recordings. Those that the command has not found count as gone."""
-        former_urls = {video.url: video.former_urls for video in self._removed_segments}
-        former_urls |= {video.url: video.former_urls for video in self.stored if video.segment}
         return {
-            url: VideoPlace(name, url, former_urls.get(url, ()), is_gone=url not in self.videos)
+            url: VideoPlace(name, url, is_gone=url not in self.videos)
             for url, name in self._names.items()
         }
-
-    @cached_property
-    def _removed_segments(self) -> list[RemovedVideo]:
-        """Those of renamed recordings, whose rows a newcomer at the former path must not get."""
-        return sorted(video for video in self.removed if video.recording and video.former_urls)
-
-    @cached_property
-    def _stored_segments(self) -> dict[tuple[str, Segment], list[str]]:
-        """The URL of a recording and some bounds -> the names of such segments."""
-        names = defaultdict(list)
-        for video in self.stored:
-            if video.segment:
-                names[video.url, replace(video.segment, recording="")].append(video.name)
-        return dict(names)
 
     def _lengthen_shared_names(self, entries: Sequence[AssignedRow]) -> Iterator[AssignedRow]:
         """Put the name of its recording before a label that another recording has taken."""
@@ -190,11 +171,14 @@ class RowAssigner:
             url = self._choose_only_recording(table, own_urls)
             found = {"": Owner([self._places[url]], is_assumed=True)}
         else:
-            found = self._find_owners(table, own_urls)
+            found = self._find_owners(table.file, row_counts, own_urls)
+        # The rows of a moved recording may have kept its old name, at which the writer stops.
+        with_rows = {owner.videos[0].url for cell, owner in found.items() if cell and owner.videos}
+        has_left_rows = any(redact(url) in self.moved_urls for url in own_urls - with_rows)
         if pairs := [
             f"{_show_url(owner.videos[0].url)} for {cell or 'all rows'}"
             for cell, owner in found.items()
-            if owner.videos and (owner.is_assumed or owner.rivals or _is_moved(owner))
+            if owner.videos and owner.is_assumed
         ]:
             self.notes.append(f"{table.file}: taking {few(pairs, 2)}")
         for row in table.rows:
@@ -205,21 +189,32 @@ class RowAssigner:
             elif recordings:
                 choices = owners.describe_choices(table.file, recordings)
                 raise DataError(f"{row.place}: {cell or 'an empty cell'} {choices}")
-            elif not self.skip_bad:
+            elif not (self.skip_bad or has_left_rows):
                 raise DataError(
                     f"{row.place}: {cell} is not among the recordings. "
-                    f"{self._suggest_cell(cell, found)} To go on without such rows: --skip-bad."
+                    f"{self._suggest_cell(cell)} To go on without such rows: --skip-bad."
                 )
             elif count := row_counts.pop(cell, 0):
                 reason = f"{cell} is not among the recordings, and has {counted(count, 'row')}."
                 self.bad_rows.append(BadVideo(row.place, f"{row.place}: {reason}"))
 
-    def _suggest_cell(self, cell: str, found: Mapping[str, Owner]) -> str:
+    def _find_owners(
+        self, file: str, cells: Collection[str], own_urls: set[str]
+    ) -> dict[str, Owner]:
+        """An absent recording cannot show that its folder has moved, so its file name suffices."""
+        places = list(self._places.values())
+        found = {"": Owner(places)} | owners.find_owners(file, cells, places)
+        with_rows = {video.url for cell in cells if cell for video in found[cell].videos}
+        absent = defaultdict(list)
+        for url in sorted(own_urls - with_rows - self.videos.keys()):
+            absent[owners.get_stem(url)].append(self._places[url])
+        return {
+            cell: owner if owner.videos else Owner(absent[owners.get_stem(cell)])
+            for cell, owner in found.items()
+        }
+
+    def _suggest_cell(self, cell: str) -> str:
         """Return a sentence with what to write instead of a cell that has no recording."""
-        for other_cell, owner in found.items():
-            if other_cell and len(owner.videos) == 1 and owner.videos[0] in found[cell].rivals:
-                url = _show_url(owner.videos[0].url)
-                return f"If you mean {url}, write {other_cell}, as in its other rows."
         names = sorted(self._names.values())
         return (similar(locations.to_path(cell).stem, names) or f"There are {few(names)}.").strip()
 
@@ -252,136 +247,6 @@ class RowAssigner:
                 return title
         return None
 
-    def _find_owners(self, table: OpenTable, own_urls: set[str]) -> dict[str, Owner]:
-        rows_by_cell = defaultdict(list)
-        for row in table.rows:
-            rows_by_cell[row.segment.recording].append(row)
-
-        read_columns = cache(lambda: parse_further_columns(table.source, lambda _: None))
-
-        def is_written_for(cell: str, recording: VideoPlace) -> bool:
-            if recording.url not in own_urls:
-                return False
-            rows = rows_by_cell[cell]
-            if table.is_edited and self.is_table_named and recording.url not in self.named_urls:
-                # A command that names only a namesake does not speak of the earlier recording.
-                # A deleted recording cannot be named, so it keeps its unchanged rows.
-                return (
-                    any(undo_vacating(url) in self.named_urls for url in recording.former_urls)
-                    and owners.is_deleted(recording)
-                    and self._count_same(rows, recording, read_columns()) > 0
-                )
-            return any(self._is_stored_or_removed(row, recording) for row in rows)
-
-        places = list(self._places.values())
-        found = owners.find_owners(table.file, rows_by_cell, places, is_written_for)
-        # Recordings often have segments with the same bounds. Then their names and values tell.
-        writers = {}
-        for cell, owner in found.items():
-            candidates = [v for v in (*owner.videos, *owner.rivals) if is_written_for(cell, v)]
-            if len(candidates) > 1:
-                rows = rows_by_cell[cell]
-                counts = {v: self._count_same(rows, v, read_columns()) for v in candidates}
-                best_count = max(counts.values())
-                best = [video for video in candidates if counts[video] == best_count]
-                writers[cell] = best if len(best) == 1 or best_count == len(rows) else []
-        if writers:
-            found = owners.find_owners(
-                table.file,
-                rows_by_cell,
-                places,
-                lambda cell, v: v in writers[cell] if cell in writers else is_written_for(cell, v),
-            )
-        moved = {c: o.videos[0] for c, o in found.items() if len(o.videos) == 1 and _is_moved(o)}
-        settled = {video for cell, video in moved.items() if is_written_for(cell, video)}
-        for cell, video in moved.items():
-            # New rows under a second former path may have been written for an absent recording.
-            if video in settled and len(video.former_urls) > 1 and not is_written_for(cell, video):
-                found[cell] = Owner([], rivals=[video])
-        self._check_stored_rows(table, rows_by_cell, found, read_columns)
-        return found | ({"": Owner(places)} if "" in rows_by_cell else {})
-
-    def _check_stored_rows(
-        self,
-        table: OpenTable,
-        rows_by_cell: Mapping[str, Sequence[SegmentRow]],
-        found: Mapping[str, Owner],
-        read_columns: Callable[[], FurtherColumns],
-    ) -> None:
-        """Stop if a new row leaves open which recording the cell of a stored row means."""
-        bounds_by_recording: dict[VideoPlace, set[Segment]] = defaultdict(set)
-        for cell, owner in found.items():
-            if len(owner.videos) == 1:
-                bounds_by_recording[owner.videos[0]].update(map(_get_bounds, rows_by_cell[cell]))
-        for cell, owner in found.items():
-            if len(owner.videos) != 1:
-                continue
-            rows, video = rows_by_cell[cell], owner.videos[0]
-            newcomers = [rival for rival in owner.rivals if not rival.is_gone]
-            known_rows = [row for row in rows if self._is_stored_or_removed(row, video)]
-            if owner.is_former and newcomers and 0 < len(known_rows) < len(rows):
-                # A new row may mean either recording.
-                _refuse_stored_row(table, known_rows[0], [video, *newcomers])
-            # A row under the present path of a renamed recording replaces only the same segment.
-            for rival in filter(bounds_by_recording.get, owner.rivals):
-                for row in rows:
-                    if (
-                        _get_bounds(row) not in bounds_by_recording[rival]
-                        and not self._is_stored_or_removed(row, video)
-                        and self._count_same([row], rival, read_columns())
-                    ):
-                        _refuse_stored_row(table, row, [rival, video])
-
-    def _is_stored_or_removed(self, row: SegmentRow, recording: VideoPlace) -> bool:
-        if (recording.url, _get_bounds(row)) in self._stored_segments:
-            return True
-        name = row.name or replace(row.segment, recording=recording.name).default_name
-        return RemovedVideo(clean_name(name), redact(recording.url)) in self.removed
-
-    def _count_same(
-        self, rows: Sequence[SegmentRow], recording: VideoPlace, further: FurtherColumns
-    ) -> int:
-        """Return how many `rows` the store has of a recording, with their names and values."""
-        stored = self._stored_values.columns
-        columns = {title: c for title, c in further.columns.items() if title in stored}
-
-        def is_same(row: SegmentRow, name: str) -> bool:
-            label = clean_name(row.name) if row.name else name
-            position = further.positions[row.place]
-            return name in (label, f"{recording.name}_{label}") and all(
-                hash_value(column.values[position]) == hash_value(stored[title].get(name))
-                for title, column in columns.items()
-            )
-
-        keys = ((recording.url, _get_bounds(row)) for row in rows)
-        return sum(
-            any(is_same(row, name) for name in self._stored_segments.get(key, ()))
-            for row, key in zip(rows, keys, strict=True)
-        )
-
-    @cached_property
-    def _stored_values(self) -> AttributeTable:
-        return self.read_attributes()
-
-
-def _get_bounds(row: SegmentRow) -> Segment:
-    return replace(row.segment, recording="")
-
-
-def _refuse_stored_row(
-    table: OpenTable, row: SegmentRow, recordings: Sequence[VideoPlace]
-) -> NoReturn:
-    """Stop at a row of the first of `recordings`, whose cell may now mean the others."""
-    choices = owners.describe_choices(table.file, recordings)
-    raise DataError(
-        f"{row.place}: {row.segment.recording} {choices}. The row was packed for the first video. "
-        "To give it to another video, first pack once without the row."
-    )
-
-
-def _is_moved(owner: Owner) -> bool:
-    return owner.is_former and not owner.videos[0].is_gone
-
 
 def _show_url(url: str) -> str:
-    return redact(shorten_location(undo_vacating(url)))
+    return redact(shorten_location(url))

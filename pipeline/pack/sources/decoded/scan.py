@@ -27,7 +27,7 @@ from vsodpipe.io.video import Location, video_index
 from vsodpipe.io.video.recording import count_dropped_frames, measure_times
 from vsodpipe.manifest import inheritance
 from vsodpipe.pack.source import BadVideo
-from vsodpipe.pack.sources.decoded import label_reading, mask_matching, recordings
+from vsodpipe.pack.sources.decoded import label_hashes, label_reading, mask_matching, recordings
 from vsodpipe.pack.sources.decoded.credentials import redact_video
 from vsodpipe.pack.transaction.journal import PackJournal
 from vsodpipe.provenance.records.scanned import (
@@ -43,6 +43,7 @@ from vsodpipe.provenance.records.scanned import (
 from vsodpipe.provenance.records.store_record import DecodeSettings
 from vsodpipe.provenance.source_checksums import hash_file
 from vsodpipe.store.settings import MAX_VIDEO_FRAMES
+from vsodpipe.updates.hashes import hash_folders
 
 THREAD_BYTES = 2**28
 """Memory of a thread that scans videos; its decoder has threads and frames of its own."""
@@ -72,9 +73,10 @@ class Scanner:
     ) -> list[ScannedVideo | BadVideo]:
         """Scan each video, and call `advance` after it. Without `skip_bad`, stop at a bad one."""
         results: list[ScannedVideo | BadVideo] = []
-        for request in batch:
+        all_hashes = label_hashes.hash_videos([request.source for request in batch])
+        for request, hashes in zip(batch, all_hashes, strict=True):
             try:
-                results.append(self._scan_video(*request))
+                results.append(self._scan_video(request, hashes))
             except DataError as error:
                 results.append(BadVideo(request.source.url, str(error)))
                 if not self.skip_bad:
@@ -90,10 +92,11 @@ class Scanner:
             self.journal.save_scans(self.settings.frame_key, data)
         return results
 
-    def _scan_video(
-        self, source: FoundVideo, last_scan: ScannedVideo | None, stored: ScannedVideo | None
-    ) -> ScannedVideo:
-        """Find the frames and masks of one video. The arguments are the fields of `ScanRequest`."""
+    def _scan_video(self, request: ScanRequest, hashes: label_hashes.Hashes) -> ScannedVideo:
+        """Find the frames and masks of one video, whose label files have these `hashes`."""
+        source = request.source
+        last_scan = label_hashes.outdate_labels(request.last_scan, hashes)
+        stored = label_hashes.outdate_labels(request.stored, hashes)
         stamp = source.stamp or locations.read_stamp(source.url)
         if last_scan is not None and last_scan.stamp == stamp and has_same_files(last_scan, source):
             frames = last_scan.frames
@@ -115,6 +118,7 @@ class Scanner:
             stored = replace(stored, frames=frames, labels=replace(stored.labels, stamp=""))
         source = replace(source, stamp=stamp)
         scanned_labels = mask_matching.scan_labels(source, frames, self.masks, stored, cached)
+        scanned_labels = label_hashes.add_hashes(scanned_labels, hashes, stored)
         return ScannedVideo(source.url, source.name, stamp, frames, scanned_labels, source.pattern)
 
 
@@ -226,7 +230,8 @@ def index_frame_folder(source: FoundVideo, settings: DecodeSettings) -> Frames:
     scanned = describe_frames(content, index, numbers, gaps)
     first_image = hash_file(str(source.frames[0].img))
     scanned = replace(scanned, files=compress(files), record=kept.dump(), first_image=first_image)
-    return add_recorded_times(replace(scanned, samples=recordings.sample_images(files)))
+    ((_, image_hashes),) = hash_folders([{frame.name: frame.img for frame in source.frames}])
+    return add_recorded_times(replace(scanned, images=compress(image_hashes)))
 
 
 def describe_frames(

@@ -19,7 +19,7 @@ from vsodpipe.flows import shots
 from vsodpipe.io.video import Location
 from vsodpipe.io.video.recording import InexactPacketsError, Recording, count_dropped_frames
 from vsodpipe.pack.source import BadVideo
-from vsodpipe.pack.sources.decoded import scan
+from vsodpipe.pack.sources.decoded import label_hashes, scan
 from vsodpipe.pack.sources.decoded.label_reading import MaskSettings
 from vsodpipe.pack.sources.decoded.mask_matching import RecordingLabels
 from vsodpipe.provenance.records.scanned import Frames, ScannedVideo, compress_numbers
@@ -109,14 +109,17 @@ class RecordingScanner:
         if good_rows := [row for row in rows if row.segment in frames_of]:
             labels = RecordingLabels(source, frames_of[good_rows[0].segment], self.masks)
         stored_by_name = {video.name: video for video in stored}
+        (hashes,) = label_hashes.hash_videos([source])
         for _, name, segment, _ in good_rows:
             frames = frames_of[segment]
-            old = stored_by_name.get(name)
+            old = label_hashes.outdate_labels(stored_by_name.get(name), hashes)
             if old and old.frames.recording_hash not in ("", frames.recording_hash):
                 old = None  # the path holds another recording now, which must not inherit masks
             found = labels.scan_segment(frames, old, self.is_rebuilt)
-            video = ScannedVideo(source.url, name, stamp, frames, found, source.pattern, segment)
-            videos.append(replace(video, former_urls=stored[0].former_urls if stored else ()))
+            found = label_hashes.add_hashes(found, hashes, old)
+            videos.append(
+                ScannedVideo(source.url, name, stamp, frames, found, source.pattern, segment)
+            )
             if stored_frames.get(segment, frames).span != frames.span:
                 moved.append(f"{name} ({frames.candidates[0]} to {frames.candidates[-1]})")
         for _ in rows:

@@ -10,11 +10,9 @@ from collections import defaultdict
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from contextlib import closing, suppress
 from dataclasses import dataclass, field, replace
-from functools import partial
 
 import numpy as np
 
-from vsodpipe.attribute_table import AttributeTable
 from vsodpipe.datasets import segments
 from vsodpipe.datasets.attributes import table_file
 from vsodpipe.datasets.discovery import locations
@@ -48,10 +46,10 @@ from vsodpipe.provenance.records.mask_choices import contains
 from vsodpipe.provenance.records.removed_videos import RemovedVideo
 from vsodpipe.provenance.records.scanned import ScannedVideo
 from vsodpipe.provenance.records.segment_tables import SegmentTable
+from vsodpipe.provenance.records.store_entries import record_removal
 from vsodpipe.redaction import redact
 from vsodpipe.runtime.cores import choose_threads
 from vsodpipe.runtime.progress import Reporter
-from vsodpipe.store.reader import Store
 from vsodpipe.store.settings import Size
 
 MAX_NOTES = 10
@@ -97,11 +95,15 @@ class SegmentedSource(WatchedSource):
     def _list_tables(self) -> Sequence[SegmentTable]:
         return self._new_tables
 
-    def _collect_videos(self, context: ListContext[ScannedVideo]) -> CollectedVideos:
-        context, tables = self._follow_recordings(context)
+    def _collect_videos(
+        self, context: ListContext[ScannedVideo], moves: Mapping[str, str]
+    ) -> CollectedVideos:
+        tables = [
+            table.follow_moves(moves) for table in self._complete_old_tables(context.stored, moves)
+        ]
         table_by_url = {url: table.file for table in tables for url in table.recordings or ()}
         assigner = self._make_assigner(table_by_url, context.stored, context.removed_earlier)
-        assigner.read_attributes = partial(_read_attributes, context.journal.output.url)
+        assigner.moved_urls = set(moves.values())
         self._parsed[:] = assigner.parse_tables(self.opened, context.reporter.say)
         assigned = assigner.assign_rows(self._parsed)
         self._assigned[:] = assigned
@@ -136,19 +138,6 @@ class SegmentedSource(WatchedSource):
             videos = self._rescan_unlisted(videos, context)
         return CollectedVideos(videos, [*skipped, *assigner.bad_rows], removed)
 
-    def _follow_recordings(
-        self, context: ListContext[ScannedVideo]
-    ) -> tuple[ListContext[ScannedVideo], list[SegmentTable]]:
-        """Return the context and the stored tables, with the new paths of moved recordings."""
-        segments = [video for video in context.stored if video.segment]
-        located = recordings.locate_recordings(segments, self.videos)
-        moves = recordings.list_moves(segments, located)
-        tables = [table.follow_moves(moves) for table in self._complete_old_tables(context.stored)]
-        by_name = {video.name: video for video in located}
-        stored = [by_name.get(video.name, video) for video in context.stored]
-        removed = {replace(v, url=moves.get(v.url, v.url)) for v in context.removed_earlier}
-        return replace(context, stored=stored, removed_earlier=removed), tables
-
     def _make_assigner(
         self,
         table_by_url: Mapping[str, str],
@@ -165,9 +154,12 @@ class SegmentedSource(WatchedSource):
             removed=removed,
         )
 
-    def _complete_old_tables(self, stored: Sequence[ScannedVideo]) -> list[SegmentTable]:
+    def _complete_old_tables(
+        self, stored: Sequence[ScannedVideo], moves: Mapping[str, str] = {}
+    ) -> list[SegmentTable]:
         """Return the stored tables. Those of earlier releases get recordings by their sources."""
-        urls = {redact(video.url) for video in stored if video.segment}
+        old_urls = {new: old for old, new in moves.items()}
+        urls = {old_urls.get(url := redact(v.url), url) for v in stored if v.segment}
         urls -= {url for table in self.tables for url in table.recordings or ()}
         opened_files = {table.record.file for table in self.opened}
         tables = []
@@ -205,12 +197,15 @@ class SegmentedSource(WatchedSource):
     ) -> set[RemovedVideo]:
         """Return the videos that stay out. A segment is forgotten once its row is gone."""
         rows = {RemovedVideo(entry.row.name, redact(entry.url)) for entry in assigned}
-        stored = set(map(recordings.describe_removed, context.stored))
+        stored = {
+            record_removal(v) if context.is_removed(v.name) else RemovedVideo(v.name, redact(v.url))
+            for v in context.stored
+        }
         earlier = {video for video in context.removed_earlier if video in rows}
         # A set keeps the first of equal videos, and a row does not know its content.
         removed = {v for v in (*stored, *earlier, *rows) if context.is_removed(v.name)}
-        remedy = "give the row another name, or add --force"
-        removed |= keep_out(earlier - removed, context, remedy, has_changed=self._has_changed)
+        removed |= keep_out(earlier - removed, context, has_changed=self._has_changed)
+
         described = set(map(redact, described_urls))
         without_row = set(context.removed_earlier) - rows
         removed |= {video for video in without_row if video.url not in described}
@@ -438,9 +433,3 @@ def _warn_of_edited_rows(
             f"the table no longer has {few(old)}, which --remove had taken out, but adds "
             f"{few(new)} from the same recording. To keep a row out, delete it or repeat --remove."
         )
-
-
-def _read_attributes(url: str) -> AttributeTable:
-    with suppress(DataError):  # the update of the attributes reports it
-        return Store(url, allow_damage=True).read_attribute_table()
-    return AttributeTable()

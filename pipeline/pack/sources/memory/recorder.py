@@ -19,7 +19,6 @@ from rich import filesize
 from vsodpipe.arrays import sort_names
 from vsodpipe.datasets import given_flow, keeping
 from vsodpipe.datasets.discovery.recognition import clean_name
-from vsodpipe.datasets.removal import Removal
 from vsodpipe.errors import DataError, VsodpipeError, counted, few
 from vsodpipe.flows.compute.engine_errors import EngineError
 from vsodpipe.flows.timing import advice
@@ -49,6 +48,7 @@ from vsodpipe.runtime.signals import ignore_ctrl_c
 from vsodpipe.store.reader import Store
 from vsodpipe.store.schema import TIME
 from vsodpipe.store.settings import Size
+from vsodpipe.updates.name_patterns import NamePatterns
 
 
 class Recorder:
@@ -62,7 +62,7 @@ class Recorder:
         self._file = ChunkFile(_choose_folder(self._url))
         self._source: MemorySource | None = None
         self._results: dict[str, MemoryVideo | BadVideo] = {}
-        self._is_removed = Removal(options.remove).is_removed
+        self._is_removed = NamePatterns(options.remove).matches
         self._start_folder = os.getcwd()
         self._folder_changes = ExitStack()
 

@@ -1,0 +1,46 @@
+"""`VideoEntry.labels` of the videos that discovery has found."""
+
+from collections import defaultdict
+from collections.abc import Mapping, Sequence
+
+from vsodpipe.arrays import get_file_array
+from vsodpipe.datasets.discovery.found import FileSet, FoundVideo
+from vsodpipe.updates.hashes import hash_labels
+from vsodpipe.updates.record import MASKS
+
+
+def hash_found_labels(
+    videos: Sequence[FoundVideo], maps: Mapping[str, Mapping[str, FileSet]] = {}
+) -> list[dict[str, str]]:
+    """Return the labels of each video, with each key that any of them has. Raises DataError.
+
+    `maps` has for the key of each `--map` the files of the videos, by their names.
+    """
+    groups = [list_label_files(video, maps) for video in videos]
+    hashes = iter(hash_labels([files for group in groups for files in group.values()]))
+    no_labels = dict.fromkeys((key for group in groups for key in group), "")
+    labels = [no_labels | dict(zip(group, hashes, strict=False)) for group in groups]
+    for video, video_labels in zip(videos, labels, strict=True):
+        if video.masks and video.masks.original_hash:
+            video_labels[MASKS] = video.masks.original_hash
+    return labels
+
+
+def list_label_files(
+    video: FoundVideo, maps: Mapping[str, Mapping[str, FileSet]] = {}
+) -> dict[str, list[str]]:
+    """Return `gt` or the key of a map -> its files, unless they are at URLs."""
+    files_by_kind = defaultdict(list)
+    for frame in video.frames:
+        for kind, file in frame.files().items():
+            files_by_kind[kind].append(str(file))
+    files = {
+        get_file_array(kind).key: files
+        for kind, files in files_by_kind.items()
+        if get_file_array(kind).origin in ("masks", "files") and kind != "img"
+    }
+    file_sets = {MASKS: video.masks} | {key: sets.get(video.name) for key, sets in maps.items()}
+    for key, file_set in file_sets.items():
+        if file_set is not None and "://" not in file_set.source:
+            files[key] = file_set.list_files()
+    return files

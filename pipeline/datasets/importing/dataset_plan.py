@@ -1,0 +1,159 @@
+"""Plan the update of an imported dataset: `plan_import` for a command, `plan_dataset` to look.
+
+Both pass the record of the dataset and the files found to `updates.plan`.
+"""
+
+import os
+import tempfile
+from collections.abc import Sequence
+from contextlib import suppress
+from dataclasses import dataclass, replace
+from pathlib import Path
+
+from vsodpipe.attribute_table import AttributeTable
+from vsodpipe.datasets.attributes.matching import hash_rows, list_other_rows
+from vsodpipe.datasets.discovery.found import FoundVideo
+from vsodpipe.datasets.found_labels import hash_found_labels, list_label_files
+from vsodpipe.datasets.importing import (
+    dataset_record,
+    findings,
+    import_record,
+    kept_settings,
+    older_records,
+    source_record,
+)
+from vsodpipe.datasets.importing.attribute_import import AttributeImport
+from vsodpipe.datasets.importing.findings import Finding
+from vsodpipe.datasets.importing.import_types import ImportCommand, ImportSettings
+from vsodpipe.errors import DataError, UsageError
+from vsodpipe.io import archive, images
+from vsodpipe.runtime.progress import SilentReporter
+from vsodpipe.updates.plan import UpdatePlan, compare_videos, plan_update
+from vsodpipe.updates.recognition import recognise_videos
+from vsodpipe.updates.record import VideoEntry
+
+
+@dataclass(frozen=True)
+class FoundSource:
+    """One found video, and the command that imports it."""
+
+    entry: VideoEntry
+    video: FoundVideo
+    finding: Finding
+
+
+@dataclass(frozen=True)
+class ImportPlan:
+    """The `plan` for the `recorded` videos of a dataset, and the `found` ones by their paths."""
+
+    recorded: Sequence[VideoEntry]
+    found: dict[str, FoundSource]
+    plan: UpdatePlan
+
+    def compare_values(
+        self, old: AttributeTable, new: AttributeTable, *, is_correction: bool = False
+    ) -> UpdatePlan:
+        """Return the plan with the attributes. `is_correction` lets deleted files get new ones."""
+        other_rows = list_other_rows(old, new)
+        recorded, entries = [], []
+        for before, after in zip(self.recorded, self.plan.entries, strict=True):
+            name = before.name
+            if name in other_rows and after.path not in self.found:
+                is_absent = after.is_absent and not is_correction
+                after = replace(after, is_absent=is_absent or dataset_record.is_overwritten(after))
+            recorded.append(replace(before, values=hash_rows(old, [name])))
+            entries.append(replace(after, values=hash_rows(new, [name])))
+        known_keys = {*old.kinds, *(key for video in recorded for key in video.labels)}
+        return replace(compare_videos(recorded, entries, known_keys), added=self.plan.added)
+
+
+def plan_import(
+    dataset: Path,
+    recorded: Sequence[VideoEntry],
+    all_findings: Sequence[Finding],
+    *,
+    trusts_stamps: bool = False,
+) -> ImportPlan:
+    """Plan the frames, masks and maps of some commands. Raises DataError for an unreadable file.
+
+    Of the commands that find a video, the last one with masks for it imports it, or else the last.
+    """
+    found: dict[str, FoundSource] = {}
+    for finding in all_findings:
+        entries = dataset_record.describe_found(finding.videos, recorded if trusts_stamps else ())
+        labels = hash_found_labels(finding.videos, finding.map_files)
+        for entry, video, hashes in zip(entries, finding.videos, labels, strict=True):
+            earlier = found.get(entry.path)
+            if earlier is None or hashes.get("gt") or not earlier.entry.labels.get("gt"):
+                found[entry.path] = FoundSource(replace(entry, labels=hashes), video, finding)
+
+    entries = [source.entry for source in found.values()]
+    recorded = older_records.adopt_paths(dataset, recorded, entries)
+    unread = {v.path for v in recorded if v.path not in found and os.path.exists(v.path)}
+    if any(older_records.UNKNOWN in video.labels.values() for video in recorded):
+        for position, entry in recognise_videos(recorded, entries, unread).items():
+            source = found[entry.path]
+            files = list_label_files(source.video, source.finding.map_files)
+            old = recorded[position]
+            recorded[position] = older_records.recall_labels(dataset, old, entry, files)
+    return ImportPlan(recorded, found, plan_update(recorded, entries, unread))
+
+
+def plan_dataset(dataset: Path) -> UpdatePlan:
+    """Return what an import of its recorded sources would do to a dataset, and write nothing."""
+    if not import_record.is_imported(dataset):
+        return UpdatePlan()
+    edited_tables = [t.file for t in import_record.read_tables(dataset) if t.is_edited()]
+    if import_record.read_card_key(dataset):
+        return UpdatePlan(files=[*map(str, source_record.list_changed(dataset)), *edited_tables])
+
+    recorded = dataset_record.read_entries(dataset)
+    with tempfile.TemporaryDirectory(prefix="vsodpipe-") as work_dir:
+        all_findings, files = _find_recorded(dataset, recorded, Path(work_dir))
+        import_plan = plan_import(dataset, recorded, all_findings, trusts_stamps=True)
+    plan = import_plan.plan
+    if edited_tables or plan.moved or plan.replaced:
+        try:
+            attributes = AttributeImport(None, SilentReporter())
+            update = attributes.plan_update(dataset, plan.entries, import_plan.recorded, plan)
+            plan = import_plan.compare_values(update.old, update.new)
+        except DataError:
+            files += edited_tables
+    return replace(plan, files=files)
+
+
+def _find_recorded(
+    dataset: Path, recorded: Sequence[VideoEntry], work_dir: Path
+) -> tuple[list[Finding], list[str]]:
+    """Return what the recorded commands find, and the changed files that they cannot compare.
+
+    Archives are not unpacked, and labels are converted only if a source has changed.
+    """
+    files = source_record.read_converted_files(dataset)
+    archives = [Path(file) for file in files if archive.is_archive(Path(file))]
+    plain_suffixes = tuple(images.IMAGE_SUFFIXES | images.VIDEO_SUFFIXES)
+    commands = kept_settings.list_recorded_commands(dataset, ImportSettings())
+    is_costly = not all(file.lower().endswith(plain_suffixes) for file in files) or any(
+        os.path.isfile(command.settings.masks or "") for command in commands
+    )
+    changed = source_record.list_changed(dataset) if is_costly else []
+
+    all_findings = []
+    uncompared = [file for file in changed if file in archives]
+    for command in commands:
+        if _reads_any(command, archives):
+            continue
+        with suppress(DataError, UsageError):  # all its videos are gone
+            all_findings.append(findings.find_videos(command, work_dir, SilentReporter()))
+    if changed or not is_costly:
+        for position, finding in enumerate(all_findings):
+            try:
+                all_findings[position] = findings.find_labels(finding, dataset, recorded, work_dir)
+            except (DataError, UsageError):  # the import says what is wrong
+                uncompared += source_record.list_changed(dataset)
+    return all_findings, list(dict.fromkeys(map(str, uncompared)))
+
+
+def _reads_any(command: ImportCommand, files: Sequence[Path]) -> bool:
+    sources = [os.path.realpath(source) for source in command.sources]
+    return any(file.is_relative_to(s) or file.match(s) for file in files for s in sources)

@@ -1,0 +1,197 @@
+"""The settings that an import takes from the earlier ones, each of which is an `ImportCall`.
+
+`list_commands` returns all that one `import --own` has to read.
+"""
+
+import os
+from collections.abc import Sequence
+from dataclasses import replace
+from pathlib import Path
+from typing import TypeVar
+
+from vsodpipe.datasets import catalogue
+from vsodpipe.datasets.importing import import_record, source_record
+from vsodpipe.datasets.importing.annotations.annotation_masks import LABEL_SUFFIXES
+from vsodpipe.datasets.importing.import_record import ImportCall
+from vsodpipe.datasets.importing.import_types import (
+    NONE,
+    ImportCommand,
+    ImportSettings,
+    get_map_key,
+)
+from vsodpipe.datasets.masks.mask_options import NO_VOID
+from vsodpipe.errors import shell
+from vsodpipe.io.set_aside import FileKeeper
+from vsodpipe.runtime.option_fields import collect_given, format_flags, inherit_options
+from vsodpipe.runtime.progress import Reporter
+
+Settings = TypeVar("Settings", bound=ImportSettings)
+
+
+def list_commands(
+    folder: Path, sources: Sequence[str], settings: ImportSettings, reporter: Reporter
+) -> list[ImportCommand]:
+    """Return the commands to carry out: without `sources`, the recorded ones.
+
+    A new `--class` applies to all videos, so the commands that had another one are repeated.
+    """
+    if not sources:
+        return list_recorded_commands(folder, settings)
+    command = ImportCommand(sources, inherit_settings(settings, folder, sources, reporter))
+    if not settings.classes or not import_record.is_imported(folder):
+        return [command]
+    kind = _name_kind_of_masks(command.settings.masks)
+    new_class = ImportSettings(classes=settings.classes)
+    others = [
+        repeated
+        for call in import_record.read_calls(folder)
+        if not call.has_sources(sources) and set(call.classes) != set(settings.classes)
+        if _name_kind_of_masks(call.masks) == kind and _has_masks(folder, call)
+        if (repeated := _repeat_call(call, new_class)).sources
+    ]
+    return [*others, command]
+
+
+def list_recorded_commands(folder: Path, settings: ImportSettings) -> list[ImportCommand]:
+    """Return the earlier imports whose sources still exist, with the options of `settings`."""
+    commands = (_repeat_call(call, settings) for call in import_record.read_calls(folder))
+    return [command for command in commands if command.sources]
+
+
+def _repeat_call(call: ImportCall, settings: ImportSettings) -> ImportCommand:
+    given_keys = set(map(get_map_key, settings.maps or ()))
+    kept_maps = (text for text in call.maps if get_map_key(text) not in given_keys)
+    repeated = replace(
+        settings,
+        masks=settings.masks or _find_earlier_masks([call]),
+        unlabelled=settings.unlabelled or call.unlabelled,
+        stride=settings.stride or call.stride,
+        damaged=settings.damaged or call.damaged,
+        maps=(*filter(_has_map_files, kept_maps), *(settings.maps or ())),
+        **settings.inherit_from(call),
+    )
+    return ImportCommand(tuple(filter(_has_any_file, call.sources)), repeated)
+
+
+def _has_masks(folder: Path, call: ImportCall) -> bool:
+    return any((folder / video / "GT").is_dir() for video in call.videos or ())
+
+
+def _has_map_files(text: str) -> bool:
+    return _has_any_file(text.partition("=")[2])
+
+
+def _has_any_file(source: str) -> bool:
+    """Return False also for a folder whose last file was deleted."""
+    files = source_record.list_files(source)
+    return os.path.isfile(source) or any(os.path.basename(file)[0] != "." for file in files)
+
+
+def inherit_settings(
+    settings: Settings, folder: Path, sources: Sequence[str], reporter: Reporter
+) -> Settings:
+    """Return `settings` with unset options taken from earlier imports into `folder`; report these.
+
+    The stride holds for all videos. Masks, maps and `--damaged` come from imports of the same
+    `sources`, and `--unlabelled` from imports of the same masks. So does the reading, which new
+    masks take from the last import of their kind.
+    """
+    if not import_record.is_imported(folder):
+        return settings
+    calls = import_record.read_calls(folder)
+    same_source_calls = [call for call in calls if call.has_sources(sources)]
+    masks = _find_earlier_masks(same_source_calls) if settings.masks is None else None
+    maps = {get_map_key(text): text for call in same_source_calls for text in call.maps}
+    explicit_map_keys = set(map(get_map_key, settings.maps or ()))
+    same_mask_calls = [
+        call for call in calls if _used_same_masks(call, settings.masks or masks, same_source_calls)
+    ]
+    mask_call = same_mask_calls[-1] if same_mask_calls else ImportCall()
+    kind = _name_kind_of_masks(settings.masks or masks)
+    reading_calls = same_mask_calls or [c for c in calls if _name_kind_of_masks(c.masks) == kind]
+    stride = import_record.read_stride(folder) if settings.stride is None else None
+    recorded = {
+        "masks": masks,
+        "unlabelled": mask_call.unlabelled,
+        "stride": None if stride == 1 else stride,
+        "damaged": any(call.damaged for call in same_source_calls),
+    }
+
+    # Collect only the inherited options, so that the note can show them as arguments.
+    inherited = ImportCall(
+        **inherit_options(collect_given(settings, ImportSettings), recorded),
+        **settings.inherit_from(reading_calls[-1] if reading_calls else ImportCall()),
+        maps=tuple(filter(_has_map_files, inherit_options(explicit_map_keys, maps).values())),
+    )
+    if words := inherited.list_arguments():
+        reporter.say(f"note: {folder} keeps {shell(*words)}")
+    return replace(
+        settings,
+        **inherited.mask_arguments,
+        **inherited.frame_arguments,
+        damaged=settings.damaged or inherited.damaged,
+        maps=(*inherited.maps, *(settings.maps or ())),
+    )
+
+
+def inherit_reading(settings: Settings, folder: Path, reporter: Reporter) -> Settings:
+    """Do the same for a benchmark, whose masks all come from one command."""
+    kept = settings.inherit_from(import_record.read_applied_reading(folder))
+    if not kept:
+        return settings
+    reporter.say(f"note: {folder} keeps {shell(*format_flags(kept))}")
+    return replace(settings, **kept)
+
+
+def note_changed_settings(folder: Path, call: ImportCall, keeper: FileKeeper) -> None:
+    """Tell the `keeper` if `call` reads masks otherwise than the last import of its sources.
+
+    That import restores the masks if its files are unchanged, and its options undo the new ones.
+    """
+    calls = import_record.read_calls(folder) if import_record.is_imported(folder) else []
+    earlier = next((old for old in reversed(calls) if old.has_sources(call.sources)), None)
+    if earlier is None:
+        return
+    has_same_files = (earlier.masks, earlier.unlabelled) == (call.masks, call.unlabelled)
+    if has_same_files and earlier.reads_like(call):
+        return
+    if call.void_values and not earlier.void_values:
+        earlier = replace(earlier, void=(NO_VOID,))
+    is_undone = earlier.complete_from(call).reads_like(earlier) and all(
+        getattr(earlier, name) or not getattr(call, name) for name in ("masks", "unlabelled")
+    )
+    is_intact = all(map(source_record.has_match, earlier.list_paths()))
+    if not (is_undone and is_intact) or source_record.list_changed(folder):
+        keeper.note_other_setting()
+        return
+    card = import_record.read_card_key(folder)
+    words = ("vsodpipe", "import", *([card] if card else ["--own", folder.name]))
+    data_option = catalogue.data_option(folder.parent)
+    keeper.note_other_setting(shell(*words, *earlier.list_arguments(), *data_option))
+
+
+def _name_kind_of_masks(masks: str | None) -> str:
+    """Tell exports with names of classes from masks with values, which share no reading."""
+    return "export" if str(masks).lower().endswith(LABEL_SUFFIXES) else "images"
+
+
+def _find_earlier_masks(calls: Sequence[ImportCall]) -> str | None:
+    """Return the latest `--masks` of these imports; None if there is none, or its path is gone."""
+    for call in reversed(calls):
+        if call.masks:
+            # A missing source is no error: the dataset keeps the masks that it has.
+            return call.masks if call.masks == NONE or _has_any_file(call.masks) else None
+    return None
+
+
+def _used_same_masks(
+    call: ImportCall, masks: Path | str | None, same_source_calls: Sequence[ImportCall]
+) -> bool:
+    """Return whether an earlier import read the same masks as the new `--masks`.
+
+    Without that option (None), masks are searched near the videos. They are then the same if the
+    earlier import had no `--masks` either, and is one of the `same_source_calls`.
+    """
+    if masks is None or call.masks is None:
+        return masks is None and call.masks is None and call in same_source_calls
+    return os.path.realpath(masks) == os.path.realpath(call.masks)

@@ -1,0 +1,161 @@
+"""Derive the entries of the videos that earlier releases, or a killed command, have imported.
+
+The hashes of their labels are unknown until an import has found the files: see `recall_labels`.
+"""
+
+import os
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import replace
+from pathlib import Path
+
+from vsodpipe import record_files
+from vsodpipe.arrays import get_file_array
+from vsodpipe.datasets.discovery.patterns import is_pattern
+from vsodpipe.datasets.importing import import_record, source_record
+from vsodpipe.datasets.importing.label_folders import MAP_INPUT
+from vsodpipe.datasets.naming import folders
+from vsodpipe.errors import DataError
+from vsodpipe.io import derived
+from vsodpipe.io.files import read_json
+from vsodpipe.io.fingerprints import combine_digests, compute_digests
+from vsodpipe.updates.hashes import hash_digests
+from vsodpipe.updates.record import MASKS, VideoEntry
+
+UNKNOWN = "?"
+"""The hash of labels that a video has from files which no later import has compared."""
+
+
+def convert_removed(dataset: Path) -> list[VideoEntry]:
+    """Return the videos of `--remove`, which are known by their names and perhaps their content."""
+    contents = import_record.read_removed_contents(dataset)
+    names = {*contents, *(name for c in import_record.read_calls(dataset) for name in c.removed)}
+    return [
+        VideoEntry(name, "", contents[name].source if name in contents else "", is_removed=True)
+        for name in sorted(names)
+    ]
+
+
+def convert_videos(dataset: Path, names: Sequence[str]) -> list[VideoEntry]:
+    """Return the entries of some videos, from the records and links in their folders."""
+    if not names:
+        return []
+    samples = {file.parent: (file, d) for file, d in source_record.read_samples(dataset).items()}
+    # In a copy of the project, only these paths lead into the copy.
+    converted = source_record.read_converted_files(dataset)
+    by_content = {(os.path.basename(file), digest): file for file, digest in converted.items()}
+    moved, copied = (_read_paths(dataset, key) for key in ("former_paths", "copied_paths"))
+    sources = (source for call in import_record.read_calls(dataset) for source in call.sources)
+    has_pattern = any(map(is_pattern, sources))
+
+    entries = []
+    for name in names:
+        rgb_dir = dataset / name / "RGB"
+        if inputs := _read_inputs(rgb_dir / record_files.DECODED_FRAMES):
+            file, digest = next(iter(inputs.items()))
+            if file not in converted:
+                file = by_content.get((os.path.basename(file), digest), file)
+            folder, file_name = os.path.split(file)
+            entry = VideoEntry(name, os.path.join(os.path.realpath(folder), file_name), digest)
+        else:
+            entry = _convert_frames(rgb_dir, copied.get(name, ""), samples)
+        labels = {key: UNKNOWN for key, _ in _list_label_records(dataset / name)}
+        entries.append(
+            replace(entry, labels=labels, has_pattern=has_pattern, is_unchecked=name in moved)
+        )
+    return entries
+
+
+def _convert_frames(
+    rgb_dir: Path, copied_path: str, samples: Mapping[Path, tuple[Path, str]]
+) -> VideoEntry:
+    """Return the entry of linked or copied frames. Links may show other frames by now."""
+    files = {file.stem: file for file in folders.list_images(rgb_dir)}
+    link = next(filter(Path.is_symlink, files.values()), None)
+    path = os.path.dirname(os.path.realpath(link)) if link else copied_path
+    digests: Mapping[str, str] = {}
+    with suppress(DataError):  # the links are broken
+        digests = dict(zip(files, compute_digests(files.values()), strict=True))
+    if link and Path(path) in samples:
+        sample, digest = samples[Path(path)]
+        if sample.stem in files and digests.get(sample.stem) != digest:
+            of_flow = _read_inputs(rgb_dir.parent / "FLOW" / record_files.FLOW)
+            digests = of_flow if of_flow.get(sample.stem) == digest else {sample.stem: digest}
+    content, images = hash_digests(digests) if digests else ("", {})
+    return VideoEntry(rgb_dir.parent.name, path, content, images=images)
+
+
+def adopt_paths(
+    dataset: Path, recorded: Sequence[VideoEntry], found: Sequence[VideoEntry]
+) -> list[VideoEntry]:
+    """Give entries with no path, or that of a shared folder, the path of their found namesake."""
+    by_name = {video.name: video for video in found}
+    calls = import_record.read_calls(dataset)
+    is_resumed = (dataset / record_files.UNFINISHED_IMPORT).exists()
+    imported = {name for call in calls for name in call.videos or ()}
+    knows_names = all(call.videos is not None for call in calls)
+
+    def adopt_path(old: VideoEntry) -> VideoEntry:
+        new = by_name.get(old.name)
+        if new is None or old.path not in ("", os.path.dirname(new.path)):
+            return old
+        if old.is_removed:  # of a folder, only the digest of one image is known
+            return replace(new, is_removed=True) if new.images else replace(old, path=new.path)
+        is_imported = old.name in imported or is_resumed or not knows_names
+        return replace(old, path=new.path) if old.path or is_imported else old
+
+    return list(map(adopt_path, recorded))
+
+
+def recall_labels(
+    dataset: Path, old: VideoEntry, new: VideoEntry, files: Mapping[str, Sequence[str]]
+) -> VideoEntry:
+    """Return `old` with the hashes of `new` for the labels that it has got from these `files`."""
+    labels = dict(old.labels)
+    is_whole = not new.images or old.images.keys() >= new.images.keys()
+    for key, inputs in _list_label_records(dataset / old.name):
+        if labels.get(key) == UNKNOWN and files.get(key):
+            digests = compute_digests(files[key])
+            present = {combine_digests({"0": digest}) for digest in digests}
+            imported = set(inputs.values()) - {combine_digests({})}  # --unlabelled empty
+            is_strided = not is_whole or (import_record.read_stride(dataset) or 1) > 1
+            if imported == present or (is_strided and imported <= present):
+                labels[key] = new.labels[key]
+    return replace(old, labels=labels)
+
+
+def unlink_changed_labels(video_dir: Path) -> int:
+    """Delete and count the links to masks and maps that no longer show what was imported."""
+    count = 0
+    for record_file in video_dir.glob(f"*/{record_files.CONVERTED_MASKS}"):
+        inputs = _read_inputs(record_file)
+        for link in filter(Path.is_symlink, folders.list_images(record_file.parent)):
+            digests = compute_digests([link]) if link.exists() else []
+            if [combine_digests({"0": digest}) for digest in digests] != [inputs.get(link.name)]:
+                link.unlink()
+                count += 1
+    return count
+
+
+def _list_label_records(video_dir: Path) -> Iterator[tuple[str, dict[str, str]]]:
+    """Yield the key of each imported label, with file name -> fingerprint of its source."""
+    for kind, folder in (("gt", video_dir / "GT"), *folders.list_map_folders(video_dir)):
+        inputs = _read_inputs(folder / record_files.CONVERTED_MASKS)
+        if inputs and (kind == MASKS or MAP_INPUT in inputs):
+            settings = (import_record.MASK_RULE, MAP_INPUT)
+            yield get_file_array(kind).key, {k: v for k, v in inputs.items() if k not in settings}
+
+
+def _read_inputs(record_file: Path) -> Mapping[str, str]:
+    with suppress(DataError):  # the command that needs the record reports it
+        if record := derived.read_record(record_file):
+            return record.inputs
+    return {}
+
+
+def _read_paths(dataset: Path, key: str) -> dict[str, str]:
+    with suppress(DataError, OSError, LookupError, TypeError, AttributeError):
+        paths = read_json(dataset / record_files.IMPORT, "")[key]
+        start = os.path.realpath(dataset)
+        return {name: os.path.normpath(os.path.join(start, paths[name][0])) for name in paths}
+    return {}

@@ -1,0 +1,93 @@
+"""The commands that a store of decoded videos has to repeat to read all its sources again."""
+
+import os
+from collections.abc import Mapping, Sequence
+from typing import Any, NamedTuple
+
+from vsodpipe.datasets.importing.source_record import has_match, list_files
+from vsodpipe.provenance.records import mask_choices, older_records, source_arguments
+from vsodpipe.provenance.records.mask_choices import MaskChoice, contains
+from vsodpipe.provenance.records.relocation import Relocator
+from vsodpipe.provenance.records.removed_videos import read_removed
+from vsodpipe.provenance.records.scanned import ScannedVideo
+from vsodpipe.provenance.records.segment_tables import read_tables
+from vsodpipe.provenance.records.source_list import load_videos
+from vsodpipe.provenance.records.store_record import DecodeSettings, parse_settings
+from vsodpipe.provenance.video_search import locate_argument
+
+
+class RecordedSource(NamedTuple):
+    """The arguments of one `pack` command."""
+
+    names: tuple[str, ...]
+    masks: str | None = None
+    segments: str | None = None
+
+
+def list_sources(
+    url: str, metadata: Mapping[str, Any], videos: Sequence[ScannedVideo] | None = None
+) -> list[RecordedSource]:
+    """Return the sources of a store, as far as they still exist. Raises DataError if it is corrupt.
+
+    The `videos` of the store, at their present paths, are loaded unless they are given.
+    """
+    if type(parse_settings(metadata, url)) is not DecodeSettings:
+        return []
+    if tables := read_tables(url, metadata):
+        sources = (
+            RecordedSource(tuple(filter(_exists, t.sources)), _keep_existing(t.masks), t.file)
+            for t in tables
+            if _exists(t.file)
+        )
+        return [source for source in sources if source.names]
+
+    videos = Relocator(url).locate_videos(load_videos(url)) if videos is None else videos
+    choices = mask_choices.read_choices(url, metadata)
+    by_source = {source: choice for choice in choices for source in choice.sources}
+    names_by_masks: dict[str | None, list[str]] = {}
+    for name, own_videos in _list_arguments(url, metadata, videos, choices).items():
+        choice = by_source.get(name) or next((c for c in choices[::-1] if c.covers([name])), None)
+        masks = (choice and choice.masks) or older_records.recall_mask_source(own_videos)
+        names_by_masks.setdefault(_keep_existing(masks), []).append(name)
+    return [RecordedSource(tuple(names), masks) for masks, names in names_by_masks.items()]
+
+
+def _list_arguments(
+    url: str,
+    metadata: Mapping[str, Any],
+    videos: Sequence[ScannedVideo],
+    choices: Sequence[MaskChoice],
+) -> dict[str, list[ScannedVideo]]:
+    """Return each folder, glob, pattern, list or single video file with its stored videos."""
+    recorded = list(source_arguments.read_arguments(url, metadata))
+    # Those of a dataset are recorded only with its options for masks.
+    folders = [source for choice in choices for source in choice.sources if os.path.isdir(source)]
+    arguments: dict[str, list[ScannedVideo]] = {name: [] for name in (*recorded, *folders)}
+    named_alone = {source for choice in choices for source in choice.sources}
+    shared = list(arguments)
+    for video in (video for video in videos if "://" in video.url or os.path.exists(video.url)):
+        holders = [name for name in shared if name == video.pattern or contains(name, video.url)]
+        if not video.frames.files and (not holders or video.url in named_alone):
+            holders = [locate_argument(video.url, video.pattern)]
+        for name in holders:
+            arguments.setdefault(name, []).append(video)
+
+    # A command that names only removed videos would bring them back.
+    removed = [Relocator(url).locate(video.url) for video in read_removed(metadata) if video.url]
+    return {
+        name: own_videos
+        for name, own_videos in arguments.items()
+        if own_videos or (_has_files(name) and not any(contains(name, path) for path in removed))
+    }
+
+
+def _keep_existing(masks: str | None) -> str | None:
+    return masks if masks and (masks == mask_choices.NO_MASKS or _exists(masks)) else None
+
+
+def _exists(name: str) -> bool:
+    return "://" in name or has_match(name)
+
+
+def _has_files(name: str) -> bool:
+    return "://" in name or any(os.path.basename(file)[0] != "." for file in list_files(name))

@@ -1,0 +1,116 @@
+"""The `VideoEntry` of each recording of a store, and of each video that `pack` finds for it.
+
+A *recording* is a video file or a folder of frames. The store has it as a whole, or in segments.
+"""
+
+import os
+from collections import defaultdict
+from collections.abc import Iterable, Sequence
+from contextlib import suppress
+from dataclasses import replace
+
+from vsodpipe.datasets.discovery import locations
+from vsodpipe.datasets.discovery.found import FoundVideo
+from vsodpipe.errors import DataError, RefusedError
+from vsodpipe.io.images import sample_evenly
+from vsodpipe.provenance.records import older_records
+from vsodpipe.provenance.records.removed_videos import RemovedVideo
+from vsodpipe.provenance.records.scanned import ScannedVideo, decompress
+from vsodpipe.provenance.source_checksums import hash_file
+from vsodpipe.redaction import redact
+from vsodpipe.runtime.background import map_in_threads
+from vsodpipe.updates.hashes import hash_folders
+from vsodpipe.updates.record import VideoEntry
+
+REMOVED_IMAGES = 16
+"""The images by which a removed folder is recognised after it has gained or lost some."""
+STAMP_THREADS = 8
+"""Files whose stamps are requested at once."""
+
+
+def group_recordings(videos: Iterable[ScannedVideo]) -> list[list[ScannedVideo]]:
+    """Return the segments of each recording, and each whole video alone."""
+    groups = defaultdict(list)
+    for video in videos:
+        groups[video.url, video.recording, video.segment is None].append(video)
+    return list(groups.values())
+
+
+def describe_recording(videos: Sequence[ScannedVideo]) -> VideoEntry:
+    """Return the entry of one result of `group_recordings`, without labels and values."""
+    first = videos[0]
+    images: dict[str, str] = {}
+    for frames in (video.frames for video in videos if video.frames.files):
+        images |= (
+            decompress(frames.images) if frames.images else older_records.recall_images(frames)
+        )
+    # The stamp of a folder is the hash of all its images.
+    content = first.stamp if first.frames.files else first.frames.content
+    is_unchecked = bool(first.former_urls)
+    return VideoEntry(
+        first.recording, redact(first.url), content, first.stamp, images, is_unchecked=is_unchecked
+    )
+
+
+def record_removal(video: ScannedVideo) -> RemovedVideo:
+    """Return what a store remembers of a video that `--remove` takes out."""
+    entry = describe_recording([video])
+    images = tuple(sample_evenly(list(entry.images.items()), REMOVED_IMAGES))
+    recording = video.recording if video.segment else ""
+    return RemovedVideo(video.name, entry.path, video.stamp, entry.content, recording, images)
+
+
+def describe_removed(video: RemovedVideo) -> VideoEntry:
+    content = video.content if _is_of_file(video.stamp) else video.stamp
+    return VideoEntry(
+        video.name, video.url, content, video.stamp, dict(video.images), is_removed=True
+    )
+
+
+def describe_found(
+    videos: Sequence[FoundVideo], recorded: Sequence[VideoEntry]
+) -> list[VideoEntry]:
+    """Return the entries of `videos`, without labels and values.
+
+    A video file is read only if it has a new stamp, and the size of a `recorded` one that is not in
+    its place. Any other has an empty content, and so counts as another recording.
+    """
+    folders = [{f.name: f.img for f in video.frames} for video in videos if video.frames]
+    folder_hashes = iter(hash_folders(folders))
+    with map_in_threads(_read_stamp, videos, STAMP_THREADS) as read:
+        stamps = dict(zip((redact(video.url) for video in videos), read, strict=True))
+    contents = {old.path: old.content for old in recorded if stamps.get(old.path) == old.stamp}
+    sought_sizes = {_get_size(old.stamp) for old in recorded if stamps.get(old.path) != old.stamp}
+
+    entries = []
+    for video in videos:
+        entry = VideoEntry(video.name, path := redact(video.url), contents.get(path, ""))
+        stamp = stamps[path]
+        if video.frames:
+            content, images = next(folder_hashes)
+            entry, stamp = replace(entry, content=content, images=images), content
+        elif stamp and not entry.content and _get_size(stamp) in sought_sizes:
+            with suppress(DataError, RefusedError):  # the scan reports it
+                entry = replace(entry, content=hash_file(locations.locate_file(video.url, stamp)))
+        entries.append(replace(entry, stamp=stamp))
+    return entries
+
+
+def list_unread(recorded: Iterable[VideoEntry], found: Iterable[VideoEntry]) -> set[str]:
+    """Return the argument `unread` of `plan_update`. A URL counts as still there."""
+    paths = {video.path for video in recorded} - {video.path for video in found}
+    return {path for path in paths if "://" in path or os.path.exists(path)}
+
+
+def _read_stamp(video: FoundVideo) -> str:
+    with suppress(DataError, RefusedError):  # the scan reports it
+        return video.stamp or ("" if video.frames else locations.read_stamp(video.url))
+    return ""
+
+
+def _is_of_file(stamp: str) -> bool:
+    return " " in stamp
+
+
+def _get_size(stamp: str) -> str:
+    return stamp.partition(" ")[0]

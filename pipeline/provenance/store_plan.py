@@ -1,0 +1,181 @@
+"""`plan_store`: what `pack STORE` would do, found out from local files and without writing.
+
+It passes the entries of the store and of the files found to `updates.plan`. `table_changes` and
+`map_changes` add what the store pairs with the videos of any source.
+"""
+
+import os
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import replace
+from pathlib import Path
+
+from vsodpipe.arrays import get_array
+from vsodpipe.datasets.discovery.found import FoundVideo
+from vsodpipe.datasets.discovery.search import Discovery
+from vsodpipe.datasets.found_labels import hash_found_labels, list_label_files
+from vsodpipe.errors import DataError, UsageError
+from vsodpipe.io import archive
+from vsodpipe.provenance import map_changes, table_changes, video_places, video_search
+from vsodpipe.provenance.records import (
+    converted_labels,
+    mask_choices,
+    older_records,
+    source_list,
+    store_entries,
+)
+from vsodpipe.provenance.records.recorded_sources import RecordedSource, list_sources
+from vsodpipe.provenance.records.relocation import Relocator
+from vsodpipe.provenance.records.removed_videos import read_removed
+from vsodpipe.provenance.records.scanned import ScannedVideo
+from vsodpipe.runtime.progress import SilentReporter
+from vsodpipe.store.reader import Store
+from vsodpipe.updates.plan import UpdatePlan, plan_update
+from vsodpipe.updates.record import MASKS, VideoEntry
+
+
+def plan_store(store: Store) -> UpdatePlan:
+    """Compare a store with its videos, masks, maps and tables. Raises DataError for damage."""
+    videos = video_places.locate_decoded(store) if source_list.is_from_videos(store) else []
+    plan = _plan_videos(store, videos) if videos else UpdatePlan()
+    map_changes.add_changed_maps(store, videos, plan)
+    table_changes.add_changed_rows(store, videos, plan)
+    return plan
+
+
+def _plan_videos(store: Store, videos: Sequence[ScannedVideo]) -> UpdatePlan:
+    groups = store_entries.group_recordings(videos)
+    locate = Relocator(store.url).locate
+    removed = [video.relocate(locate) for video in read_removed(store.metadata)]
+    recorded = [
+        *(
+            replace(store_entries.describe_recording(g), labels=dict(g[0].labels.hashes))
+            for g in groups
+        ),
+        *(store_entries.describe_removed(video) for video in removed if video.url),
+    ]
+    older_groups = {group[0].url: group for group in groups if not group[0].labels.hashes}
+
+    found: dict[str, VideoEntry] = {}
+    files = _list_changed_archives(videos)
+    for source in list_sources(store.url, store.metadata, videos):
+        discovery = _discover_videos(source)
+        if discovery is None:
+            continue
+        entries = store_entries.describe_found(discovery.videos, recorded)
+        try:
+            labels = _hash_labels(store, source, discovery, videos, older_groups)
+        except (DataError, UsageError):  # `pack` says what is wrong
+            labels = [{}] * len(entries)
+            files.append(source.masks or source.names[0])
+        for entry, hashes in zip(entries, labels, strict=True):
+            if entry.stamp and (entry.path not in found or hashes.get(MASKS)):
+                found[entry.path] = replace(entry, labels=hashes)
+
+    unread = store_entries.list_unread(recorded, found.values())
+    plan = plan_update(recorded, list(found.values()), unread)
+    for name in (group[0].recording for group in older_groups.values()):
+        if name in plan.moved:  # only `pack` can compare its labels under another path
+            plan.changed.pop(name, None)
+            plan.parted.pop(name, None)
+    skipped = {locate(entry["video"]) for entry in store.metadata.get("skipped") or ()}
+    has_segments = any(video.segment for video in videos)  # only a row adds a recording
+    added = [] if has_segments else [path for path in plan.added if path not in skipped]
+    return _name_segments(replace(plan, added=added, files=files), groups)
+
+
+def _discover_videos(source: RecordedSource) -> Discovery | None:
+    """Return the videos of a source that can be found without a request, and without unpacking."""
+    names = [n for n in source.names if "://" not in n and not video_search.is_archive(n)]
+    with suppress(DataError, UsageError), archive.unpack_temporarily():  # its videos are gone
+        if names:
+            discovery = video_search.discover_sources(
+                names, Path(), SilentReporter(), skip_bad=True, has_segments=True
+            )
+            local = [video for video in discovery.listed if "://" not in video.url]
+            return replace(discovery, listed=local) if discovery.listed else discovery
+    return None
+
+
+def _hash_labels(
+    store: Store,
+    source: RecordedSource,
+    discovery: Discovery,
+    stored: Sequence[ScannedVideo],
+    older_groups: Mapping[str, Sequence[ScannedVideo]],
+) -> list[dict[str, str]]:
+    """Return `VideoEntry.labels` for each video of a `discovery`."""
+    listed = {video.url for video in discovery.videos}
+    own_videos = [video for video in stored if video.url in listed]
+    choices = mask_choices.read_choices(store.url, store.metadata)
+    if not _needs_search(source, own_videos, choices):
+        return [{}] * len(discovery.videos)
+
+    conventions = {video.labels.convention for video in stored if video.labels.convention}
+    classes = next((c.reading.classes for c in choices[::-1] if c.masks == source.masks), ())
+    if absent_paths := list({video.url for video in stored} - listed):
+        discovery = replace(discovery, absent_paths=absent_paths)
+    with discovery.peek_masks(source.masks, classes, conventions) as videos:
+        return [
+            dict(_compare_older_labels(store, older_groups[video.url], video, labels))
+            if video.url in older_groups
+            else labels
+            for video, labels in zip(videos, hash_found_labels(videos), strict=True)
+        ]
+
+
+def _needs_search(
+    source: RecordedSource,
+    videos: Sequence[ScannedVideo],
+    choices: Sequence[mask_choices.MaskChoice],
+) -> bool:
+    """Return False for masks that are remote or gone, and for unchanged labels to be converted."""
+    if source.masks == mask_choices.NO_MASKS or "://" in (source.masks or ""):
+        return False
+    lost = (choice for choice in choices if choice.pattern or choice.export)
+    if source.masks is None and any(choice.covers(source.names[:1]) for choice in lost):
+        return False
+    first = next((video for video in videos if MASKS in video.labels.arrays), None)
+    if first is None or _find_converted(first) is None:
+        return True
+    exports = converted_labels.ExportChanges()
+    for folder in filter(None, map(_find_converted, videos)):
+        exports.check_video(folder)
+    return bool(exports.outdated)
+
+
+def _find_converted(video: ScannedVideo) -> Path | None:
+    mask = next(filter(None, video.labels.list_files().get(MASKS, ())), "")
+    return converted_labels.find_converted(mask if isinstance(mask, str) else mask[0])
+
+
+def _compare_older_labels(
+    store: Store, group: Sequence[ScannedVideo], video: FoundVideo, labels: Mapping[str, str]
+) -> Iterator[tuple[str, str]]:
+    """Yield the found `labels` that differ from those of a recording whose labels have no hash."""
+    files = list_label_files(video)
+    arrays = {get_array(array).key: array for array in store.arrays} | {MASKS: MASKS}
+    for key in files:
+        if not older_records.has_stored_files(store, group, arrays.get(key, key), files[key]):
+            yield key, labels[key]
+
+
+def _list_changed_archives(videos: Sequence[ScannedVideo]) -> list[str]:
+    suffix = archive.UNPACKED_SUFFIX
+    examples = {v.url.partition(suffix)[0]: v.url for v in videos if suffix in v.url}
+    files = filter(None, map(archive.find_enclosing, examples.values()))
+    return [file for file in files if os.path.isfile(file) and archive.has_changed(Path(file))]
+
+
+def _name_segments(plan: UpdatePlan, groups: Sequence[Sequence[ScannedVideo]]) -> UpdatePlan:
+    """Return a plan of recordings with the names of their videos."""
+    names: dict[str, list[str]] = {}
+    for group in groups:
+        names.setdefault(group[0].recording, []).extend(video.name for video in group)
+    return replace(
+        plan,
+        moved={name: path for key, path in plan.moved.items() for name in names[key]},
+        replaced=[name for key in plan.replaced for name in names[key]],
+        changed={name: keys for key, keys in plan.changed.items() for name in names[key]},
+        absent=[name for key in plan.absent for name in names[key]],
+    )
