@@ -38,16 +38,17 @@ def import_(
     remove: str | Path | Iterable[str | Path] | None = None,
     unlabelled: Literal["skip", "empty"] | None = None,
     attributes: str | Path | None = None,
+    confirm: str | Path | Iterable[str | Path] | None = None,
     quiet: bool = False,
 ) -> dict[str, Any]:
     """Check a downloaded dataset, or your own videos, and link it into the data root.
 
     Args:
         name: Dataset card, such as davis; with own, a new name.
-        source: Downloaded folder or archive; with own, your videos.
+        source: Downloaded folder or archive; with own, your videos (default: as before).
         own: Import your own videos: folders, video files, globs, patterns, archives.
         masks: With own: folder, archive, export, or pattern such as 'gt/{video}_{frame+1}.png'
-            (default: found near the videos).
+            (default: found near the videos), or none.
         class_: The foreground: a number or R,G,B in mask images, or a class of exported labels; or
             a list.
         void: Unlabelled pixels: a number or R,G,B in mask images, or none; or a list.
@@ -65,6 +66,8 @@ def import_(
             mask (default: skip).
         attributes: Labels, captions or subjects: a CSV, TSV or JSON file with a row for each video
             and a column video, or a list of PATH LABEL.
+        confirm: Accept the masks, maps and rows of a video that was moved, replaced or deleted; or
+            a list, * is any text.
         quiet: Print warnings and errors only.
 
     Returns what `vsodpipe import --json` prints. Raises VsodpipeError.
@@ -454,6 +457,7 @@ def pack(
     cuts: Literal["auto", "none"] | None = None,
     no_occlusion: bool = False,
     allow_outdated: bool = False,
+    confirm: str | Path | Iterable[str | Path] | None = None,
     quiet: bool = False,
 ) -> dict[str, Any]:
     """Pack videos or a dataset, with masks and flow, into a zarr store.
@@ -520,6 +524,8 @@ def pack(
             (default: as in the existing result, else auto, which detects cuts).
         no_occlusion: With force: drop the occlusion masks of the store.
         allow_outdated: Use the data as it is stored, even if its sources have changed.
+        confirm: Accept the masks, maps and rows of a video that was moved, replaced or deleted; or
+            a list, * is any text.
         quiet: Print warnings and errors only.
 
     Returns what `vsodpipe pack --json` prints. Raises VsodpipeError.
