@@ -98,6 +98,14 @@ def test_training_videos_are_noted_beside_the_scores(
     assert "epoch 2 of 400" in page and "trained on 3 of these 3 videos" in page
 
 
+@pytest.mark.parametrize("overlap", ["trained_on", "trained_on_recording"])
+def test_a_test_split_that_overlaps_the_training_is_not_scored(vsodpipe, mine, tmp_path, overlap):
+    record(mine, tmp_path / "run", **{overlap: True})
+    mine.file.write_bytes(dump(mine.manifest.updated(lambda _: {"split": "test"})))
+    code, _, err = vsodpipe("eval", "run/maps", "--manifest", mine.file)
+    assert code == 2 and "Test on other videos" in err
+
+
 @pytest.mark.slow
 def test_maps_of_other_frames_or_of_several_weights_are_not_scored(
     vsodpipe: Run, mine: Source, tmp_path: Path

@@ -133,6 +133,14 @@ def test_named_void_is_not_scored_in_other_forms_of_the_dataset(run, data):
     assert evaluate(run, f"maps --manifest {data} --protocol pysod")["total"]["j_mean"] == 0.5
 
 
+def test_void_that_pack_was_told_of_is_not_scored(run):
+    import_void(run, "lab")
+    run("pack lab/frames --masks lab/masks --class 255 --void 85 --size native --out a.zarr")
+    for frame in range(3):
+        write(Path(f"maps/lab/{frame:05d}.png"), columns(9))
+    assert evaluate(run, "maps --manifest a.zarr --protocol pysod")["total"]["j_mean"] == 0.5
+
+
 @SLOW
 def test_validation_leaves_named_void_out(run):
     for name in ("lab_train", "lab_val"):

@@ -68,3 +68,12 @@ def test_a_selection_that_has_not_recorded_them_does_the_same(source):
     del manifest["datasets"][0]["videos"][0]["inner_ends"]
     file.write_text(json.dumps(manifest))
     assert score(file) == (3, 0.46)
+
+
+def test_the_list_of_a_selection_does_the_same_without_the_other_frames():
+    vp.commands.import_("own_test", "frames", own=True, masks="masks", quiet=True)
+    vp.commands.manifest("own_test", where="mask_area > 0", name="part", quiet=True)
+    for number in (0, 1, 8):
+        Path(f"datasets/own_test/a/RGB/{number}.jpg").unlink()
+    (rows,) = Path("manifests").glob("part*.txt")
+    assert score(rows) == (3, 0.46)

@@ -108,6 +108,12 @@ def test_motion_in_one_direction_never_lets_swapped_images_pass(motion, forward,
     assert follows_wheel([(first, second, render_standard(-motion[0], -motion[1]))]) is backward
 
 
+def test_each_dataset_of_a_mixture_is_examined(supply):
+    vp.commands.manifest(supply("standard"), supply("swapped"), name="both", quiet=True)
+    with pytest.raises(UsageError, match="red and blue swapped"):
+        vp.VideoDataset("manifests/both.json", "train", transform=FLIP)[0]
+
+
 def test_a_store_and_a_recipe_do_not_turn_them_either(supply):
     vp.commands.pack(supply("swapped"), size="32x64", out="swapped.zarr")
     with pytest.raises(UsageError, match="red and blue swapped"):

@@ -80,9 +80,14 @@ def test_a_held_out_video_takes_its_copy_along(call, data_root, seed):
 
 
 def test_a_later_stage_does_not_validate_on_the_data_of_an_earlier_one(call):
-    Path("two.toml").write_text('[first]\n[second]\nvalidate.split = "train"\n')
+    stages = """
+        first.data.datasets = ["TINY_test"]
+        second.data.datasets = ["TINY_train"]
+        third.validate.split = "TINY_test"
+    """
+    Path("three.toml").write_text(stages)
     call("manifest --name all")
-    assert "stage second: no validation video is left" in call(f"{TRAIN} --recipe two.toml", 2)
+    assert "stage third: no validation video is left" in call(f"{TRAIN} --recipe three.toml", 2)
 
 
 @pytest.mark.parametrize("option", ["--gap 2", "--colour video"])

@@ -226,9 +226,10 @@ def test_a_resumed_run_ends_with_both_scores(
 def test_the_initial_weights_compete_in_every_stage(
     source, tmp_path, monkeypatch, last, keeps_initial
 ):
-    job = make_job(source, tmp_path, "validate.split=TINY_test", "steps_per_epoch=1", bias=0)
+    changes = ("validate.split=TINY_test", "validate.metric=dice", "steps_per_epoch=1")
+    job = make_job(source, tmp_path, *changes, bias=0)
     job = replace(job, stages=(job.stages[0], replace(job.stages[0], name="second")))
-    scores = [{"j_mean": value} for value in (0.5, 0.3, last)]
+    scores = [{"dice": value, "j_mean": 0.1} for value in (0.5, 0.3, last)]
     monkeypatch.setattr(validate, "compute_metrics", Mock(side_effect=scores))
     train(job)
     assert has_same_weights(job.run, job.init[0]) == keeps_initial
