@@ -30,9 +30,9 @@ from pathlib import Path
 import av
 import cv2
 import numpy as np
-from numcodecs import Zstd
 
 import vsodpipe as vp
+from plain_data import compress_flow, render_flow, shrink
 from timing import measure_variants
 from vsodpipe.runtime import allocator, own_code
 
@@ -70,28 +70,11 @@ def write_video(path: str | Path, frames: Iterable[np.ndarray], size: tuple[int,
         container.mux(stream.encode())
 
 
-def shrink(image: np.ndarray, size: tuple[int, int]) -> np.ndarray:
-    return cv2.resize(image, size, interpolation=cv2.INTER_AREA)
-
-
 def read_pairs(size: tuple[int, int]) -> Iterator[tuple[np.ndarray, np.ndarray]]:
     capture = cv2.VideoCapture(VIDEO, cv2.CAP_FFMPEG, [cv2.CAP_PROP_N_THREADS, 1])
     frames = (frame for _, frame in iter(capture.read, None))
     count = int(capture.get(cv2.CAP_PROP_FRAME_COUNT))
     return pairwise(shrink(frame, size) for frame in islice(frames, count))
-
-
-def render_flow(flow: np.ndarray) -> np.ndarray:
-    length, angle = cv2.cartToPolar(*cv2.split(flow), angleInDegrees=True)
-    hue = cv2.convertScaleAbs(angle, alpha=0.5)
-    saturation = cv2.convertScaleAbs(length, alpha=255 / float(length.max()))
-    return cv2.cvtColor(cv2.merge([hue, saturation, np.full_like(hue, 255)]), cv2.COLOR_HSV2BGR)
-
-
-def compress_flow(flow: np.ndarray, size: tuple[int, int], steps: int) -> bytes:
-    factors = (steps * size[0] / flow.shape[1], steps * size[1] / flow.shape[0], 0, 0)
-    quantised = np.rint(cv2.multiply(shrink(flow, size), factors)).astype(np.int16)
-    return Zstd(1).encode(np.ascontiguousarray(quantised.transpose(2, 0, 1)))
 
 
 def run_plain_flow(engine: Callable) -> None:
