@@ -13,7 +13,6 @@ from pathlib import Path
 from large_store import write_large_store
 
 import vsodpipe as vp
-from vsodpipe.provenance import changes
 
 ROUNDS = 5
 """Rounds after the first one, which does not count."""
@@ -26,7 +25,6 @@ def measure_seconds(action: Callable[[], object]) -> float:
 
 
 def main(videos: int) -> None:
-    changes.CHECK_SECONDS = 0  # the check of the sources takes a fixed time, which hides the rest
     with tempfile.TemporaryDirectory() as work:
         plain, captioned, table = (Path(work, n) for n in ("a.zarr", "b.zarr", "captions.csv"))
         write_large_store(plain, videos, length=4)
@@ -45,7 +43,9 @@ def main(videos: int) -> None:
         for _ in range(1 + ROUNDS):
             for name in random.sample(list(cases), len(cases)):
                 store, keys = cases[name]
-                times[name].append(measure_seconds(partial(vp.VideoDataset, store, keys=keys)))
+                # The check of the sources would hide the rest.
+                create = partial(vp.VideoDataset, store, keys=keys, allow_outdated=True)
+                times[name].append(measure_seconds(create))
         for name, values in times.items():
             print(f"VideoDataset, {name}: {statistics.median(values[1:]):.2f} s of CPU")
 

@@ -1,10 +1,9 @@
-"""Measure how long a command takes to compare a store or an import with its videos and masks.
+"""Measure how long a command takes to compare a store with its videos and masks.
 
     python benchmarks/changes.py [--videos 200000] [--masks 0 1]
 
 Each video has 64 tiny frames and a file of its own. Its masks are hard links. The store is made as
 in large_store.py. The baseline calls `os.stat` once for each video file, as every check has to.
-The imported dataset has only its record of sources, and no frames.
 The files are in the page cache. 200,000 videos with masks need 3 GB in the temporary folder.
 """
 
@@ -15,9 +14,8 @@ import platform
 import shutil
 import tempfile
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from contextlib import chdir
-from functools import partial
 from pathlib import Path
 
 import large_store
@@ -26,11 +24,9 @@ import vsodpipe as vp
 from timing import measure_variants
 from vsodpipe import record_files
 from vsodpipe.datasets.discovery import locations
-from vsodpipe.datasets.importing import source_record
 from vsodpipe.io import fingerprints
-from vsodpipe.provenance import changes
-from vsodpipe.provenance.changes import Change, Warn
 from vsodpipe.provenance.records.scanned import compress
+from vsodpipe.provenance.store_plan import plan_store
 from vsodpipe.store.reader import Store
 
 LENGTH = 64
@@ -78,16 +74,15 @@ def _write_masks(folder: Path, mask: bytes, count: int) -> list[str]:
     return files
 
 
-def measure_check(check: Callable[[Warn], Change | None], rounds: int, is_cached: bool) -> str:
-    """Return the time of a `check`, its ratio to the baseline, and what it says."""
+def measure_check(rounds: int, is_cached: bool) -> str:
+    """Return the time of the check, its ratio to the baseline, and what it says."""
     files = [str(file) for file in Path("clips").absolute().iterdir()]
     lines: list[str] = []
 
     def run_check() -> None:
         if not is_cached:
             shutil.rmtree(fingerprints.locate_cache(), ignore_errors=True)
-        lines.clear()
-        lines.append(str(check(lines.append) or "no change found"))
+        lines[:] = plan_store(Store(str(STORE))).describe() or ["no change found"]
 
     def stat_files() -> None:
         for file in files:
@@ -100,21 +95,10 @@ def measure_check(check: Callable[[Warn], Change | None], rounds: int, is_cached
 
 def measure_project(rounds: int) -> Iterator[tuple[str, str]]:
     """Yield the name and the result of each situation."""
-    dataset = Path("datasets/clips")
-    dataset.mkdir(parents=True)
-    source_record.scan_and_record(dataset, filter(os.path.isdir, ["clips", "masks"]))
-    check_import = partial(changes.find_dataset_change, dataset)
-    check_store = partial(changes.find_earliest_change, Store(str(STORE)))
-    yield "import", measure_check(check_import, rounds, is_cached=True)
-    yield "store, no cache", measure_check(check_store, rounds, is_cached=False)
-    yield "store, as trace", measure_check(lambda _: check_store(), rounds, is_cached=True)
-    yield "store", measure_check(check_store, rounds, is_cached=True)
+    yield "no cache", measure_check(rounds, is_cached=False)
+    yield "unchanged", measure_check(rounds, is_cached=True)
     large_store.write_clip(max(Path("clips").iterdir()), LENGTH, seed=100)
-    yield "store, a video changed", measure_check(check_store, rounds, is_cached=True)
-    project = Path.cwd()
-    os.chdir(project.rename(project.with_name("moved")))
-    yield "store, also moved, no cache", measure_check(check_store, rounds, is_cached=False)
-    yield "import, also moved, no cache", measure_check(check_import, rounds, is_cached=False)
+    yield "a video changed", measure_check(rounds, is_cached=True)
 
 
 def main() -> None:

@@ -381,14 +381,6 @@ Reader: the same module.
 If deleted: each file is read once more.
 """
 
-SOURCE_CACHE = "sources"
-"""For each store: the source files that were found unchanged.
-
-Writer: `provenance.video_changes`.
-Reader: the same module.
-If deleted: masks and touched videos are compared by content once more.
-"""
-
 PIXEL_CACHE = "pixels"
 """The results of the check of frame order and mask pairing.
 

@@ -210,11 +210,11 @@ def trace(
     ] = None,
     as_json: app.JsonOption = False,
 ) -> None:
-    """Show the provenance of a result, step by step, and which inputs have changed since."""
+    """Show what a result was made from, what has changed since, and the commands that update it."""
     from vsodpipe.report import status
     from vsodpipe.report import trace as tracing
 
-    found = status.Status(tracing.trace_provenance(path)) if path else status.trace_project()
+    found = tracing.trace_provenance(path) if path else status.trace_project()
     steps = found.steps
     lines = [] if steps else ["This folder has no datasets, manifests or runs."]
     for step in steps:

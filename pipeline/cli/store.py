@@ -25,7 +25,8 @@ SourceArgument = Annotated[
     str,
     Argument(
         metavar="SOURCE",
-        help="Dataset or manifest; or videos: a file, folder, glob, pattern, archive, URL or list.",
+        help="Dataset or manifest; videos: a file, folder, glob, pattern, archive, URL or list; or "
+        "a store, which reads its sources again.",
         autocompletion=completion.suggest_datasets,
     ),
 ]

@@ -1,15 +1,15 @@
-"""What a store was packed from, and whether these sources have changed since.
+"""What datasets, manifests and stores were made from, and whether they are outdated.
 
-Loading, training, evaluation and `trace` ask this package whether their data is outdated. It writes
-no store, so readers do not depend on `pack`. Read `changes` first.
+Loading, training, evaluation and `trace` ask this package. It writes nothing, so readers do not
+depend on `pack`. Read `outdated` first.
 
-    changes             the entry point, which chooses among the next three
-    dataset_changes     compares a store with the folder of its dataset
-    origin_changes      compares a store with a list, a manifest or another store
-    video_changes       compares a store with its video files and masks
+    outdated            stops a command or loader that would read outdated data
+    results             each result with its inputs, its changes, and the command that updates it
+    store_plan          plans the update of a store, with `map_changes` and `table_changes`
+    copy_changes        compares a store with its dataset, list or manifest; see `store_origin`
+    manifest_changes    compares a manifest with what has decided its content
     stale_flow          compares the flow of a dataset with its frames
+    remedies            the advice for a store that is missing, or lacks a kind of flow
     import_facts        what the copies of a dataset keep of its import
-    finding             the result of these checks
-    remedies            the commands that update or replace a store
     records/            what a store remembers of its sources
 """

@@ -14,7 +14,7 @@ from vsodpipe import record_files
 from vsodpipe.datasets.hints import manifest_commands
 from vsodpipe.datasets.masks.mask_options import MaskReading
 from vsodpipe.datasets.naming import folders
-from vsodpipe.errors import DataError, few
+from vsodpipe.errors import DataError
 from vsodpipe.io.files import shorten_path
 from vsodpipe.manifest import schema
 from vsodpipe.manifest.source import read_outline, resolve_root
@@ -22,7 +22,6 @@ from vsodpipe.provenance.records.store_record import read_metadata
 from vsodpipe.resolve import store_names
 from vsodpipe.resolve.dataset import Dataset
 from vsodpipe.resolve.store_inputs import read_mask_reading
-from vsodpipe.runtime.python_call import name_option
 from vsodpipe.store import pack_record
 
 
@@ -99,8 +98,8 @@ def _list_stores(mask_folder: Path) -> Iterator[tuple[Path, str, MaskReading]]:
                 yield path, metadata["dataset"], read_mask_reading(metadata)
 
 
-def explain_outdated_selection(dataset: Dataset) -> str | None:
-    """Return why a saved selection no longer follows from the masks of a dataset, if so."""
+def explain_other_reading(dataset: Dataset) -> str | None:
+    """Return a reason if the manifest that a selection is made from reads masks differently now."""
     split, file = dataset.split, dataset.source.local_file
     arguments = dataset.source.manifest.arguments
     if file is None or arguments is None or not (dataset.has_local_files and split.masks):
@@ -116,17 +115,4 @@ def explain_outdated_selection(dataset: Dataset) -> str | None:
             is_origin = listed.original_name == split.original_name and reading.reading
             if is_origin and not given.complete_from(reading).reads_like(split.chosen_reading):
                 return f"{input_file} now reads the masks of {listed.dataset} {reading.describe()}"
-    # An expression that has kept every frame is only among the arguments.
-    expressions = [arguments.where or "", *(step.where or "" for step in split.selections or ())]
-    if any("mask_" in expression for expression in expressions):
-        current = dataset.fingerprint_videos(("gt",))
-        videos = (video for video in dataset.videos if video.contents)
-        changed = [
-            v.name for v in videos if (v.contents or {}).get("gt") != current[v.name].get("gt")
-        ]
-        if changed:
-            return (
-                f"{name_option('where')} has selected by the masks of {few(changed)}, which have "
-                "changed since"
-            )
     return None

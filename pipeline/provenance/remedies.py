@@ -3,11 +3,11 @@
 `resolve.choice` finds out why a store cannot serve a dataset. The functions here turn that reason
 into text with a `vsodpipe pack` command that the user can run as printed. They change no file.
 
-- Missing or outdated store: `require_store`, which uses `explain_refusal` and `format_update`.
+- Missing or outdated store: `require_store`, which uses `explain_refusal`.
 - Missing flow: `propose_vectors` and `explain_missing_backward_flow`.
 """
 
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
@@ -16,16 +16,17 @@ from vsodpipe.datasets import catalogue
 from vsodpipe.datasets.engine_options import RECORDED_OPTIONS
 from vsodpipe.datasets.hints import flow_hints
 from vsodpipe.datasets.hints.pack_commands import format_pack_command
-from vsodpipe.errors import DataError, shell, use_slashes
+from vsodpipe.errors import DataError, few, shell, use_slashes
 from vsodpipe.flows.records.record import is_given
 from vsodpipe.io.files import shorten_location, shorten_path
 from vsodpipe.manifest import inheritance
 from vsodpipe.provenance.records.removed_videos import list_removed_names
 from vsodpipe.provenance.records.store_record import has_computed_flow, read_metadata
+from vsodpipe.provenance.results import ResultGraph, list_updates
 from vsodpipe.resolve.choice import Candidate, StoreChoice
 from vsodpipe.resolve.dataset import Dataset
 from vsodpipe.resolve.differences import Difference, Kind, is_decoded
-from vsodpipe.resolve.store_inputs import has_vector_files, list_removed_videos
+from vsodpipe.resolve.store_inputs import has_vector_files
 from vsodpipe.runtime.python_call import name_option, spell_options
 from vsodpipe.store import schema
 from vsodpipe.store.reader import Store
@@ -37,105 +38,37 @@ def _format_pack(name: object, root: str | Path, **options: Any) -> str:
     return format_pack_command(use_slashes(str(name)), data=data, **options)
 
 
-def format_update(
-    store: Store,
-    differences: Sequence[Difference],
-    name: object,
-    root: str | Path,
-    default_stem: str | None,
-    masks: str | None = None,
-    needed: Collection[str] = (),
-) -> str:
-    """Return the `pack` command that updates a store and keeps its settings.
-
-    Args:
-        store: The outdated store.
-        differences: How the store differs from its source; they decide on `--remove` and `--force`.
-        name: The dataset or manifest to pack.
-        root: The data root.
-        default_stem: The name, without suffix, of the store that `pack` writes without `--out`.
-            None if that is unknown, so that the command needs `--out`.
-        masks: The value of `--masks`, if any.
-        needed: Videos that the store has to get, even if `--remove` has taken them out.
-    """
-    kinds = {difference.kind for difference in differences}
-    removed_videos: list[str] = []
-    for difference in differences:
-        if difference.kind is Kind.MORE_FRAMES:  # the store has videos that its source has lost
-            removed_videos += difference.names
-    taken_out = list_removed_names(store.metadata)
-    # If a kind of file was added or deleted, the store may lose an array, which needs --force.
-    force = Kind.OTHER_FILES in kinds and not is_decoded(store)
-    force |= any(video in needed for video in taken_out)
-    if force:  # which would bring all of them back
-        removed_videos += [video for video in taken_out if video not in needed]
-    default_path = Path(root, default_stem or "").resolve()
-    has_default_path = Path(store.url).with_suffix("").resolve() == default_path
-    return _format_pack(
-        name,
-        root,
-        container="hdf5" if store.container == "hdf5" else None,
-        out=None if has_default_path or "://" in store.url else shorten_location(store.url),
-        masks=masks,
-        remove=removed_videos,
-        force=force,
-    )
-
-
 def explain_refusal(refused: Candidate, dataset: Dataset) -> str:
     """Return a message with the reason why a store was not chosen for a dataset, and a remedy."""
-    split = dataset.split
-    main_difference = refused.differences[0]
+    difference = refused.differences[0]
     store = refused.store
     if store is None:  # it could not be opened
-        return str(main_difference)
-    stem = Path(store.url).stem
-    needed = {video.name for video in split.videos}
-    is_store_of_folder = stem == split.original_name and catalogue.is_dataset(
-        Path(dataset.root, stem)
-    )
+        return str(difference)
     # A store of decoded videos may have been given other masks, or only some of the frames.
     differs_on_purpose = is_decoded(store) and (
-        main_difference.kind in (Kind.DECODED, Kind.OTHER_MASKS)
+        difference.kind in (Kind.DECODED, Kind.OTHER_MASKS)
         or inheritance.METADATA_KEY in store.metadata
     )
-    if main_difference.kind is Kind.TWIN:  # two stores hold the same frames
+    if difference.kind is Kind.TWIN:  # two stores hold the same frames
         remedy = "Delete the one that you do not need."
-    elif main_difference == Difference(Kind.LACKS, ("flow",)):
+    elif difference == Difference(Kind.LACKS, ("flow",)):
         remedy = propose_vectors(dataset)
-    elif differs_on_purpose and main_difference.kind is not Kind.CHANGED_FILES:
+    elif differs_on_purpose and difference.kind is not Kind.CHANGED_FILES:
         remedy = f"To read it, name it in place of {dataset.name}."
-    # a manifest may set how masks are read, which packing by name would detect anew
-    elif is_store_of_folder and Kind.OTHER_READING not in refused.kinds:
-        differences = _recompute_removed_videos(
-            store, refused.differences, stem, Path(dataset.root)
-        )
-        remedy = (
-            f"Run: {format_update(store, differences, stem, dataset.root, stem, needed=needed)}"
-        )
+    elif removed := {v.name for v in dataset.videos}.intersection(
+        list_removed_names(store.metadata)
+    ):
+        names = few(sorted(removed))
+        remedy = f"--remove has taken out {names}. To read it, name it in place of {dataset.name}."
     else:
-        command = format_update(
-            store, refused.differences, dataset.source.file, dataset.root, stem, needed=needed
-        )
-        remedy = f"Run: {command}"
-    return f"{shorten_location(store.url)}: {main_difference}. {remedy}"
+        # A store that fits its own sources was packed with other options than the manifest has.
+        commands = list_updates(ResultGraph().open(store))
+        remedy = f"Run: {' && '.join(commands) or _format_manifest_pack(dataset)}"
+    return f"{shorten_location(store.url)}: {difference}. {remedy}"
 
 
-def _recompute_removed_videos(
-    store: Store, differences: Sequence[Difference], dataset: str, root: Path
-) -> list[Difference]:
-    """Return `differences` in which only videos that the dataset folder has lost count as surplus.
-
-    The store may have been compared with a selection. Its other videos must not get `--remove`.
-    """
-    faults: dict[str, str] = {}
-    videos = catalogue.find(dataset, root, faults=faults).videos
-    names_in_folder = {*faults, *(video.name for video in videos)}
-    surplus = Difference(Kind.MORE_FRAMES, list_removed_videos(store, names_in_folder))
-    other_differences = [
-        difference for difference in differences if difference.kind is not Kind.MORE_FRAMES
-    ]
-    return [*other_differences, surplus]
+def _format_manifest_pack(dataset: Dataset) -> str:
+    return format_pack_command(use_slashes(str(dataset.source.file)))
 
 
 def require_store(choice: StoreChoice, dataset: Dataset) -> Store:
@@ -145,8 +78,7 @@ def require_store(choice: StoreChoice, dataset: Dataset) -> Store:
     if choice.refused:
         raise DataError(explain_refusal(choice.refused[0], dataset))
     url = shorten_location(f"{dataset.locate_stem()}.zarr")
-    command = format_pack_command(use_slashes(str(dataset.source.file)))
-    raise DataError(f"{url}: no such store. Run: {command}")
+    raise DataError(f"{url}: no such store. Run: {_format_manifest_pack(dataset)}")
 
 
 def propose_vectors(dataset: Dataset, record: Mapping[str, Any] | None = None) -> str:

@@ -12,6 +12,7 @@ from pathlib import Path
 
 from vsodpipe.arrays import get_array
 from vsodpipe.datasets.discovery.found import FoundVideo
+from vsodpipe.datasets.discovery.locations import has_frames
 from vsodpipe.datasets.discovery.search import Discovery
 from vsodpipe.datasets.found_labels import hash_found_labels, list_label_files
 from vsodpipe.errors import DataError, UsageError
@@ -36,7 +37,8 @@ from vsodpipe.updates.record import MASKS, VideoEntry
 
 def plan_store(store: Store) -> UpdatePlan:
     """Compare a store with its videos, masks, maps and tables. Raises DataError for damage."""
-    videos = video_places.locate_decoded(store) if source_list.is_from_videos(store) else []
+    is_updatable = source_list.is_from_videos(store) and not os.path.isfile(store.url)  # no zip
+    videos = video_places.locate_decoded(store) if is_updatable else []
     plan = _plan_videos(store, videos) if videos else UpdatePlan()
     map_changes.add_changed_maps(store, videos, plan)
     table_changes.add_changed_rows(store, videos, plan)
@@ -59,8 +61,10 @@ def _plan_videos(store: Store, videos: Sequence[ScannedVideo]) -> UpdatePlan:
     found: dict[str, VideoEntry] = {}
     files = _list_changed_archives(videos)
     for source in list_sources(store.url, store.metadata, videos):
-        discovery = _discover_videos(source)
-        if discovery is None:
+        # These can be found without a request, and without unpacking.
+        names = [n for n in source.names if "://" not in n and not video_search.is_archive(n)]
+        if (discovery := _discover_videos(names)) is None:  # `pack` says what is wrong
+            files += (name for name in names if _has_stored_video(name, videos))
             continue
         entries = store_entries.describe_found(discovery.videos, recorded)
         try:
@@ -84,10 +88,15 @@ def _plan_videos(store: Store, videos: Sequence[ScannedVideo]) -> UpdatePlan:
     return _name_segments(replace(plan, added=added, files=files), groups)
 
 
-def _discover_videos(source: RecordedSource) -> Discovery | None:
-    """Return the videos of a source that can be found without a request, and without unpacking."""
-    names = [n for n in source.names if "://" not in n and not video_search.is_archive(n)]
-    with suppress(DataError, UsageError), archive.unpack_temporarily():  # its videos are gone
+def _has_stored_video(argument: str, videos: Sequence[ScannedVideo]) -> bool:
+    """Return whether an argument still has the file or the images of one of the `videos`."""
+    own = (v for v in videos if v.pattern == argument or mask_choices.contains(argument, v.url))
+    return any(has_frames(video.url) for video in own)
+
+
+def _discover_videos(names: Sequence[str]) -> Discovery | None:
+    """Return the local videos of some arguments; None if they are gone, or cannot be read."""
+    with suppress(DataError, UsageError), archive.unpack_temporarily():
         if names:
             discovery = video_search.discover_sources(
                 names, Path(), SilentReporter(), skip_bad=True, has_segments=True

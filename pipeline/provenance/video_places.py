@@ -11,11 +11,11 @@ from vsodpipe.datasets.importing import dataset_record
 from vsodpipe.datasets.importing.import_record import is_imported
 from vsodpipe.datasets.owners import VideoPlace
 from vsodpipe.errors import DataError, UsageError
-from vsodpipe.provenance.origin_changes import locate_origin
 from vsodpipe.provenance.records import source_list
 from vsodpipe.provenance.records.relocation import Relocator
 from vsodpipe.provenance.records.removed_videos import read_removed
 from vsodpipe.provenance.records.scanned import ScannedVideo
+from vsodpipe.provenance.store_origin import locate_origin
 from vsodpipe.redaction import redact
 from vsodpipe.resolve import names
 from vsodpipe.resolve.dataset import Dataset

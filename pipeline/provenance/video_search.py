@@ -1,7 +1,7 @@
 """Translating between the arguments of `vsodpipe pack` and the videos that they name.
 
 `datasets.discovery` does the search. `pack` runs it through `discover_sources`, and the check for
-changed sources repeats it through `rediscover`, so that both find the same videos.
+changed sources does too, so that both find the same videos.
 `locate_argument` goes the other way, from a video to the argument that finds it.
 """
 

@@ -493,8 +493,6 @@
   }
   section("reproduce", "Reproduce",
     h("p", { class: "note" }, `Made by vsodpipe ${data.version}. Run these commands in the folder where the page was created:`),
-    data.commands.some(({ command }) => / (DOWNLOAD|VIDEOS|MASKS)( |$)/.test(command)) &&
-      h("p", { class: "note" }, "Put your own paths in the place of DOWNLOAD, VIDEOS and MASKS."),
     data.commands.map(({ what, command }) => [h("p", { class: "note" }, what), h("pre", { tabindex: "0" }, command)]),
     h("div", { class: "scroll left", tabindex: "0", role: "region", "aria-label": "Fingerprints" },
       h("table", {}, h("thead", {}, h("tr", {}, ["fingerprint of", "which", "value"].map((title) => h("th", { scope: "col" }, title)))),

@@ -1,7 +1,7 @@
 """Build the report's list of shell commands that reproduce its results.
 
-`list_commands` reconstructs train, test and eval from the metadata that each step has saved; the
-earlier steps come from `data_commands`. A `Source` is an open manifest. A *method* is a network
+The data is made by the commands that update it. Those for train, test and eval follow from the
+records of runs and maps. A `Source` is an open manifest. A *method* is a network
 whose saliency maps are evaluated. A `Folder` has its maps of one dataset, and `Folder.root` is the
 directory with all its maps.
 """
@@ -9,25 +9,29 @@ directory with all its maps.
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from pathlib import Path
-from typing import Literal
+from typing import Literal, NamedTuple
 
 from vsodpipe import models, record_files
 from vsodpipe.datasets.naming.folders import find_run_folder
 from vsodpipe.errors import VsodpipeError, shell
 from vsodpipe.io.files import shorten_path
 from vsodpipe.manifest.source import Source
-from vsodpipe.report.data_commands import (
-    ShellCommand,
-    build_data_commands,
-    build_manifest_commands,
-)
+from vsodpipe.provenance.results import ResultGraph, sort_inputs_first
 from vsodpipe.report.runs import locate_manifest
+from vsodpipe.resolve.dataset import list_datasets
 from vsodpipe.resolve.names import open_source
 from vsodpipe.runtime.progress import escape_unprintable
 from vsodpipe.score import saved
 from vsodpipe.score.map_records import get_details, get_settings
 from vsodpipe.score.match_maps import Folder
 from vsodpipe.score.run_inputs import find_training_manifest, read_run_record
+
+
+class ShellCommand(NamedTuple):
+    """A shell command, and what it produces, such as "training of runs/first"."""
+
+    product: str
+    line: str
 
 
 def list_commands(
@@ -56,16 +60,25 @@ def list_commands(
             all_runs.append(run)
     runs = list(dict.fromkeys(all_runs))
 
-    commands: list[ShellCommand] = []
-    for source in _open_all_manifests(folders, sources, runs):
-        commands += build_data_commands(source)
-        commands += build_manifest_commands(source)
+    commands = _list_data_commands(_open_all_manifests(folders, sources, runs))
     commands += map(_build_train_command, runs)
     commands += _build_test_and_eval_commands(folders, sources, scoring)
     return [
-        {"what": escape_unprintable(command.product), "command": shell(*command.words)}
+        {"what": escape_unprintable(command.product), "command": command.line}
         for command in commands
     ]
+
+
+def _list_data_commands(sources: Sequence[Source]) -> list[ShellCommand]:
+    """Return the commands that make the datasets, stores and manifests behind `sources`."""
+    graph = ResultGraph()
+    results = (graph.open(dataset) for source in sources for dataset in list_datasets(source))
+    commands = {}
+    for result in sort_inputs_first(results):
+        with suppress(VsodpipeError):  # the data may have been deleted
+            for line in result.commands:
+                commands[line] = ShellCommand(f"{result.kind} {result.location}", line)
+    return list(commands.values())
 
 
 def _open_all_manifests(
@@ -101,7 +114,7 @@ def _build_test_and_eval_commands(
         words: list[object] = ["vsodpipe", "eval", *map_dirs]
         for source in sources:
             words += ["--manifest", locate_manifest(source)]
-        yield ShellCommand("scores", [*words, *scoring])
+        yield ShellCommand("scores", shell(*words, *scoring))
 
 
 def _locate_rerun_folder(folder: Path) -> Path:
@@ -156,7 +169,7 @@ def _build_train_command(run: Path) -> ShellCommand:
     for weights in entries:
         if isinstance(weights, dict) and "file" in weights:
             words += ["--init", weights["file"]]
-    return ShellCommand(f"training of {run}", words)
+    return ShellCommand(f"training of {run}", shell(*words))
 
 
 def _read_network_argument(run: Path) -> Path | str | None:
@@ -181,7 +194,7 @@ def _build_test_commands(folders: Sequence[Folder]) -> Iterator[ShellCommand]:
     method_dir = shorten_path(folders[0].root)
     product = f"maps of {find_run_folder(method_dir) or method_dir}"
     for command, dataset_options in dataset_options_by_command.items():
-        yield ShellCommand(product, [*command, *dataset_options])
+        yield ShellCommand(product, shell(*command, *dataset_options))
 
 
 def _recover_test_arguments(folder: Folder) -> list[object] | None:

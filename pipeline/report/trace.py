@@ -5,7 +5,8 @@
 
 The entry point is `trace_provenance`. Every output of vsodpipe has a *record*: metadata with its
 settings and the hashes of its inputs. Each `_trace_*` function compares one kind of record with the
-current files, yields a `Step`, and goes on to the inputs.
+current files, yields a `Step`, and goes on to the inputs. For datasets, manifests and stores, the
+step has the plan of their update.
 """
 
 import json
@@ -14,27 +15,24 @@ import re
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any
+from typing import Any, NamedTuple
 
 from vsodpipe import record_files
-from vsodpipe.datasets import catalogue
 from vsodpipe.datasets.importing import import_record
-from vsodpipe.datasets.masks.mask_options import MaskReading
 from vsodpipe.datasets.naming import folders
 from vsodpipe.errors import DataError, VsodpipeError, counted, few
 from vsodpipe.flows.records import record as flow_record
 from vsodpipe.io import derived, fingerprints
 from vsodpipe.io.files import read_bytes, shorten_path
-from vsodpipe.manifest import freshness, hashing
+from vsodpipe.manifest import hashing
 from vsodpipe.manifest.schema import MANIFEST_SUFFIXES
 from vsodpipe.manifest.source import Source
 from vsodpipe.models import checkpoint, trained, weights_io
-from vsodpipe.provenance import attribute_changes, changes
+from vsodpipe.provenance import results
+from vsodpipe.provenance.change import Change, format_remedy
 from vsodpipe.report.training_data import inspect_stage_data
 from vsodpipe.resolve.dataset import Dataset, list_datasets
-from vsodpipe.resolve.differences import is_decoded
 from vsodpipe.resolve.names import open_source
-from vsodpipe.resolve.store_inputs import read_mask_reading
 from vsodpipe.score import saved, tables
 from vsodpipe.score.map_records import VECTOR_INPUT, get_details, get_settings
 from vsodpipe.score.protocols import METRICS
@@ -56,15 +54,58 @@ class Step:
     """Why the item is outdated or unreadable; None if it is up to date."""
 
 
-def trace_provenance(path: Path) -> list[Step]:
+class Status(NamedTuple):
+    """What `vsodpipe trace` prints."""
+
+    steps: list[Step]
+    commands: list[str]
+    """The commands that bring the datasets, manifests and stores up to date, in order."""
+
+
+Finding = Step | Dataset | Store | Path
+"""A finished step, or the data at which a trace ends."""
+
+
+def trace_provenance(path: Path) -> Status:
     """Return the steps behind a file or folder written by vsodpipe, starting with the result.
 
     Raises DataError for anything else.
     """
-    return list(dict.fromkeys(_trace_path(path)))
+    graph = results.ResultGraph()
+    steps = []
+    updates = {}
+    for finding in _trace_path(path):
+        if isinstance(finding, Step):
+            steps.append(finding)
+            continue
+        parts = results.sort_inputs_first([graph.open(finding)])
+        updates |= results.find_updates(parts)
+        first, *inputs = (_describe_part(part, updates.get(part)) for part in reversed(parts))
+        steps += [first, *_describe_flow(finding), *inputs]
+    return Status(list(dict.fromkeys(steps)), results.join_commands(updates.values()))
 
 
-def _trace_path(path: Path) -> Iterator[Step]:
+def _describe_part(part: results.Result, update: Change | None) -> Step:
+    kind = "frames" if isinstance(part, results.FolderResult) else part.kind
+    return Step(kind, part.location, part.describe(), explain_update(update))
+
+
+def _describe_flow(data: Dataset | Store | Path) -> Iterator[Step]:
+    if isinstance(data, Dataset) and data.split.flow:
+        yield Step("flow", data.name, flow_record.describe_metadata(data.split.flow))
+    elif isinstance(data, Store) and data.metadata["flow"]:
+        yield Step("flow", data.dataset, flow_record.describe_metadata(data.metadata["flow"]))
+
+
+def explain_update(update: Change | None) -> str | None:
+    """Return the fault of a step that needs this update."""
+    if update is None:
+        return None
+    has_remedy = update.commands or update.reason.endswith(".")  # as an error has
+    return update.reason if has_remedy else f"{update.reason}. {format_remedy(())}"
+
+
+def _trace_path(path: Path) -> Iterator[Finding]:
     """Detect what kind of output `path` is, and yield its steps."""
     suffix = path.suffix.lower()
     if not path.exists():
@@ -74,21 +115,17 @@ def _trace_path(path: Path) -> Iterator[Step]:
     elif path.name == record_files.SCORES:
         yield from _trace_scores(saved.read_result(path), path)
     elif suffix in (".zarr", ".h5"):
-        yield from _trace_store(path)
+        yield Store(str(path))
     elif suffix in MANIFEST_SUFFIXES:
-        source = open_source(path)
-        for dataset in list_datasets(source):
-            yield from _trace_dataset(dataset)
+        yield from list_datasets(open_source(path))
     elif (path / record_files.RUN).is_file():
         # A run: start from its most derived result.
-        results = (path / record_files.SCORES, path / "maps", weights_io.locate(path))
-        yield from _trace_path(next(result for result in results if result.exists()))
+        outputs = (path / record_files.SCORES, path / "maps", weights_io.locate(path))
+        yield from _trace_path(next(output for output in outputs if output.exists()))
     elif (path / record_files.FLOW).is_file():
         yield _trace_flow(path)
     elif import_record.is_imported(path):
-        folder = Path(os.path.abspath(path))
-        source = open_source(folder.name, data=folder.parent)
-        yield from _trace_dataset(Dataset.from_name(source, folder.name))
+        yield Path(os.path.abspath(path))
     elif path.is_dir():
         yield from _trace_maps(path)
     elif folders.has_record(path.parent):  # a single file within an output folder
@@ -113,7 +150,7 @@ def _read_report_scores(file: Path) -> EvalResult:
     return {"manifests": data["manifests"], "methods": methods}
 
 
-def _trace_scores(result: EvalResult, file: Path) -> Iterator[Step]:
+def _trace_scores(result: EvalResult, file: Path) -> Iterator[Finding]:
     """Yield the scores of each method and dataset, each followed by its maps and its dataset.
 
     `result` is the output of `vsodpipe eval`, as read from `file`.
@@ -131,10 +168,10 @@ def _trace_scores(result: EvalResult, file: Path) -> Iterator[Step]:
         fault = f"{few(changed)} have changed: run vsodpipe eval again" if changed else None
         yield Step("scores", str(file), about, fault)
         yield from _trace_maps(folder.path)
-        yield from _trace_dataset(folder.dataset)
+        yield folder.dataset
 
 
-def _trace_maps(path: Path) -> Iterator[Step]:
+def _trace_maps(path: Path) -> Iterator[Finding]:
     """Trace all saliency maps below `path`, which lie in folders DATASET/VIDEO."""
     # Videos of one dataset that were predicted with the same settings share a step.
     groups: dict[tuple[Path, str], dict[Path, derived.Record]] = {}
@@ -150,7 +187,9 @@ def _trace_maps(path: Path) -> Iterator[Step]:
         yield from _trace_map_group(dataset_dir, records)
 
 
-def _trace_map_group(dataset_dir: Path, records: Mapping[Path, derived.Record]) -> Iterator[Step]:
+def _trace_map_group(
+    dataset_dir: Path, records: Mapping[Path, derived.Record]
+) -> Iterator[Finding]:
     """Trace maps with equal settings. `records` has the record of each video's folder."""
     dataset = dataset_dir.name
     video_dir, record = next(iter(records.items()))
@@ -173,7 +212,7 @@ def _trace_map_group(dataset_dir: Path, records: Mapping[Path, derived.Record]) 
         weights_file = shorten_path(video_dir / checkpoint_path)
         yield from _trace_weights(weights_file, settings["weights_sha256"])
     if source is not None and dataset in source.names():
-        yield from _trace_dataset(Dataset.from_name(source, dataset))
+        yield Dataset.from_name(source, dataset)
 
 
 def _find_changed_videos(
@@ -235,36 +274,6 @@ def _trace_weights(file: Path, expected_sha256: str | None = None) -> Iterator[S
     if saved_weights.provenance.get("manifest"):
         stages = [saved_weights.stage.name]
         yield Step("training", *inspect_stage_data(saved_weights.provenance, stages, file))
-
-
-def _trace_dataset(dataset: Dataset) -> Iterator[Step]:
-    """Yield the manifest, flow and frames of a dataset."""
-    source, split = dataset.source, dataset.split
-    fault = str(freshness.find_fault(source, [split.dataset]) or "") or None
-    about = f"{split.dataset}: {counted(len(split.videos), 'video')}"
-    yield Step("manifest", str(source.file), about, fault)
-    if split.flow is not None:
-        yield Step("flow", split.dataset, flow_record.describe_metadata(split.flow))
-    root = source.location if "://" in source.location else shorten_path(Path(source.location))
-    location = str(root) if source.store else f"{root}/{split.original_name}"
-    faults = map(str, changes.find_changes(source, [split.dataset]))
-    yield Step("frames", location, counted(split.frames, "frame"), next(faults, None))
-
-
-def _trace_store(path: Path) -> Iterator[Step]:
-    """Yield a store, then its dataset: the folder beside the store, or else the store's content."""
-    store = Store(str(path))
-    has_folder = catalogue.is_dataset(path.with_name(store.dataset))
-    reading = read_mask_reading(store.metadata)
-    if is_decoded(store):  # its values may be those of other masks than the folder's
-        reading = MaskReading(masks_as=reading.masks_as)
-    source = open_source(store.dataset if has_folder else path, data=path.parent, reading=reading)
-    split = source.split(store.dataset) if has_folder else source.manifest.datasets[0]
-    change = changes.find_store_change(store) if has_folder else None
-    edited_table = next(attribute_changes.describe_edited_tables(store), None)
-    fault = edited_table if change is None else str(change)
-    yield Step("store", str(path), f"{store.dataset}: {counted(len(store), 'frame')}", fault)
-    yield from _trace_dataset(Dataset(source, split))
 
 
 def _trace_flow(folder: Path) -> Step:

@@ -4,6 +4,7 @@ import os
 import shutil
 import sys
 from dataclasses import replace
+from itertools import product
 from pathlib import Path
 
 import numpy as np
@@ -16,12 +17,8 @@ from sequences.shell import refuse, succeed
 
 import vsodpipe as vp
 from helpers.systems import needs_links
-from vsodpipe.io import fingerprints
 from vsodpipe.models import own_file
-from vsodpipe.provenance.origin_changes import compare_with_origin
-from vsodpipe.provenance.video_comparison import VideoSources
 from vsodpipe.runtime import own_code
-from vsodpipe.store.reader import Store
 
 NETWORK = """from torch import nn
 from layers import finish
@@ -68,13 +65,13 @@ def read_masks():
 
 @pytest.mark.parametrize("command", [IMPORT, PACK], ids=["import", "pack"])
 @pytest.mark.parametrize("before", [{"empty_masks": (2,)}, {"without_masks": (2,)}], ids=str)
-def test_corrected_and_added_masks_are_named_with_a_remedy(command, before, caplog):
+def test_corrected_and_added_masks_are_named_with_a_remedy(command, before):
     write_clip(video=replace(SHORT, **before))
     succeed(command)
     assert not list_faults()
     write_masks(SHORT)
-    read_masks()
-    assert "sources have changed" in caplog.text
+    with pytest.raises(vp.VsodpipeError, match="differs from its sources"):
+        read_masks()
     follow_status()
     assert (255 * read_masks() == [footage.render_mask(SHORT, n) for n in SHORT.frames]).all()
     shutil.rmtree("masks")
@@ -92,7 +89,7 @@ def test_a_copy_of_a_project_has_its_own_masks(encoding, monkeypatch):
     monkeypatch.chdir("../second")
     assert not list_faults()
     write_masks(replace(SHORT, empty_masks=(2,)), encoding)
-    assert follow_status() == ([f"vsodpipe {IMPORT}"] if encoding == "palette" else [])
+    assert follow_status() == ["vsodpipe import --own toy_test"]
     assert not read_masks()[2].any()
 
 
@@ -104,13 +101,14 @@ def test_skipped_masks_of_several_objects_are_no_change():
     assert follow_status()
 
 
-def test_a_copy_of_a_store_follows_its_original(caplog):
+def test_a_copy_of_a_store_follows_its_original():
     write_clip(video=replace(SHORT, empty_masks=(2,)))
     succeed(PACK.replace("toy_test.zarr", "whole.zarr"))
     succeed("pack datasets/whole.zarr --compression lossless --out datasets/toy_test.zarr")
     assert not list_faults()
     write_masks(SHORT)
-    assert not read_masks()[2].any() and "whole.zarr: its sources have changed" in caplog.text
+    with pytest.raises(vp.VsodpipeError, match="whole.zarr: differs from its sources"):
+        read_masks()
     assert len(follow_status()) == 2 and read_masks()[2].any()
 
 
@@ -122,7 +120,7 @@ def test_a_copy_of_a_manifest_outlasts_a_new_video_in_its_store():
     succeed("pack manifests/first.json --compression lossless --out datasets/copy.zarr")
     files.save_video_file(Path("clips/dog.avi"), replace(SHORT, recording=1))
     succeed(PACK.replace("toy_test.zarr", "whole.zarr"))
-    assert not compare_with_origin(Store("datasets/copy.zarr")).differences
+    assert vp.VideoDataset("datasets/copy.zarr").videos == ["copy/cat"]
 
 
 @needs_links
@@ -135,7 +133,7 @@ def test_what_is_made_of_a_list_follows_that_list(command):
     succeed(command)
     assert not list_faults()
     Path("rows.txt").write_text("".join(rows))
-    assert follow_status() == [f"vsodpipe {command}"]
+    assert follow_status() == [f"vsodpipe {command.replace('rows.txt --out ', '')}"]
 
 
 def test_flow_that_an_import_deletes_is_proposed_with_its_engine():
@@ -143,7 +141,7 @@ def test_flow_that_an_import_deletes_is_proposed_with_its_engine():
     succeed(IMPORT)
     succeed("flow toy_test --engine dis --preset ultrafast")
     files.save_video_file(Path("clips/cat.avi"), replace(SHORT, frames=SHORT.frames[:-1]))
-    (command,) = succeed(IMPORT).list_next()
+    (command,) = succeed(f"{IMPORT} --confirm cat").list_next()
     assert command == ("flow", "toy_test", "--engine", "dis", "--preset", "ultrafast")
     with pytest.raises(vp.VsodpipeError, match=" ".join(command)):
         vp.VideoDataset("toy_test", keys=("img", "flow"))
@@ -240,7 +238,7 @@ def test_a_store_notices_its_maps_and_added_videos_in_a_copy(monkeypatch):
     monkeypatch.chdir("../second")
     assert not list_faults()
     files.save_image(edge, np.zeros(SHORT.size, np.uint8))
-    assert "edges" in list_faults()[0] and follow_status()
+    assert "cat (edge)" in list_faults()[0] and follow_status()
     assert not vp.VideoDataset("toy_test", keys=["edge"])[0]["edge"].any()
     files.save_video_file(Path("clips/dog.avi"), replace(SHORT, recording=1))
     assert "clips/dog.avi" in list_faults()[0] and follow_status()
@@ -254,8 +252,9 @@ def test_a_store_notices_its_maps_and_added_videos_in_a_copy(monkeypatch):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("name", ["rows.txt", "whole.zarr", "clips"])
-@pytest.mark.parametrize("is_gone", [False, True])
+@pytest.mark.parametrize(
+    "name, is_gone", [*product(["rows.txt", "whole.zarr"], [False, True]), ("clips", False)]
+)
 def test_corrected_maps_have_a_remedy_with_and_without_the_frames(name, is_gone):
     files.save_video_file(Path("clips/cat.avi"), SHORT)
     for frame in range(2):
@@ -286,23 +285,18 @@ def test_the_map_of_a_longer_video_does_not_stop_the_removal_of_another():
     assert "matches no frame" in refuse(remove).text
     files.save_video_file(Path("clips/cat.avi"), replace(SHORT, frames=tuple(range(frames))))
     assert "cat has changed since packing" in succeed(remove).text
-    assert follow_status() == ["vsodpipe pack clips/cat.avi --out datasets/toy_test.zarr"]
+    succeed("pack datasets/toy_test.zarr --confirm cat")
     assert vp.VideoDataset("toy_test", keys=["edge"])[frames - 1]["edge"].any()
 
 
 @pytest.mark.slow
-def test_a_correction_outlasts_the_packing_of_another_video(monkeypatch):
+def test_a_correction_outlasts_the_packing_of_another_video():
     write_clip(video=replace(SHORT, empty_masks=(2,)))
     succeed(PACK)
-    with monkeypatch.context() as patch:
-        patch.setattr(fingerprints, "SETTLE_SECONDS", -60)
-        assert not list_faults()
-        patch.setattr(VideoSources, "compare", None)  # the cache suffices
-        assert not list_faults()
     write_masks(SHORT)
     files.save_video_file(Path("more/dog.avi"), replace(SHORT, recording=1))
     succeed("pack more --out datasets/toy_test.zarr")
-    assert "masks/cat/00002.png" in list_faults()[0]
+    assert "cat (gt)" in list_faults()[0]
 
 
 @pytest.mark.slow

@@ -11,7 +11,6 @@ import vsodpipe as vp
 from helpers.videos import render_shot, write_file
 from vsodpipe import record_files
 from vsodpipe.errors import DataError
-from vsodpipe.provenance.changes import find_changes
 from vsodpipe.provenance.object_names import read_object_names
 from vsodpipe.provenance.records import (
     mask_choices,
@@ -49,8 +48,7 @@ def test_an_update_does_not_forget_a_damaged_option(store, record, capsys):
 def test_a_damaged_source_list_hides_neither_changes_nor_object_names(store, caplog):
     (store / record_files.SOURCE_LIST).write_text("{}")
     source = open_source(store)
-    (change,) = find_changes(source, None)
-    assert "cannot be compared with its sources" in str(change)
+    assert "corrupt" in vp.commands.trace(store)["steps"][0]["fault"]
     assert len(vp.VideoDataset(store)) == 2 and "cannot be compared" in caplog.text
     with pytest.raises(DataError, match="IDs of the objects"):
         read_object_names(*list_datasets(source))
@@ -65,11 +63,11 @@ def test_a_broken_video_does_not_make_a_part_the_whole(source, broken):
 
 
 @pytest.mark.parametrize("copy", ["c.zarr.zip", "c.h5", "c.zarr"])
-def test_a_copy_of_a_store_does_not_count_as_damaged(store, copy, trusted_hdf5):
+def test_a_copy_of_a_store_does_not_count_as_damaged(store, copy, trusted_hdf5, caplog):
     if copy.endswith(".zip"):
         shutil.make_archive("c.zarr", "zip", store)
     else:
         vp.commands.pack(store, out=copy, format="hdf5" if copy == "c.h5" else "zarr")
     source = open_source(copy)
-    assert not list(find_changes(source, None))
+    assert vp.VideoDataset(copy) and "cannot be compared" not in caplog.text
     assert read_object_names(*list_datasets(source)) == {}

@@ -154,7 +154,7 @@ def validate(name):
 
 def trace(_):
     paths = sorted([*Path("datasets").glob("*.zarr"), *Path("datasets").glob("*.h5")])
-    return "+".join("old" if trace_provenance(path)[0].fault else "ok" for path in paths)
+    return "+".join("old" if trace_provenance(path).steps[0].fault else "ok" for path in paths)
 
 
 CALLERS = {

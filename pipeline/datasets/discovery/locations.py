@@ -4,6 +4,7 @@ A stamp is a file's size and version (locally, its modification time) as text. C
 stamps to notice that a video or mask has changed.
 """
 
+import glob
 import os
 import re
 from pathlib import Path, PurePosixPath
@@ -26,6 +27,11 @@ def to_path(name: str) -> PurePosixPath:
     """Return a path or URL as a pure path, to read its parts. A web URL loses host and query."""
     is_web = name.startswith(("http://", "https://"))
     return PurePosixPath(unquote(urlsplit(name).path) if is_web else use_slashes(name))
+
+
+def has_frames(path: str) -> bool:
+    """Return whether the local file of a video, or any image of its folder, still exists."""
+    return os.path.isfile(path) or any(map(is_image_file, glob.iglob(f"{glob.escape(path)}/*")))
 
 
 def is_video_file(name: str) -> bool:

@@ -46,7 +46,7 @@ def propose_settings(dataset: str, root: Path) -> dict[str, Any]:
     dataset. Without any flow, the options suit this machine. `root` may also be a txt list.
     """
     if (record := _find_nearest_record(dataset, root)) is not None:
-        return _read_non_default_options(record.settings, record.made.get(FILES))
+        return read_non_default_options(record.settings, record.made.get(FILES))
     words = hints.suggest_options("flow")  # flags and values alternate
     flags = (flag.removeprefix("--") for flag in words[::2])
     return dict(zip(flags, words[1::2], strict=True))
@@ -112,7 +112,7 @@ def propose_arguments(dataset: str, root: Path) -> dict[str, Any]:
 
 def reproduce_options(settings: Mapping[str, Any]) -> tuple[str, ...]:
     """Return the non-default options that give flow with the `settings` of a record."""
-    return format_settings(_read_non_default_options(settings))
+    return format_settings(read_non_default_options(settings))
 
 
 def read_options(
@@ -134,7 +134,7 @@ def read_options(
     return options
 
 
-def _read_non_default_options(
+def read_non_default_options(
     settings: Mapping[str, Any], files: Mapping[str, str] | None = None
 ) -> dict[str, Any]:
     """Return the result of `read_options` without the options that have their default value."""

@@ -6,12 +6,12 @@ Both pass the record of the dataset and the files found to `updates.plan`.
 import os
 import tempfile
 from collections.abc import Sequence
-from contextlib import suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
 
 from vsodpipe.attribute_table import AttributeTable
 from vsodpipe.datasets.attributes.matching import hash_rows, list_other_rows
+from vsodpipe.datasets.discovery import locations, patterns
 from vsodpipe.datasets.discovery.found import FoundVideo
 from vsodpipe.datasets.found_labels import hash_found_labels, list_label_files
 from vsodpipe.datasets.importing import (
@@ -143,8 +143,13 @@ def _find_recorded(
     for command in commands:
         if _reads_any(command, archives):
             continue
-        with suppress(DataError, UsageError):  # all its videos are gone
+        try:
             all_findings.append(findings.find_videos(command, work_dir, SilentReporter()))
+        except (DataError, UsageError):  # the import says what is wrong, unless its videos are gone
+            bases = [Path(patterns.locate_base(source)).resolve() for source in command.sources]
+            paths = (v.path for v in recorded if any(map(Path(v.path).is_relative_to, bases)))
+            if any(map(locations.has_frames, paths)):
+                uncompared += map(Path, command.sources)
     if changed or not is_costly:
         for position, finding in enumerate(all_findings):
             try:

@@ -18,7 +18,7 @@ from collections.abc import Collection, Iterable, Iterator, Mapping
 from contextlib import suppress
 from pathlib import Path
 
-from pydantic import BaseModel, TypeAdapter, ValidationError
+from pydantic import BaseModel, TypeAdapter
 
 from vsodpipe import record_files
 from vsodpipe.datasets.discovery import patterns
@@ -26,7 +26,6 @@ from vsodpipe.errors import DataError
 from vsodpipe.io import archive, images
 from vsodpipe.io.files import name_in_project, read_bytes, write_bytes
 from vsodpipe.io.fingerprints import compute_digests, read_time_stamp
-from vsodpipe.runtime.time_limit import NO_LIMIT, TimeLimit
 
 _SUFFIXES = tuple(
     images.IMAGE_SUFFIXES | images.VIDEO_SUFFIXES | {".json", ".xml", ".txt", ".npy", ".npz"}
@@ -241,31 +240,24 @@ def _list_video_names(path: Path) -> tuple[str, ...]:
     return path.parts if is_frame else (*path.parts, path.stem)
 
 
-def list_changed(dataset: Path, limit: TimeLimit = NO_LIMIT) -> list[Path]:
-    """Return the source folders that are new or have other file names, and the changed files.
-
-    The record is checked in batches, so that the time `limit` can end the check early.
-    """
+def list_changed(dataset: Path) -> list[Path]:
+    """Return the source folders that are new or have other file names, and the changed files."""
     dataset_dir = os.path.realpath(dataset)
-    entries = _read_raw_json(dataset)  # validating them all may take seconds
-    changed_folders = []
-    changed_files: list[Path] = []
-    for batch in limit.split(list(entries), "source folders"):
-        recorded_digests: dict[str, str] = {}
-        for name, entry in _validate_entries({name: entries[name] for name in batch}).items():
-            folder = os.path.normpath(os.path.join(dataset_dir, name))
-            names = _list_names(folder) if entry.names is not None else []
-            if names and hash_names(names) != entry.names:
-                changed_folders.append(Path(folder))
-            if entry.inner is not None:
-                changed_folders += _list_new_folders(Path(folder), entry.inner, dataset)
-            recorded_digests |= _select_files_to_hash(os.path.join(folder, ""), entry, limit)
-        pairs = zip(recorded_digests.items(), compute_digests(recorded_digests), strict=True)
-        changed_files += (Path(file) for (file, recorded), digest in pairs if digest != recorded)
-    return changed_folders + changed_files
+    changed = []
+    recorded_digests: dict[str, str] = {}
+    for name, entry in _read_record(dataset).items():
+        folder = os.path.normpath(os.path.join(dataset_dir, name))
+        names = _list_names(folder) if entry.names is not None else []
+        if names and hash_names(names) != entry.names:
+            changed.append(Path(folder))
+        if entry.inner is not None:
+            changed += _list_new_folders(Path(folder), entry.inner, dataset)
+        recorded_digests |= _select_files_to_hash(os.path.join(folder, ""), entry)
+    pairs = zip(recorded_digests.items(), compute_digests(recorded_digests), strict=True)
+    return changed + [Path(file) for (file, recorded), digest in pairs if digest != recorded]
 
 
-def _select_files_to_hash(prefix: str, entry: _FolderState, limit: TimeLimit) -> dict[str, str]:
+def _select_files_to_hash(prefix: str, entry: _FolderState) -> dict[str, str]:
     """Return path -> recorded digest for the files of a folder that must be hashed again.
 
     `prefix` is the folder with a final separator. Unreadable files are skipped, and so are videos
@@ -273,8 +265,7 @@ def _select_files_to_hash(prefix: str, entry: _FolderState, limit: TimeLimit) ->
     """
     return {
         prefix + name: entry.digests[name]
-        for names in limit.split(list(entry.digests), "source files")
-        for name in names
+        for name in entry.digests
         if (name not in entry.stamps or read_time_stamp(prefix + name) != entry.stamps[name])
         and os.access(prefix + name, os.R_OK)
     }
@@ -300,21 +291,11 @@ def _list_new_folders(parent: Path, recorded_names: Collection[str], dataset: Pa
 
 
 def _read_record(dataset: Path) -> dict[str, _FolderState]:
-    """Return the record by folder; earlier versions wrote none."""
-    return _validate_entries(_read_raw_json(dataset))
-
-
-def _read_raw_json(dataset: Path) -> dict[str, object]:
-    """Return the unvalidated record; empty if the file is missing or damaged."""
-    with suppress(DataError, ValueError, TypeError, RecursionError):
-        return dict(json.loads(read_bytes(dataset / record_files.IMPORT_SOURCES)))
-    return {}
-
-
-def _validate_entries(entries: dict[str, object]) -> dict[str, _FolderState]:
-    """Convert raw entries to `_FolderState`s; empty if any is invalid."""
-    with suppress(ValidationError):
-        return _RECORD.validate_python(entries)
+    """Return the record by folder; empty if the file is missing or damaged."""
+    with suppress(DataError, ValueError, RecursionError):
+        return _RECORD.validate_python(
+            json.loads(read_bytes(dataset / record_files.IMPORT_SOURCES))
+        )
     return {}
 
 

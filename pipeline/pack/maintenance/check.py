@@ -14,12 +14,15 @@ from vsodpipe.io.output import OutputFolder
 from vsodpipe.pack.maintenance import damage
 from vsodpipe.pack.sources.source_check import SourceChecker, SourceComparison
 from vsodpipe.pack.transaction.journal import PackJournal
+from vsodpipe.provenance import map_changes, video_places
 from vsodpipe.provenance.records import stored_maps
+from vsodpipe.provenance.records.source_list import is_from_videos
 from vsodpipe.runtime.background import map_in_threads
 from vsodpipe.runtime.cores import THREAD_BYTES_PER_PIXEL, choose_threads
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.store import spare_metadata
 from vsodpipe.store.reader import Store
+from vsodpipe.updates.plan import UpdatePlan
 
 FRAMES_PER_TASK = 32
 """Frames in one task of the thread pool, so that all threads share a long video."""
@@ -72,11 +75,20 @@ def check_store(store: Store, root: Path, reporter: Reporter) -> tuple[CheckResu
             result.faults += task_result.faults
             damaged |= task_result.damaged
             counter.advance(task_result.frames)
-    for folder in stored_maps.find_changed_folders(store):
-        result.faults.append(f"{folder}: its files have changed since packing.")
+    result.faults += _list_changed_maps(store)
     result.faults = list(dict.fromkeys(result.faults))  # the frames of a shard share its fault
     remedy = _record_damage(store, damaged, reporter) if result.faults else ""
     return result, remedy
+
+
+def _list_changed_maps(store: Store) -> list[str]:
+    """Return a fault for each video whose files of `--map` have changed."""
+    plan = UpdatePlan()
+    with suppress(DataError):  # `SourceChecker` reports a damaged list of sources
+        if stored_maps.read_stored_maps(store.metadata):
+            videos = video_places.locate_decoded(store) if is_from_videos(store) else []
+            map_changes.add_changed_maps(store, videos, plan)
+    return [f"{name}: its maps have changed since packing." for name in plan.list_outdated()]
 
 
 def _list_tasks(

@@ -30,12 +30,12 @@ from vsodpipe.pack.sources.dataset import screening
 from vsodpipe.pack.sources.decoded import listing
 from vsodpipe.pack.sources.decoded.decoded_source import DecodedSource
 from vsodpipe.pack.transaction import destination
-from vsodpipe.provenance.origin_changes import compute_origin_path
 from vsodpipe.provenance.outdated import require_current
 from vsodpipe.provenance.records.store_record import (
     DecodeSettings,
     list_stored_names,
 )
+from vsodpipe.provenance.store_origin import compute_origin_path
 from vsodpipe.resolve import names, stores
 from vsodpipe.resolve.dataset import Dataset, list_datasets
 from vsodpipe.resolve.store_inputs import has_vector_files

@@ -26,8 +26,8 @@ from vsodpipe.pack.sources.dataset import file_source
 from vsodpipe.pack.sources.dataset.file_source import FileVideo
 from vsodpipe.pack.writer.rows import ReadContext, RowReader
 from vsodpipe.provenance import video_places
-from vsodpipe.provenance.origin_changes import locate_origin
 from vsodpipe.provenance.records.removed_videos import RemovedVideo
+from vsodpipe.provenance.store_origin import locate_origin
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.store import pack_record
 from vsodpipe.store.reader import Store

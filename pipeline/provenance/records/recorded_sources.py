@@ -59,7 +59,7 @@ def _list_arguments(
     choices: Sequence[MaskChoice],
 ) -> dict[str, list[ScannedVideo]]:
     """Return each folder, glob, pattern, list or single video file with its stored videos."""
-    recorded = list(source_arguments.read_arguments(url, metadata))
+    recorded = source_arguments.read_arguments(url, metadata)
     # Those of a dataset are recorded only with its options for masks.
     folders = [source for choice in choices for source in choice.sources if os.path.isdir(source)]
     arguments: dict[str, list[ScannedVideo]] = {name: [] for name in (*recorded, *folders)}

@@ -3,15 +3,10 @@
 A store records absolute paths, such as `/old/project/clips/cat.mp4`. If the working directory is
 now `/new/project` and has `clips/cat.mp4`, a `Relocator` infers the old project folder from that
 file, and from then on replaces the prefix in all paths.
-
-- For a few paths, call a `locate` method, which looks at the disk until it detects a move.
-- For long lists, call `detect_move` with a few videos, and then a `translate` method, which costs
-  nothing if the project has not moved.
 """
 
 import os
 import re
-from collections.abc import Iterable
 from dataclasses import replace
 from itertools import islice
 from pathlib import Path
@@ -63,21 +58,9 @@ class Relocator:
     def locate_videos(self, videos: list[ScannedVideo]) -> list[ScannedVideo]:
         """Probe the first few `videos`, and return all videos with their current paths."""
         labelled = (video for video in videos if video.labels.files)
-        self.detect_move((*videos[:PROBED_VIDEOS], *islice(labelled, PROBED_VIDEOS)))
-        return self.translate_videos(videos)
-
-    def detect_move(self, videos: Iterable[ScannedVideo]) -> None:
-        """Find out from the files of some `videos` whether the project has moved."""
-        for video in videos:
+        for video in (*videos[:PROBED_VIDEOS], *islice(labelled, PROBED_VIDEOS)):
             self._replace_video_paths(video)  # sets `_old_prefix` if a file has moved
-
-    def translate_videos(self, videos: list[ScannedVideo]) -> list[ScannedVideo]:
-        """Return `videos` with their current paths. Call `detect_move` first."""
         return videos if self._old_prefix is None else list(map(self._replace_video_paths, videos))
-
-    def translate_paths(self, paths: list[str]) -> list[str]:
-        """Return the current locations of `paths`. Call `detect_move` first."""
-        return paths if self._old_prefix is None else list(map(self.locate, paths))
 
     def _replace_video_paths(self, video: ScannedVideo) -> ScannedVideo:
         """Return a copy of `video` in which every path has gone through `locate`."""

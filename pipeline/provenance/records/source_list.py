@@ -1,8 +1,8 @@
 """The file in which a store of decoded videos lists its sources, one `ScannedVideo` each.
 
-`encode_videos` gives the content of the file, and `load_videos` parses all of it. The check for
-changed sources has a time limit, so `SourceList` extracts only the URL and the stamp of each video
-with a regular expression, and parses single entries on demand.
+`encode_videos` gives the content of the file, and `load_videos` parses all of it. A command that
+plans an update needs less, so `SourceList` extracts only the URL of each video with a regular
+expression, and parses single entries on demand.
 """
 
 import json
@@ -23,13 +23,9 @@ from vsodpipe.store.reader import Store
 _JSON_STRING = rb'"[^"\\]*(?:\\.[^"\\]*)*"'
 """Matches a string in quotes, which may contain backslash escapes."""
 # JSON escapes the quotes within a string, so no path or name can match these
-_ENTRY_START = re.compile(
-    rb'\{"url": (%b), "name": %b, "stamp": (%b)' % (_JSON_STRING, _JSON_STRING, _JSON_STRING)
-)
-"""Matches the start of a video's entry. Group 1 is its URL, and group 2 its stamp."""
+_ENTRY_START = re.compile(rb'\{"url": (%b), "name": %b, "stamp": ' % (_JSON_STRING, _JSON_STRING))
+"""Matches the start of a video's entry. Group 1 is its URL."""
 _CONVENTION = re.compile(rb'"convention": \{"source": "[^"]*"')
-_NONEMPTY_FILES = re.compile(rb'"files": "[^"]')
-"""Matches a field `files` whose text is not empty."""
 _FILE_END = b"]}}"
 """What follows the last entry in the output of `encode_videos`."""
 _RARE_KEYS = {
@@ -65,7 +61,7 @@ def _decode_videos(data: bytes) -> list[ScannedVideo]:
 
 
 class SourceList:
-    """The `urls` and `stamps` of a store's videos, in its order. The rest is parsed on demand.
+    """The `urls` of a store's videos, in its order. The rest is parsed on demand.
 
     Parsing 200,000 videos takes several seconds. Raises DataError if the list is unreadable.
     """
@@ -79,16 +75,14 @@ class SourceList:
             self._data = encode_videos(load_videos(url))
         self._entry_offsets: list[int] = []
         """The byte at which each entry starts, and finally the end of the last entry."""
-        urls, stamps = [], []
+        urls = []
         for match in _ENTRY_START.finditer(self._data):
             self._entry_offsets.append(match.start())
             urls.append(match[1])
-            stamps.append(match[2])
         self._entry_offsets.append(len(self._data) - len(_FILE_END))
         with _raise_as_corrupt(url):
             # Join the raw JSON strings to an array, to decode all of them in one call.
             self.urls: list[str] = json.loads(b"[%b]" % b",".join(urls))
-            self.stamps: list[str] = json.loads(b"[%b]" % b",".join(stamps))
             if len(urls) != len(names):
                 raise ValueError("it lists other videos than the store has")
 
@@ -97,32 +91,17 @@ class SourceList:
         with _raise_as_corrupt(self._url):
             return _decode_videos(self._data)
 
-    def list_with_files(self) -> list[int]:
-        """Return the numbers of the videos that have image files: frames, masks or maps."""
-        return self._find_entries(_NONEMPTY_FILES)
-
     def sample_conventions(self) -> list[ScannedVideo]:
         """Return one video for each source of masks that has a recorded convention."""
         offsets = {match[0]: match.start() for match in _CONVENTION.finditer(self._data)}
         numbers = np.searchsorted(self._entry_offsets, list(offsets.values())) - 1
-        return list(map(self.load_video, numbers.tolist()))
+        return list(map(self._load_video, numbers.tolist()))
 
-    def _find_entries(self, field: re.Pattern[bytes]) -> list[int]:
-        match_offsets = [match.start() for match in field.finditer(self._data)]
-        # A match belongs to the last entry that starts before it.
-        numbers = np.searchsorted(self._entry_offsets, match_offsets) - 1
-        return list(dict.fromkeys(numbers.tolist()))
-
-    def get_entry(self, number: int) -> bytes:
-        """Return the JSON of a video, which changes whenever `pack` reads other files for it."""
-        start = self._entry_offsets[number]
-        end = self._entry_offsets[number + 1]
-        return self._data[start:end].removesuffix(b", ")
-
-    def load_video(self, number: int) -> ScannedVideo:
-        """Parse and return the entry of one video."""
+    def _load_video(self, number: int) -> ScannedVideo:
+        start, end = self._entry_offsets[number : number + 2]
+        entry = self._data[start:end].removesuffix(b", ")
         with _raise_as_corrupt(self._url):
-            (video,) = VIDEOS.validate_python([json.loads(self.get_entry(number))])
+            (video,) = VIDEOS.validate_python([json.loads(entry)])
             if video.name != self._names[number]:
                 raise ValueError("it lists other videos than the store has")
         return video

@@ -16,7 +16,7 @@ from vsodpipe.datasets import catalogue, scanning, video_layouts
 from vsodpipe.datasets.hints import flow_hints
 from vsodpipe.errors import DataError
 from vsodpipe.io.text import read_toml
-from vsodpipe.provenance import changes
+from vsodpipe.provenance.results import ResultGraph, sort_inputs_first
 from vsodpipe.resolve import names
 from vsodpipe.runtime.hints import has_gpu
 from vsodpipe.service.data import run_routes, selection, stores
@@ -142,17 +142,16 @@ def _read_training_size() -> list[int]:
 
 def _list_changes(dataset: Store | Path) -> list[str]:
     """Return why a dataset, or the store that is prepared from it, is outdated."""
-    found = []
     with suppress(DataError):  # the list of datasets reports damage
-        if isinstance(dataset, Store):
-            found.append(changes.find_store_change(dataset))
-        elif (store := dataset.with_name(f"{dataset.name}.zarr")).is_dir():
-            found.append(changes.find_earliest_change(Store(str(store))))
-        else:
-            found.append(changes.find_dataset_change(dataset))
-    return [
-        f"{Path(change.location).name}: {change.reason}" for change in found if change is not None
-    ]
+        if (
+            isinstance(dataset, Path)
+            and (store := dataset.with_name(f"{dataset.name}.zarr")).is_dir()
+        ):
+            dataset = Store(str(store))
+        for result in sort_inputs_first([ResultGraph().open(dataset)]):
+            if result.changes:
+                return [f"{Path(result.location).name}: {c.reason}" for c in result.changes]
+    return []
 
 
 def _open_dataset(inventory: Inventory, name: str) -> Store | Path:

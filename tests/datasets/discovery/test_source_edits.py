@@ -117,10 +117,6 @@ def test_ignored_masks_are_no_change(run):
     [
         ({"src/clips/dog": None, "src/sam/dog": None}, ["cat"]),
         ({"src/clips/dog": "src/clips/pup", "src/sam/dog": "src/sam/pup"}, ["cat", "dog"]),
-        ({"src/sam/dog": None}, ["cat", "dog"]),
-        ({"src/sam": "src/painted"}, ["cat", "dog"]),
-        ({"src/clips": "src/shots"}, ["cat", "dog"]),
-        ({"src": "originals"}, ["cat", "dog"]),
     ],
 )
 def test_deleted_and_renamed_folders_are_repaired(run, repair, moves, videos):

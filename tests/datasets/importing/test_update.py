@@ -10,7 +10,8 @@ import numpy as np
 import pytest
 
 from vsodpipe import synthetic
-from vsodpipe.datasets.importing import import_record, repair
+from vsodpipe.datasets.importing import import_record
+from vsodpipe.datasets.importing.dataset_plan import plan_dataset
 from vsodpipe.io import images
 from vsodpipe.io.files import write_bytes
 
@@ -50,14 +51,11 @@ def test_a_removed_video_leaves_nothing_and_stays_out(update: Callable[..., str]
     assert "2 videos, 8 frames" in update("--remove", "b*")
     assert list_videos() == ["ant", "cat"]
     shutil.copy("painted/ant/0.png", "painted/bee/0.png")
-    assert repair.plan_repair(DATASET) is None
+    assert plan_dataset(DATASET).is_empty
     assert "stays without bee" in update("clips")
     shutil.copy("painted/ant/0.png", "painted/cat/0.png")
-    changes = repair.plan_repair(DATASET)
-    assert changes and changes[1] == [
-        "vsodpipe import --own toy clips --masks painted --remove bee"
-    ]
-    update(*changes[1][0].split()[4:])
+    assert plan_dataset(DATASET).changed == {"cat": ("gt",)}
+    update()
     assert list_videos() == ["ant", "cat"]
     update("clips/bee", "--masks", "painted")
     assert "3 videos, 12 frames" in update("clips")
@@ -78,7 +76,7 @@ def test_a_video_that_has_left_its_source_is_named(update: Callable[..., str]) -
     update("clips/cat", "--masks", "painted")
     Path("files/bee.avi").unlink()
     update("--remove", "bee", "--remove", "cat")
-    assert repair.plan_repair(DATASET) is None
+    assert plan_dataset(DATASET).is_empty
     assert [call.videos for call in import_record.read_calls(DATASET)] == [("ant",)]
     assert "painted" not in (DATASET / ".sources.json").read_text()
     Path("files/ant.avi").unlink()

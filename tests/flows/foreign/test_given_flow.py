@@ -20,7 +20,7 @@ from vsodpipe.flows.foreign.vector_check import FramePair
 from vsodpipe.flows.foreign.vector_files import read_vectors
 from vsodpipe.models import checkpoint
 from vsodpipe.predict.flow.settings import choose_engine
-from vsodpipe.provenance.changes import find_earliest_change
+from vsodpipe.report.trace import trace_provenance
 from vsodpipe.run.flow import lacks_flow
 from vsodpipe.store.reader import Store
 
@@ -204,12 +204,12 @@ def test_given_flow_is_scaled_corrected_and_remembered(source, capsys):
     assert read_u("s.zarr", key="occlusion") == [0, 1, 0, 0]
     image = Store("s.zarr").read(0, 1, "flow_picture")
     assert np.allclose(image, flow_to_picture(move(1, 2))[0, 0], atol=3)
-    assert find_earliest_change(Store("s.zarr")) is None and pack(source)["kept"]
+    assert is_current("s.zarr") and pack(source)["kept"]
     commands.store("s.zarr", check=True)
 
     for file, key in (("fw-2-a.flo", "flow"), ("bw-2-a.npy", "flow_backward")):
         save(f"of/{file}", move(3, 0))
-        assert find_earliest_change(Store("s.zarr")) is not None
+        assert not is_current("s.zarr")
         pack(source)
         assert read_u("s.zarr", key=key)[1] == 18
 
@@ -249,12 +249,16 @@ def test_files_in_a_flow_folder_are_vectors(frames, flows, source):
 
     commands.pack(source, out="images.zarr")
     commands.manifest(source, name="saved")
-    assert find_earliest_change(Store("images.zarr")) is None
+    assert is_current("images.zarr")
     save(f"datasets/x_train/{flows}00003.flo", move(0, 1))
     if source != "list.txt":  # a list is opened again, which renders its flow images anew
         with pytest.raises(DataError, match="flow files of .* have changed"):
             vp.VideoDataset("manifests/saved.json")
-    assert find_earliest_change(Store("images.zarr")) is not None
+    assert not is_current("images.zarr")
+
+
+def is_current(store):
+    return not any(step.fault for step in trace_provenance(Path(store)).steps)
 
 
 def test_unpacked_files_keep_all_given_flow():
@@ -264,7 +268,7 @@ def test_unpacked_files_keep_all_given_flow():
     assert read_u("s.zarr") == [-4, -6, -8, -8]
     assert read_u("s.zarr", key="flow_backward") == [4, 4, 6, 8]
     assert read_u("s.zarr", key="occlusion") == [0, 1, 0, 0]
-    assert find_earliest_change(Store("s.zarr")) is None and pack("given")["kept"]
+    assert is_current("s.zarr") and pack("given")["kept"]
 
 
 @pytest.mark.slow

@@ -11,7 +11,6 @@ from helpers.label_files import FIRST, IDS, POLYGONS, SECOND, H, W, write_robofl
 from helpers.moving_discs import render_discs, save_image
 from helpers.videos import write_file
 from vsodpipe import commands
-from vsodpipe.provenance import changes
 from vsodpipe.store.reader import Store
 
 pytestmark = pytest.mark.slow
@@ -36,7 +35,7 @@ def test_an_export_of_roboflow_has_its_masks(form: str, masks: str | None) -> No
     fingerprint = Store("s.zarr").fingerprint
     commands.pack("export", masks=masks, out="s.zarr")
     assert Store("s.zarr").fingerprint == fingerprint
-    assert changes.find_store_change(Store("s.zarr")) is None
+    assert commands.trace("s.zarr")["fits"]
     commands.store("s.zarr", check=True)
 
 
@@ -68,10 +67,9 @@ def test_a_corrected_export_is_noticed_and_packed_again() -> None:
     sample = vsodpipe.VideoDataset("s.zarr", keys=("img", "object_ids"))[0]
     assert np.array_equal(sample["object_ids"].numpy().squeeze(), IDS)
     write_coco(["cat", "__ignore__"])
-    change = changes.find_store_change(Store("s.zarr"))
-    assert change and change.commands == ["vsodpipe pack clips/cat --out s.zarr --masks drawn.json"]
-    commands.pack("clips/cat", masks="drawn.json", out="s.zarr")
-    assert changes.find_store_change(Store("s.zarr")) is None
+    assert commands.trace("s.zarr")["commands"] == ["vsodpipe pack s.zarr"]
+    commands.pack("s.zarr")
+    assert commands.trace("s.zarr")["fits"]
     sample = vsodpipe.VideoDataset("s.zarr", keys=("img", "gt", "ignore"))[0]
     assert np.array_equal(sample["gt"].numpy().squeeze(), FIRST)
     assert np.array_equal(sample["ignore"].numpy().squeeze(), SECOND)

@@ -124,7 +124,7 @@ class FileSource:
     unreadable: Mapping[str, BadVideo] = field(default_factory=dict)
     """The videos that `--skip-bad` has already taken out of `listed`, by name."""
     origin: str | None = None
-    """The list, manifest or store that `listed` is read from; see `origin_changes`."""
+    """The list, manifest or store that `listed` is read from; see `store_origin`."""
     with_flow: bool = True
     """False if `--map flow` takes the place of the dataset's flow."""
     is_cheap: bool = field(default=True, init=False)

@@ -1,0 +1,43 @@
+"""The `vsodpipe import` that updates a dataset from its recorded sources."""
+
+import os
+from pathlib import Path
+
+from vsodpipe.datasets import catalogue
+from vsodpipe.datasets.importing import import_record
+from vsodpipe.datasets.naming import folders
+from vsodpipe.errors import few, shell
+from vsodpipe.updates.plan import UpdatePlan
+
+
+def list_commands(folder: Path) -> list[str]:
+    """Return the commands that import a dataset again; empty if they are not recorded."""
+    calls = [call for call in import_record.read_calls(folder) if call.sources]
+    if (card := import_record.read_card_key(folder)) is not None:
+        return [_format_import(folder, card, *call.list_arguments()) for call in calls]
+    return [_format_import(folder, "--own", folder.name)] if calls else []
+
+
+def explain_update(folder: Path, plan: UpdatePlan) -> tuple[str, list[str]] | None:
+    """Return why a dataset with this `plan` needs an update, and its commands; None if it does not.
+
+    An absent video needs none, unless its frames were only links to the files that are gone.
+    """
+    frames = {name: folders.list_images(folder / name / "RGB") for name in plan.absent}
+    lost = [name for name in frames if not any(map(os.path.exists, frames[name]))]
+    commands = [] if plan.is_empty else list_commands(folder)
+    if not lost:
+        return None if plan.is_empty else (describe_plan(plan), commands)
+    reason = f"the frames of {few(lost)} are links to files that are gone"
+    if len(lost) == len(list(folder.glob("*/RGB"))):
+        return f"{reason}. Restore them, or import them from their new place.", []
+    removals = (word for name in lost for word in ("--remove", name))
+    return reason, [_format_import(folder, "--own", folder.name, *removals), *commands]
+
+
+def describe_plan(plan: UpdatePlan) -> str:
+    return f"differs from its sources; {'; '.join(plan.describe())}"
+
+
+def _format_import(folder: Path, *words: object) -> str:
+    return shell("vsodpipe", "import", *words, *catalogue.data_option(folder.parent))

@@ -1,0 +1,60 @@
+"""`vsodpipe pack STORE`: the commands that read the recorded sources of a store again."""
+
+from dataclasses import replace
+from pathlib import Path
+
+from vsodpipe.errors import DataError, use_slashes
+from vsodpipe.io.files import shorten_path
+from vsodpipe.pack.options import PackOptions
+from vsodpipe.pack.planner.command import find_named_store
+from vsodpipe.provenance import store_origin
+from vsodpipe.provenance.records.recorded_sources import list_sources
+from vsodpipe.provenance.store_plan import plan_store
+from vsodpipe.store.reader import Store
+from vsodpipe.updates.confirmation import require_confirmation
+
+
+def recall_commands(options: PackOptions) -> list[PackOptions]:
+    """Return a command for each recorded source if `options` name only a store; else themselves.
+
+    They also stay if all sources are gone: `routes` then updates only maps and tables.
+    Raises UnconfirmedError if one of several commands would stop after another has written.
+    """
+    reads_no_video = options.remove or options.attributes
+    if options.more or options.out or options.network or reads_no_video:
+        return [options]
+    store = find_named_store(options)
+    if store is None or options.container not in ("zarr", store.container):
+        return [options]
+    skip_bad = options.skip_bad or bool(store.metadata.get("skipped"))
+    update = replace(options, out=store.url, container=store.container, skip_bad=skip_bad)
+    store = Store(store.url)  # with the name of its dataset, not of its file
+    first, *others = _name_sources(update, store) or [options]
+    if others:
+        parted = plan_store(store).parted
+        require_confirmation(store.url, parted, options.confirm, lambda _: ())
+    return [first, *(replace(other, force=False) for other in others)]  # one rebuilds all videos
+
+
+def _name_sources(update: PackOptions, store: Store) -> list[PackOptions]:
+    """Return `update` once for each source of the store that still exists."""
+    origin = store_origin.open_origin(store)
+    try:
+        sources = list_sources(store.url, store.metadata)
+    except DataError as error:
+        raise DataError(f"{error} Name them, and the store with --out.") from error
+    if isinstance(origin, Path) and store_origin.mirrors_folder(store):
+        masks = update.masks or next((source.masks for source in sources), None)
+        return [replace(update, name=origin.name, data=shorten_path(origin.parent), masks=masks)]
+    if origin is not None and not isinstance(origin, Path):
+        return [replace(update, name=use_slashes(str(origin.source.file)))]
+    return [
+        replace(
+            update,
+            name=source.names[0],
+            more=source.names[1:],
+            masks=update.masks or source.masks,
+            segments=update.segments or source.segments,
+        )
+        for source in sources
+    ]

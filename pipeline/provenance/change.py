@@ -1,0 +1,47 @@
+"""How a result differs from what it was made from, and which data a caller is about to read."""
+
+from collections.abc import Collection, Sequence
+from dataclasses import dataclass
+from typing import NamedTuple
+
+from vsodpipe.updates.plan import UpdatePlan
+
+
+class Usage(NamedTuple):
+    """The data that is read. None stands for all keys or videos."""
+
+    keys: frozenset[str] | None = None
+    """`img`, `gt`, `flow`, and the names of maps and attributes."""
+    videos: frozenset[str] | None = None
+
+    def reads(self, key: str) -> bool:
+        return self.keys is None or key in self.keys
+
+    def add_keys(self, keys: Collection[str]) -> "Usage":
+        return self if self.keys is None else self._replace(keys=self.keys.union(keys))
+
+
+@dataclass(frozen=True)
+class Change:
+    """A reason why a dataset, manifest or store needs an update."""
+
+    reason: str
+    commands: Sequence[str]
+    """The shell commands of the update. Empty if the result has not recorded them."""
+    plan: UpdatePlan | None = None
+    """The videos and keys that it concerns; None for all."""
+
+    def outdates(self, usage: Usage) -> bool:
+        """Return whether the update would alter the data of `usage`."""
+        return self.plan is None or bool(self.plan.list_outdated(usage.keys, usage.videos))
+
+    @property
+    def adds_videos(self) -> bool:
+        return self.plan is not None and bool(self.plan.added)
+
+
+def format_remedy(commands: Sequence[str]) -> str:
+    """Return the last sentence of a message about an outdated result."""
+    if not commands:
+        return "To update it, repeat the command that has made it."
+    return f"To update it, run: {' && '.join(commands)}"

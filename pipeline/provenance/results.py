@@ -1,0 +1,306 @@
+"""The datasets, manifests and stores of a project, each with the results that it is made from.
+
+    user's files -> imported dataset with its flow -> manifest -> store -> manifest -> copy
+
+A `Result` knows its `inputs`, how it differs from them, and the commands that update it.
+`list_updates` puts these commands in order, for `trace` and for the error of `require_current`.
+"""
+
+import os
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from contextlib import suppress
+from functools import cached_property
+from pathlib import Path
+
+from vsodpipe.datasets import catalogue
+from vsodpipe.datasets.hints import import_commands, manifest_commands
+from vsodpipe.datasets.importing.dataset_plan import plan_dataset
+from vsodpipe.errors import VsodpipeError, counted, few, shell, use_slashes
+from vsodpipe.io.files import shorten_location
+from vsodpipe.manifest import freshness, inheritance
+from vsodpipe.manifest.source import Source
+from vsodpipe.provenance import copy_changes, manifest_changes, stale_flow, store_origin
+from vsodpipe.provenance.change import Change, Usage
+from vsodpipe.provenance.store_plan import plan_store
+from vsodpipe.resolve.dataset import Dataset, list_datasets
+from vsodpipe.resolve.differences import is_decoded
+from vsodpipe.store.reader import Store
+from vsodpipe.store.view import StoreView
+from vsodpipe.updates.plan import UpdatePlan
+
+
+class Result:
+    """A dataset, manifest or store. Its properties raise DataError for damaged records.
+
+    This class itself stands for data at a URL, which is not compared with anything.
+    """
+
+    kind = "frames"
+    """What `trace` calls it."""
+
+    def __init__(self, path: str | Path, graph: "ResultGraph") -> None:
+        self.location = shorten_location(str(path))
+        """The path or URL, as messages show it."""
+        self.graph = graph
+
+    @property
+    def inputs(self) -> Sequence["Result"]:
+        """The results that it is made from."""
+        return ()
+
+    @property
+    def plan(self) -> UpdatePlan:
+        """What an update would do with the user's files."""
+        return UpdatePlan()
+
+    @property
+    def changes(self) -> Sequence[Change]:
+        """How it differs from its sources in ways that no reader would notice."""
+        return ()
+
+    @property
+    def faults(self) -> Sequence[Change]:
+        """The further reasons for an update, which those who read the files find themselves."""
+        return ()
+
+    @property
+    def commands(self) -> Sequence[str]:
+        """The commands that make it again from its inputs; empty if they are not recorded."""
+        return ()
+
+    def trace_usage(self, usage: Usage) -> Usage:
+        """Return the data of the inputs from which the data of `usage` follows."""
+        return usage
+
+    def describe(self) -> str:
+        """Return what it holds, and which of its videos have no source any more."""
+        details: list[str] = []
+        with suppress(VsodpipeError):  # its `changes` or `faults` say why
+            details += self._list_contents()
+            if self.plan.absent and self.plan.is_empty:
+                details.append(f"without the sources of {few(self.plan.absent)}")
+        return ", ".join(details)
+
+    def _list_contents(self) -> list[str]:
+        return []
+
+
+class FolderResult(Result):
+    """The folder of a dataset, with its flow."""
+
+    kind = "dataset"
+
+    def __init__(self, folder: Path, graph: "ResultGraph") -> None:
+        super().__init__(folder, graph)
+        self.folder = folder
+
+    @cached_property
+    def plan(self) -> UpdatePlan:
+        return plan_dataset(self.folder)
+
+    @cached_property
+    def changes(self) -> Sequence[Change]:
+        if (update := import_commands.explain_update(self.folder, self.plan)) is None:
+            return ()
+        reason, commands = update
+        if commands and (self.plan.added or self.plan.list_outdated(keys=())):  # new frames
+            commands += stale_flow.list_flow_commands(self.folder)
+        return [Change(reason, commands, self.plan)]
+
+    @cached_property
+    def faults(self) -> Sequence[Change]:
+        is_readable = not self.changes and catalogue.is_dataset(self.folder)
+        return stale_flow.find_flow_faults(self.folder) if is_readable else ()
+
+    @cached_property
+    def commands(self) -> Sequence[str]:
+        imports = import_commands.list_commands(self.folder)
+        return [*imports, *stale_flow.list_flow_commands(self.folder)]
+
+    def _list_contents(self) -> list[str]:
+        return [counted(len(catalogue.find(self.folder.name, self.folder.parent).videos), "video")]
+
+
+class ManifestResult(Result):
+    """Some datasets of a manifest file."""
+
+    kind = "manifest"
+
+    def __init__(self, datasets: Sequence[Dataset], graph: "ResultGraph") -> None:
+        self.source = datasets[0].source
+        super().__init__(self.source.file, graph)
+        self.datasets = datasets
+
+    @cached_property
+    def inputs(self) -> Sequence[Result]:
+        return [self.graph.open_frames(dataset) for dataset in self.datasets]
+
+    @cached_property
+    def changes(self) -> Sequence[Change]:
+        return [c for dataset in self.datasets for c in manifest_changes.find_changes(dataset)]
+
+    @cached_property
+    def faults(self) -> Sequence[Change]:
+        return manifest_changes.find_faults(self.datasets)
+
+    @cached_property
+    def commands(self) -> Sequence[str]:
+        manifest = self.source.manifest
+        if manifest.store and not manifest.made_by and isinstance(self.inputs[0], StoreResult):
+            store = self.inputs[0].store
+            if is_decoded(store) and manifest.name == store.dataset:  # `pack` has written it
+                return self.inputs[0].commands
+        return manifest_commands.list_commands(Path(self.source.file))
+
+    def trace_usage(self, usage: Usage) -> Usage:
+        if keys := manifest_changes.list_selecting_keys(self.datasets):
+            return usage.add_keys(keys)._replace(videos=None)  # others may be selected now
+        return usage
+
+    def _list_contents(self) -> list[str]:
+        return [f"{d.name} with {counted(len(d.videos), 'video')}" for d in self.datasets]
+
+
+class StoreResult(Result):
+    """A store, packed from the user's videos or from another result."""
+
+    kind = "store"
+
+    def __init__(self, url: str, graph: "ResultGraph", store: Store | None = None) -> None:
+        super().__init__(url, graph)
+        self.url = url
+        self._opened = store
+
+    @cached_property
+    def store(self) -> Store:
+        return self._opened or Store(self.url)
+
+    @cached_property
+    def _origin(self) -> Dataset | Path | None:
+        return store_origin.open_origin(self.store)
+
+    @cached_property
+    def inputs(self) -> Sequence[Result]:
+        return () if self._origin is None else [self.graph.open(self._origin)]
+
+    @cached_property
+    def plan(self) -> UpdatePlan:
+        return plan_store(self.store)
+
+    @cached_property
+    def changes(self) -> Sequence[Change]:
+        changes: list[Change] = []
+        if isinstance(self._origin, Path):
+            changes += copy_changes.compare_with_folder(self.store, self._origin, self.commands)
+        elif self._origin is not None:
+            changes += copy_changes.compare_with_dataset(self.store, self._origin, self.commands)
+        if not self.plan.is_empty:
+            changes.append(
+                Change(import_commands.describe_plan(self.plan), [self._format_pack()], self.plan)
+            )
+        return changes
+
+    @cached_property
+    def commands(self) -> Sequence[str]:
+        lacks_manifest = isinstance(self._origin, Path) and not store_origin.is_whole(self.store)
+        return () if lacks_manifest else [self._format_pack()]
+
+    def trace_usage(self, usage: Usage) -> Usage:
+        recordings = inheritance.read_part(self.store.metadata, self.url).recordings
+        videos = frozenset(self.store.videos) if usage.videos is None else usage.videos
+        return usage._replace(videos=videos.union(recordings.get(v, v) for v in videos))
+
+    def _list_contents(self) -> list[str]:
+        return [self.store.dataset, counted(len(self.store.videos), "video")]
+
+    def _format_pack(self) -> str:
+        return shell("vsodpipe", "pack", use_slashes(self.location))
+
+
+class ResultGraph:
+    """Opens each result once, so that what several others are made from is compared once."""
+
+    def __init__(self) -> None:
+        self._results: dict[tuple[str, ...], Result] = {}
+
+    def open(self, data: Dataset | Store | Path) -> Result:
+        """Return the result that has a dataset: its manifest file, else its store or folder."""
+        if isinstance(data, Path):
+            return self._remember(lambda: FolderResult(data, self), data)
+        if isinstance(data, Store):
+            return self.open_store(data.url, data.whole if isinstance(data, StoreView) else data)
+        file = data.source.local_file
+        if file is None or file.suffix != ".json":
+            return self.open_frames(data)
+        return self._remember(lambda: ManifestResult([data], self), file, data.name)
+
+    def open_manifest(self, source: Source) -> Result:
+        """Return the result that has all datasets of a manifest file."""
+        return ManifestResult(list_datasets(source), self)
+
+    def open_frames(self, dataset: Dataset) -> Result:
+        """Return the store or the folder that has the frames of a dataset."""
+        if dataset.is_stored:
+            return self.open_store(dataset.location)
+        if dataset.is_remote:
+            return Result(dataset.location, self)
+        return self.open(freshness.locate_dataset(dataset.source, dataset.split))
+
+    def open_store(self, url: str, store: Store | None = None) -> Result:
+        """Return the result of the store at `url`, which the caller may have opened already."""
+        if "://" in url:
+            return Result(url, self)
+        return self._remember(lambda: StoreResult(url, self, store), url)
+
+    def _remember(self, create: Callable[[], Result], path: str | Path, *names: str) -> Result:
+        key = (os.path.realpath(path), *names)
+        if key not in self._results:
+            self._results[key] = create()
+        return self._results[key]
+
+
+def find_updates(results: Iterable[Result]) -> dict[Result, Change]:
+    """Return why and how each outdated result has to be updated, inputs first.
+
+    A result is also outdated if one of its inputs is. So is one whose records cannot be read.
+    """
+    updates: dict[Result, Change] = {}
+    for result in sort_inputs_first(results):
+        try:
+            if changes := [*result.changes, *result.faults] or _follow_inputs(result, updates):
+                reasons = dict.fromkeys(change.reason for change in changes)
+                updates[result] = Change("; ".join(reasons), join_commands(changes))
+        except VsodpipeError as error:
+            updates[result] = Change(str(error), ())
+    return updates
+
+
+def list_updates(result: Result) -> list[str]:
+    """Return the commands that bring a result up to date, with those of its inputs."""
+    return join_commands(find_updates([result]).values())
+
+
+def join_commands(changes: Iterable[Change]) -> list[str]:
+    return list(dict.fromkeys(command for change in changes for command in change.commands))
+
+
+def sort_inputs_first(results: Iterable[Result]) -> list[Result]:
+    """Return `results` and all that they are made from, each after its inputs."""
+    visited = set()
+
+    def visit(result: Result) -> Iterator[Result]:
+        if result not in visited:
+            visited.add(result)
+            with suppress(VsodpipeError):  # its `changes` raise that too
+                for source in result.inputs:
+                    yield from visit(source)
+            yield result
+
+    return [visited_result for result in results for visited_result in visit(result)]
+
+
+def _follow_inputs(result: Result, updates: Mapping[Result, Change]) -> list[Change]:
+    """Return a change if `result` fits its inputs only until these are updated."""
+    outdated = (source for source in result.inputs if source in updates)
+    locations = list(dict.fromkeys(s.location for s in outdated if updates[s].commands))
+    return [Change(f"it is made from {few(locations)}", result.commands)] if locations else []

@@ -1,0 +1,88 @@
+"""The *origin* of a store: the dataset folder, list, manifest or store that it was packed from.
+
+`pack` records the path of a list, a selection or a store. A dataset folder is found by its name,
+beside the store or in the data root. A store of the user's own videos has no origin.
+"""
+
+import os
+from contextlib import suppress
+from pathlib import Path
+
+from vsodpipe.datasets import catalogue
+from vsodpipe.errors import DataError, UsageError
+from vsodpipe.io.files import shorten_path
+from vsodpipe.manifest import inheritance
+from vsodpipe.provenance import copy_changes
+from vsodpipe.provenance.records.segment_tables import read_tables
+from vsodpipe.provenance.records.source_arguments import read_arguments
+from vsodpipe.provenance.records.store_record import ORIGIN, is_copy
+from vsodpipe.resolve import names
+from vsodpipe.resolve.dataset import Dataset
+from vsodpipe.resolve.differences import is_decoded
+from vsodpipe.store.reader import Store
+
+
+def compute_origin_path(dataset: Dataset, url: str) -> str | None:
+    """Return the path of a dataset's origin, relative to the parent of the store at `url`.
+
+    Returns None for a whole dataset folder, and for a remote store or origin.
+    """
+    source = dataset.source
+    if "://" in url or dataset.is_remote or not os.path.exists(source.file):
+        return None
+    if source.store is None:
+        is_folder = catalogue.is_dataset(Path(source.root, dataset.split.original_name))
+        if os.path.isdir(source.file) or (is_folder and not dataset.is_part()):
+            return None
+    with suppress(ValueError):  # Windows has no relative path to another drive
+        folder = os.path.dirname(os.path.realpath(url))
+        return Path(os.path.relpath(os.path.realpath(source.file), folder)).as_posix()
+    return None
+
+
+def locate_origin(store: Store) -> Path | None:
+    """Return the recorded origin of a local store; None if it has none, or if that was deleted."""
+    relative_origin = store.record.read_detail(ORIGIN, str)
+    if "://" in store.url or relative_origin is None:
+        return None
+    store_parent = Path(os.path.realpath(store.url)).parent
+    path = Path(os.path.normpath(store_parent / relative_origin))
+    return shorten_path(path) if os.path.exists(path) else None
+
+
+def open_origin(store: Store) -> Dataset | Path | None:
+    """Return the recorded origin of a store if it is readable, else its dataset folder, if any."""
+    if (path := locate_origin(store)) is not None:
+        with suppress(DataError, UsageError):  # its files may be deleted once they are packed
+            return Dataset.from_name(names.open_source(path), store.metadata["dataset"])
+    return locate_folder(store)
+
+
+def locate_folder(store: Store) -> Path | None:
+    """Return the dataset folder that has the files of a store."""
+    if is_copy(store) or not store.record.has_files("img"):
+        return None
+    # A hold-out split has a name of its own; its `origin` is the dataset that has the folder.
+    name = inheritance.read_part(store.metadata, store.url).origin or store.metadata["dataset"]
+    if "://" not in store.url and (beside := Path(store.url).with_name(name)).is_dir():
+        return beside
+    folder = catalogue.data_root(None) / name
+    # The data root may have another dataset of this name.
+    return folder if folder.is_dir() and copy_changes.shares_frames(store, folder) else None
+
+
+def mirrors_folder(store: Store) -> bool:
+    """Return whether a store was packed from a whole dataset, which was given by its name."""
+    has_own_sources = read_arguments(store.url, store.metadata) or read_tables(
+        store.url, store.metadata
+    )
+    return is_whole(store) and not has_own_sources
+
+
+def is_whole(store: Store) -> bool:
+    """Return whether packing the dataset folder gives this store, so that it needs no manifest."""
+    part = inheritance.read_part(store.metadata, store.url)
+    selections = part.selections or ()
+    # A store of decoded videos applies its `--stride` or `--fps` itself.
+    is_thinned = is_decoded(store) and inheritance.only_lowers_frame_rate(selections)
+    return not part.origin and (is_thinned or not selections)

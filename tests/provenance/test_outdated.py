@@ -1,0 +1,153 @@
+"""Data whose sources have changed is not used, unless the user says that it is meant."""
+
+import shutil
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+from sequences import files, footage
+from sequences.journey import SHORT
+from sequences.shell import refuse, run_command, succeed
+
+import vsodpipe as vp
+from vsodpipe.errors import DataError
+
+CAT = replace(SHORT, empty_masks=(2,))
+DOG = replace(SHORT, recording=1)
+MAKE = {
+    "import": "import --own toy clips --masks masks --attributes labels.csv",
+    "pack": "pack clips --masks masks --attributes labels.csv --size 32 --out datasets/toy.zarr",
+}
+NETWORK = """from torch import nn
+class Net(nn.Conv2d):
+    def __init__(self): super().__init__(3, 1, 1)
+    def forward(self, img): return super().forward(img)
+"""
+TRAIN = "train net.py --manifest toy --device cpu --set epochs=1 --set data.size=[30,50]"
+
+
+def write_masks(name, video):
+    for frame in video.annotated:
+        labels = footage.render_labels(video, frame)
+        files.save_labels(Path(f"masks/{name}/{frame:05d}.png"), labels, "white")
+
+
+def write_video(name, video):
+    files.save_video_file(Path(f"clips/{name}.avi"), video)
+    write_masks(name, video)
+
+
+def write_table(**labels):
+    rows = (f"{name},{label},a {name}\n" for name, label in labels.items())
+    Path("labels.csv").write_text("video,label,caption\n" + "".join(rows))
+
+
+@pytest.fixture(params=MAKE)
+def made(request, monkeypatch):
+    monkeypatch.setattr(vp.models, "_registered", {})
+    Path("net.py").write_text(NETWORK)
+    write_video("cat", CAT)
+    write_video("dog", DOG)
+    write_table(cat=1, dog=2)
+    succeed(MAKE[request.param])
+    return request.param
+
+
+def read_mask(**arguments):
+    return vp.VideoDataset("toy", keys=["gt"], **arguments).read("cat", [2])["gt"]
+
+
+def follow(result):
+    assert result.list_remedies(), result.text
+    for words in result.list_remedies():
+        run_command(words, codes=(0,))
+
+
+def test_a_new_dataset_stops_and_an_open_one_goes_on(made):
+    opened = vp.VideoDataset("toy", keys=["gt"])
+    write_masks("cat", SHORT)
+    assert not opened.read("cat", [2])["gt"].any()
+    with pytest.raises(DataError, match="cat.*allow_outdated=True.*run: vsodpipe (.*)") as stop:
+        read_mask()
+    assert not read_mask(allow_outdated=True).any()
+    update = {"import": "import --own toy", "pack": "pack datasets/toy.zarr"}[made]
+    assert str(stop.value).endswith(update)
+    succeed(update)
+    assert read_mask().any()
+
+
+def test_only_the_keys_and_videos_in_use_count(made):
+    write_masks("cat", SHORT)
+    write_table(cat=1, dog=3)
+    assert vp.VideoDataset("toy", keys=["img", "caption"])[0]["caption"] == "a cat"
+    assert vp.VideoDataset("toy", keys=["gt"], videos=["dog"])
+    assert vp.VideoDataset("toy", keys=["label"], videos=["cat"])[0]["label"] == 1
+    with pytest.raises(DataError, match="dog"):
+        vp.VideoDataset("toy", keys=["label"])
+    with pytest.raises(DataError, match="dog"):
+        vp.VideoDataset("toy", keys=["img"]).read_attributes()
+
+
+def test_added_videos_and_absent_sources_stop_nothing(made, caplog):
+    write_video("hen", replace(SHORT, recording=2))
+    write_table(cat=1, dog=2, hen=3)
+    assert len(vp.VideoDataset("toy", keys=["gt", "label"]).videos) == 2
+    assert "hen" in caplog.text
+    shutil.rmtree("clips")
+    shutil.rmtree("masks")
+    caplog.clear()
+    assert len(vp.VideoDataset("toy", keys=["gt", "label"]).videos) == 2 and not caplog.text
+
+
+def test_a_manifest_outlasts_a_new_video_but_not_a_new_mask(caplog):
+    files.add_video("datasets/toy", "cat", SHORT)
+    Path("datasets/toy/cat/GT/00002.png").unlink()
+    succeed("manifest toy")
+    files.add_video("datasets/toy", "dog", DOG)
+    assert vp.VideoDataset("manifests/toy.json").videos == ["toy/cat"]
+    assert "Run: vsodpipe manifest toy" in caplog.text
+    shutil.copy("datasets/toy/cat/GT/00001.png", "datasets/toy/cat/GT/00002.png")
+    assert vp.VideoDataset("manifests/toy.json", keys=["img"])
+    with pytest.raises(DataError, match="Run: vsodpipe manifest toy"):
+        vp.VideoDataset("manifests/toy.json", allow_outdated=True)
+
+
+def test_the_remedy_updates_the_whole_chain(made):
+    succeed("manifest toy --video cat --name part")
+    succeed("pack manifests/part.json --size native --out copy.zarr")
+    write_masks("cat", SHORT)
+    stop = refuse("stats copy.zarr")
+    assert [words[0] for words in stop.list_remedies()] == [made, "manifest", "pack"]
+    follow(stop)
+    assert vp.VideoDataset("copy.zarr").read("cat", [2])["gt"].any()
+    assert succeed("trace").value["fits"]
+
+
+def test_a_selection_follows_the_attributes_that_have_chosen_it(made):
+    select = "manifest toy --where 'label == 1' --name ones"
+    succeed(select)
+    write_table(cat=1, dog=1)
+    assert "allow-outdated" not in refuse(select).error
+    follow(refuse("stats manifests/ones.json"))
+    assert len(vp.VideoDataset("manifests/ones.json").videos) == 2
+
+
+@pytest.mark.slow
+def test_commands_stop_unless_the_stored_state_is_meant(made):
+    succeed(f"{TRAIN} --run runs/a")
+    succeed("test runs/a --network net.py --dataset toy --device cpu")
+    write_masks("cat", SHORT)
+    succeed(f"{TRAIN} --run runs/a")  # a run that has begun keeps its data
+    succeed("test runs/a --network net.py --dataset toy --device cpu")  # which reads no mask
+    files.save_video_file(Path("clips/dog.avi"), replace(SHORT, recording=2))
+    for command in (
+        f"{TRAIN} --run runs/b",
+        "test runs/a --network net.py --dataset toy --device cpu",
+        "eval runs/a",
+        "report runs/a",
+        "stats toy",
+        "pack toy --size 16 --out copy.zarr",
+        "run toy --network net.py --no-objects --set epochs=1 --engine dis --device cpu",
+    )[: 7 if made == "import" else 6]:
+        assert "--allow-outdated" in refuse(command).error
+        succeed(f"{command} --allow-outdated")
