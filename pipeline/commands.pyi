@@ -405,7 +405,7 @@ def report(
     """
 
 def trace(path: str | Path | None = None) -> dict[str, Any]:
-    """Show the provenance of a result, step by step, and which inputs have changed since.
+    """Show what a result was made from, what has changed since, and the commands that update it.
 
     Args:
         path: Metrics, saliency maps, run, checkpoint, store, manifest, flow, imported dataset or
@@ -463,7 +463,8 @@ def pack(
     """Pack videos or a dataset, with masks and flow, into a zarr store.
 
     Args:
-        name: Dataset or manifest; or videos: a file, folder, glob, pattern, archive, URL or list.
+        name: Dataset or manifest; videos: a file, folder, glob, pattern, archive, URL or list; or a
+            store, which reads its sources again.
         more: More videos.
         format: Store format; hdf5 is only for a dataset or manifest.
         size: Stored size in pixels: N, HEIGHTxWIDTH, 480p (always 480x854), native, or short:N for
