@@ -184,7 +184,9 @@ CutsOption = Annotated[
 ]
 MasksAsOption = Annotated[
     choices.MasksAs | None,
-    Option("--masks-as", help="What counts as foreground in the masks (default: detected)."),
+    Option(
+        "--masks-as", help="What counts as foreground in the masks (default: as before, else auto)."
+    ),
 ]
 ClassOption = Annotated[
     list[str] | None,

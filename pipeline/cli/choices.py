@@ -22,7 +22,7 @@ Protocol = Literal[
     "davis16", "davsod", "pysod", "a2s", "fbms", "ytobj", "tmo", "davis17", "davis17-unsupervised"
 ]
 Frames = Literal["trim", "inner", "all", "non-empty"]
-MasksAs = Literal["white", "black", "objects", "alpha"]
+MasksAs = Literal["white", "black", "objects", "alpha", "auto"]
 Table = Literal["table", "json", "csv", "markdown", "latex"]
 
 OLD_WORDS = {"picture": "images", "raw": "vectors"}

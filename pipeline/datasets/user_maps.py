@@ -20,6 +20,7 @@ from vsodpipe.datasets.discovery import patterns
 from vsodpipe.datasets.naming import folders
 from vsodpipe.errors import DataError, UsageError, shell
 from vsodpipe.io.files import read_bytes
+from vsodpipe.runtime.option_fields import NONE
 from vsodpipe.runtime.progress import Reporter
 
 ROLE_WORDS = {
@@ -94,11 +95,14 @@ def is_present(source: str) -> bool:
 def parse_options(texts: Iterable[str]) -> dict[MapName, Path]:
     """Parse the values of `--map`, and return each map's absolute folder or pattern.
 
-    Raises UsageError for a malformed or repeated map, and DataError for a missing folder.
+    `KEY=none` is left out. Raises UsageError for a malformed or repeated map, and DataError for a
+    missing folder.
     """
     maps: dict[MapName, Path] = {}
     for text in texts:
         name, _, source = text.partition("=")
+        if source == NONE:
+            continue
         if not source:
             raise UsageError(f"--map {text}: expected NAME=FOLDER, such as edge=edges.")
         if "://" in source or not is_present(os.path.expanduser(source)):
@@ -108,6 +112,17 @@ def parse_options(texts: Iterable[str]) -> dict[MapName, Path]:
             raise UsageError(f"--map {map_name.key}: is given twice. Name one folder for each map.")
         maps[map_name] = Path(os.path.abspath(Path(source).expanduser()))
     return maps
+
+
+def get_key(text: str) -> str:
+    """Return KEY of a `--map` value `KEY[:ROLE]=FOLDER`."""
+    return text.partition("=")[0].partition(":")[0]
+
+
+def list_dropped_keys(masks: str | None, texts: Iterable[str]) -> set[str]:
+    """Return the labels that `--masks none` (`gt`) and `--map KEY=none` take out of a result."""
+    keys = {get_key(text) for text in texts if text.partition("=")[2] == NONE}
+    return keys | {"gt"} if masks == NONE else keys
 
 
 def make_key(folder: str) -> str:

@@ -101,7 +101,6 @@ class ListContext(Generic[V]):
     """The videos that earlier commands have removed; see `sources.kept_out`."""
     is_forced: bool = False
     """Whether the command has `--force`."""
-
     confirmed: Collection[str] = ()
     """The values of `--confirm`."""
     failed: Mapping[str, str] = field(default_factory=dict)
@@ -126,7 +125,6 @@ class Listing(Generic[V]):
     """The number of stored videos that stay, although the command has not named them."""
     removed: Collection[RemovedVideo] = ()
     """The videos of `--remove`, in this command or earlier, that later updates leave out."""
-
     moved: Mapping[str, str] = field(default_factory=dict)
     """The old URL of each stored recording that has moved -> its new one."""
 

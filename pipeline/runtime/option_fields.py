@@ -4,6 +4,9 @@ from collections.abc import Container, Mapping
 from dataclasses import fields
 from typing import Any
 
+NONE = "none"
+"""In place of a source of masks, maps or attributes: the result is to have none."""
+
 _FLAGS = {
     "container": "--format",
     "network": "--for",

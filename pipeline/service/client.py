@@ -24,10 +24,12 @@ from urllib.parse import urlsplit
 from vsodpipe import record_files
 from vsodpipe.errors import Interrupted, UsageError, VsodpipeError, shell
 from vsodpipe.io.remote import local_tokens
+from vsodpipe.runtime.option_fields import format_flags
 from vsodpipe.runtime.progress import Counter, Reporter
 from vsodpipe.service.input_files import compute_checksum
 from vsodpipe.service.part_size import PartSize
 from vsodpipe.service.senders import Sender
+from vsodpipe.updates.confirmation import split_remedy
 
 T = TypeVar("T")
 
@@ -37,9 +39,9 @@ _TIMEOUT_SECONDS = 60.0
 """Seconds without data after which a connection counts as lost; event streams send more often."""
 _CONNECTION_ERRORS = (ConnectionError, TimeoutError, ssl.SSLError)
 _ENDS_WITH_UPDATE = re.compile(
-    r": vsodpipe (import --own|pack) \S+ --(attributes|remove) [^&]*[^.]$"
+    r": vsodpipe (import --own|pack) \S+ (--data \S+ )?--remove [^&]*[^.]$"
 )
-"""Matches a warning that ends with a command which names no videos, and so works for a client."""
+"""Matches a line that ends with a command which names no videos, and so works for a client."""
 
 
 class _NotFoundError(UsageError):
@@ -399,7 +401,10 @@ def _wait_for_job(
             shutil.copyfileobj(answer, sys.stdout.buffer)
         sys.stdout.flush()
     if ended["state"] != "done":
-        failure = VsodpipeError(ended["message"] or f"job {job} {ended['state']}.")
+        message, patterns = split_remedy(ended["message"] or f"job {job} {ended['state']}.")
+        if patterns:
+            message += f"repeat the command with {shell(*format_flags({'confirm': patterns}))}"
+        failure = VsodpipeError(message)
         failure.exit_code = ended["code"] or 1
         raise failure
 
@@ -459,9 +464,9 @@ class _EventPrinter(ExitStack):
     def _show_line(self, text: str) -> None:
         if self._counter is not None and self._counter.done >= self._counter.total:
             self.close()  # so that the line appears below the finished bar
+        if _ENDS_WITH_UPDATE.search(text):
+            text += f" {shell('--server', self._url)}"
         if text.startswith("warning: "):
-            if _ENDS_WITH_UPDATE.search(text):
-                text += f" {shell('--server', self._url)}"
             self._reporter.warn(text.removeprefix("warning: "))
         elif self._lines and not text.startswith(self._hidden_starts):
             self._reporter.say(text)

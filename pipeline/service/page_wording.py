@@ -11,6 +11,7 @@ from typing import Any
 from vsodpipe import record_files
 from vsodpipe.service.jobs.kinds import KINDS
 from vsodpipe.service.server.settings import MASKS, VIDEOS
+from vsodpipe.updates.confirmation import split_remedy
 
 REPLACE_REMEDY = 'To replace, repeat the request with "replace": true.'
 """The page leaves this sentence out, and asks the user."""
@@ -85,11 +86,13 @@ def reword_message(text: str, *, is_about_uploads: bool = False) -> str:
 
 
 def reword_job(job: Mapping[str, Any]) -> dict[str, Any]:
-    """Return `page_message` and `page_warnings` of a job."""
+    """Return `page_message`, `page_warnings` and `unconfirmed` of a job."""
     has_uploads = _UPLOADS.search(str(job["arguments"].get("name"))) is not None
-    message = job["message"] and reword_message(job["message"], is_about_uploads=has_uploads)
+    text, unconfirmed = split_remedy(job["message"] or "")
+    text += "confirm them." if unconfirmed else ""
+    message = job["message"] and reword_message(text, is_about_uploads=has_uploads)
     warnings = [reword_message(text, is_about_uploads=has_uploads) for text in job["warnings"]]
-    return {"page_message": message, "page_warnings": warnings}
+    return {"page_message": message, "page_warnings": warnings, "unconfirmed": unconfirmed}
 
 
 def _shorten_paths(text: str) -> str:

@@ -1,7 +1,9 @@
 """Stop an update whose frames and labels may have parted, until the user confirms it."""
 
+import shlex
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
+from itertools import pairwise
 
 from vsodpipe.errors import DataError, few, shell
 from vsodpipe.updates.name_patterns import NamePatterns
@@ -10,6 +12,7 @@ MAX_EXPLAINED = 10
 """Videos whose reasons the error gives."""
 MAX_NAMED = 40
 """Videos that a printed command names one by one; for more, it has `*`."""
+_REMEDY = "If they are right as they are"
 
 
 class UnconfirmedError(DataError):
@@ -50,7 +53,17 @@ def propose_confirming(format_command: Callable[[Sequence[str]], str]) -> Iterat
         yield
     except UnconfirmedError as error:
         command = format_command(error.videos if len(error.videos) <= MAX_NAMED else ["*"])
-        raise DataError(f"{error} If they are right as they are: {command}") from error
+        raise DataError(f"{error} {_REMEDY}: {command}") from error
+
+
+def split_remedy(message: str) -> tuple[str, list[str]]:
+    """Return a message up to the command of `propose_confirming`, and what that command confirms.
+
+    A server reads its jobs' errors so, as their commands have paths of its own.
+    """
+    start, lead, command = message.partition(f"{_REMEDY}: ")
+    words = pairwise(shlex.split(command))
+    return start + lead, [value for flag, value in words if flag == "--confirm"]
 
 
 def describe_absent(result: str, names: Sequence[str], command: Sequence[object]) -> str:

@@ -1,4 +1,4 @@
-"""A cell of a table means the video that it was written for, and no namesake."""
+"""A cell of a table means the video that has its path now, and no namesake."""
 
 import os
 import random
@@ -6,7 +6,6 @@ from pathlib import Path
 
 import pytest
 
-from vsodpipe.datasets.discovery.recognition import Identity, match_videos
 from vsodpipe.datasets.owners import VideoPlace, describe_choices, find_owners
 
 
@@ -16,26 +15,21 @@ def enter_empty_folder(tmp_path, monkeypatch):
 
 
 def make_places(text):
-    """`a=new.mp4<old.mp4` is the renamed video a, `a=` has no path, and `a=x.mp4!` is deleted."""
+    """`a=b.mp4` is the video a in that file, `a=` has no path, and `a=x.mp4!` is deleted."""
     places = []
     for word in text.split():
-        name, _, paths = word.removesuffix("!").partition("=")
-        url, *former_urls = (os.path.abspath(path) if path else "" for path in paths.split("<"))
-        places.append(VideoPlace(name, url, tuple(former_urls), word.endswith("!")))
+        name, _, path = word.removesuffix("!").partition("=")
+        places.append(VideoPlace(name, path and os.path.abspath(path), word.endswith("!")))
     return places
 
 
-def find(table, cells, videos, earlier=""):
-    """Return the videos of each cell, or `-`. `earlier` has unchanged rows, as `cell:video`."""
-
-    def is_written_for(cell, video):
-        return f"{cell}:{video.name}" in earlier.split()
-
+def find(table, cells, videos):
+    """Return the videos of each cell, or `-`."""
     cells, places = cells.split(), make_places(videos)
     answers = set()
     for seed in range(3):  # no answer depends on the order of the rows
         shuffled = random.Random(seed).sample(cells, len(cells))
-        found = find_owners(table, shuffled, places, is_written_for)
+        found = find_owners(table, shuffled, places)
         names = ("|".join(sorted(video.name for video in found[cell].videos)) for cell in cells)
         answers.add(" ".join(name or "-" for name in names))
     (answer,) = answers
@@ -82,36 +76,15 @@ def find(table, cells, videos, earlier=""):
         ("t.csv", "x/day1/a.mp4 day2/a.mp4 a", "day1-a= day2-a=", "day1-a day2-a -"),
         ("t.csv", "cat/001 dog/001", "cat-001.mp4= dog-001.mp4=", "cat-001.mp4 dog-001.mp4"),
         # Renamed and deleted files
-        ("t.csv", "clips/b.mp4", "a=clips/c.mp4<clips/a.mp4<clips/b.mp4", "a"),
-        ("t.csv", "clips/a.mp4", "a=clips/renamed_by_0.9.0.mp4", "a"),
-        ("t.csv", "a b", "a=clips/c.mp4<clips/b.mp4 clips-a=clips/a.mp4", "clips-a a"),
-        ("t.csv", "a.mp4 b.mp4", "a=clips/b.mp4<clips/a.mp4", "- a"),
+        ("t.csv", "a clips/a.mp4 b", "a=clips/b.mp4", "- - a"),
+        ("t.csv", "a b", "a=clips/b.mp4 b=clips/a.mp4", "b a"),
         ("t.csv", "a.mp4", "a=clips/a.mp4!", "a"),
-        ("t.csv", "a.mp4", "a=clips/b.mp4<clips/a.mp4 x=clips/a.mp4", "x"),
-        ("t.csv", "a", "a=clips/b.mp4<clips/a.mp4 x=clips/a.mp4", "a|x"),
+        ("t.csv", "a.mp4", "a=one/a.mp4! two-a=two/a.mp4", "two-a"),
+        ("t.csv", "a", "a=clips/.a.gone/a.mp4!", "-"),
     ],
 )
 def test_a_new_row_means(table, cells, videos, expected):
     assert find(table, cells, videos) == expected
-
-
-@pytest.mark.parametrize(
-    ("cells", "videos", "earlier", "expected"),
-    [
-        ("a.mp4", "a=b.mp4<a.mp4 x=a.mp4", "a.mp4:a", "a"),
-        ("a.mp4 b.mp4", "a=b.mp4<a.mp4 x=a.mp4", "a.mp4:a", "x a"),
-        ("a.mp4", "a=/disk/a.mp4 x=a.mp4", "a.mp4:a", "a"),
-        # Files were renumbered, and all have the same label.
-        (
-            "1.mp4 2.mp4 3.mp4",
-            "1=2.mp4<1.mp4 2=3.mp4<2.mp4 x=1.mp4",
-            "1.mp4:1 2.mp4:1 2.mp4:2 3.mp4:2",
-            "x 1 2",
-        ),
-    ],
-)
-def test_an_unchanged_row_stays_with_its_video(cells, videos, earlier, expected):
-    assert find("t.csv", cells, videos, earlier) == expected
 
 
 def test_a_folder_with_a_table_of_its_own_gets_no_row_of_its_neighbour():
@@ -126,9 +99,3 @@ def test_the_proposed_cells_work(table):
     videos = "a=one/x/a.mp4 two-a=one/y/a.mp4 far-a=/far/a.mp4"
     cells = describe_choices(table, make_places(videos)).partition(": ")[2].split(" or ")
     assert [find(table, cell, videos) for cell in cells] == ["a", "two-a", "far-a"]
-
-
-def test_two_copies_of_a_video_keep_their_names():
-    known = [Identity("first", "/x/1", "same"), Identity("second", "/x/2", "same")]
-    listed = [Identity("2", "/x/2", "same"), Identity("1", "/x/1", "same")]
-    assert match_videos(known, listed) == {"first": "/x/1", "second": "/x/2"}

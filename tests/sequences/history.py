@@ -2,8 +2,8 @@
 
 After each update, these rules hold:
 
-- No frame has the mask, flow or label of another frame or video.
-- What is missing, outdated or stored twice comes with a warning.
+- Each present video is stored once, with the frames, masks, flow and label of a first run.
+- Each absent video is as it was, and a stop for `--confirm` has changed nothing.
 - No frame, mask, flow or file of the user is lost, unless the user has given it up.
 - Each printed command works: a remedy ends its error, and a restore brings back what it names.
 """
@@ -18,7 +18,7 @@ import subprocess
 import tempfile
 from collections.abc import Collection, Iterator
 from contextlib import chdir, contextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from itertools import count, pairwise
 from pathlib import Path
 from unittest import mock
@@ -47,8 +47,6 @@ EDITS = {
 }
 """The edits of `World` and `User`, and their weights."""
 _COMMAND = re.compile(r": ((?:vsodpipe|cp) .*?)\.?$", re.MULTILINE)
-_WARNING = re.compile(r"^warning: (?!unpacked|\d+ masks? left out|.* 1 px of motion)", re.MULTILINE)
-"""A warning that is not among those that every update may have."""
 
 
 @dataclass(frozen=True)
@@ -108,6 +106,20 @@ class Refusal(Exception):
     """A command has stopped without a command as its remedy, which ends a history."""
 
 
+class Tidied(Exception):
+    """After a stop, the user has renamed masks and rows, and begins the update again."""
+
+
+def hash_results() -> dict[Path, object]:
+    """Return what the files of all datasets and stores hold. Unpacked sources do not count."""
+    files = (file for root in (DATASET, *Path().glob("*.zarr")) for file in root.rglob("*"))
+    return {
+        file: os.readlink(file) if file.is_symlink() else hash(file.read_bytes())
+        for file in files
+        if not file.is_dir()
+    }
+
+
 def read_store(url: str | Path) -> dict[str, StoredVideo]:
     if not Path(url, "zarr.json").exists():
         return {}
@@ -165,8 +177,6 @@ class User:
         self.log = [str(habits)]
         self.said = ""
         """What the commands of the last update have printed."""
-        self.doubts: list[str] = []
-        """What was missing or outdated after an update that has warned."""
         self._stride = habits.stride
         self._named_tables: set[Path] = set()
         self._removals: list[str] = []
@@ -287,8 +297,14 @@ class User:
 
     def insist(self, line: str) -> None:
         """Run a command. If its error names a command, that has to end the error."""
+        before = hash_results()
         if (result := self.type(line)).value is not None:
             return
+        if "--confirm" in result.error:
+            is_unchanged = hash_results() == before or self.habits.zips_videos
+            require(is_unchanged, "a stop has changed something", line)
+            if self.world.follow_files():
+                raise Tidied
         if not (remedies := _COMMAND.findall(f"error: {result.error}")):
             raise Refusal(result.error)
         self.obey(remedies[0])
@@ -319,21 +335,29 @@ class User:
         before, stored_before = read_work(), read_store(STORE)
         flow_before = {} if force else list_flow()
         self.said = ""
-        for command in commands:
-            self.insist(command)
-            if command.startswith("import"):
-                kept = (flow_before.get(video, flow) == flow for video, flow in list_flow().items())
-                require(all(kept), "lost flow", command)
+        try:
+            self._run_commands(commands, flow_before)
+        except Tidied:
+            self._run_commands(self.list_commands(force), flow_before)
         removed = {r.number for r in self.world.recordings if r.is_removed}
         self._named_tables = set(self.world.tables)
         self._removals = []
         self.world.note_places()
         self.check_nothing_lost(before, removed, force)
         self._check_result()
+        if not force:
+            self._check_absent(stored_before)
         for line in self.said.splitlines():
             if (advice := _COMMAND.findall(line)) and line.startswith(("warning", "note")):
                 with self.try_out("the advice"):
                     self._follow_advice(line, advice[0], stored_before)
+
+    def _run_commands(self, commands: list[str], flow_before: dict) -> None:
+        for command in commands:
+            self.insist(command)
+            if command.startswith("import"):
+                kept = (flow_before.get(video, flow) == flow for video, flow in list_flow().items())
+                require(all(kept), "lost flow", command)
 
     def _follow_trace(self) -> None:
         with self.try_out("trace"):
@@ -348,7 +372,7 @@ class User:
 
     def _is_excused(self) -> bool:
         """Return whether the last error is about the user's files, and not about the command."""
-        causes = ("--skip-bad", "already exists, with other", "was made with other settings")
+        causes = ("--skip-bad", "--confirm", "was made with other settings")
         return any(words in self.log[-1] for words in causes)
 
     def _follow_advice(self, line: str, advice: str, stored: dict[str, StoredVideo]) -> None:
@@ -419,14 +443,23 @@ class User:
         for video in videos.values():
             by_number.setdefault(video.codes[0] // SERIALS, []).append(video)
         for recording in self.world.list_usable():
-            if fault := self._find_difference(recording, by_number.get(recording.number, [])):
-                require(_WARNING.search(self.said), f"silently {fault}", recording.place)
-                self.doubts.append(f"{fault} {recording.place}")
-                self.log.append(f"# {fault}: {recording.place}")
+            fault = self._find_difference(recording, by_number.get(recording.number, []))
+            require(fault is None, str(fault), recording.place)
+
+    def _check_absent(self, before: dict[str, StoredVideo]) -> None:
+        """A dataset cannot keep the frames that it has only linked."""
+        if self.habits.command == "import" and self.habits.layout.videos == "folders":
+            return
+        absent = {r.number for r in self.world.recordings if not (r.place or r.is_removed)}
+        after = read_store(STORE)
+        for name, video in before.items():
+            if video.codes[0] // SERIALS in absent and name in after:
+                is_same = replace(after[name], label=None) == replace(video, label=None)
+                require(is_same, "an absent video has changed", name)
+            elif video.codes[0] // SERIALS in absent:
+                require("removed" in self.said, "an absent video is gone", name)
 
     def _find_difference(self, recording: world.Recording, found: list[StoredVideo]) -> str | None:
-        if not recording.row_place and self.habits.layout.has_segments:
-            return None
         if len(found) != 1:
             return "stored twice" if found else "missing"
         (video,) = found
@@ -440,8 +473,7 @@ class User:
         for code in set(codes) - self._painted:
             if video.masks.get(code, (code, None))[1] != expected.get(code):
                 return "outdated masks"
-        is_labelled = video.label == recording.label or not recording.row_place
-        return None if is_labelled else "outdated label"
+        return None if video.label == recording.label else "outdated label"
 
     def play(self, rounds: int) -> None:
         """Start a project, and edit and update it. Raises Fault or Refusal, with the log."""
@@ -462,7 +494,7 @@ class User:
 
 
 def play_history(seed: int) -> str:
-    """Play the history of a seed. Return `ok`, or else what was refused or warned of."""
+    """Play the history of a seed. Return `ok`, or else what was refused."""
     habits = Habits.sample(random.Random(f"habits {seed}"))
     with tempfile.TemporaryDirectory() as folder:
         (project := Path(os.path.realpath(folder), "project")).mkdir()
@@ -473,4 +505,4 @@ def play_history(seed: int) -> str:
                 user.play(rounds=5)
             except Refusal as refusal:
                 return f"refused: {refusal}"
-    return f"warned: {user.doubts[0]}" if user.doubts else "ok"
+    return "ok"

@@ -9,8 +9,7 @@ import pytest
 
 from helpers.serving import serving
 from helpers.zygote import Fault
-from sequences import shell, world
-from sequences import test_pairing as pairing
+from sequences import numbered, shell, world
 from sequences.history import DATASET, Habits, User, play_history, read_store, read_work
 from sequences.world import Layout, World
 
@@ -55,7 +54,7 @@ def test_no_frame_is_lost_on_a_server(tmp_path, monkeypatch, command):
             world.erase(Path("clips")), world.erase(Path("masks"))
             files.add_video("one")
             recorded |= set(map(files.recordings[-1].encode, files.recordings[-1].serials))
-            shell.succeed(f"{command} --server {server.url}")
+            shell.succeed(f"{command} --confirm one --server {server.url}")
             assert recorded <= read_work(root)
         aside = [file for file in root.glob(".set-aside/*/**/*") if file.is_file()]
         assert {server.get(f"/data/{file.relative_to(root)}").status for file in aside} == {404}
@@ -148,20 +147,21 @@ def test_a_server_follows_renamed_frames_and_its_advice_works(tmp_path, monkeypa
     (root := tmp_path / "server/datasets").mkdir(parents=True)
     monkeypatch.chdir(tmp_path)
 
-    def update(*rows):
-        pairing.write_table(*rows), shutil.make_archive("card", "zip", "clips")
+    def update(*rows, run=shell.succeed, option=""):
+        numbered.write_table(*rows), shutil.make_archive("card", "zip", "clips")
         options = f"--masks ./masks --attributes ./t.csv --server {server.url}"
-        return shell.succeed(f"import --own lab {source} {options}").text
+        return run(f"import --own lab {source} {options} {option}")
 
     def read_rows():
         return (root / "lab/attributes.csv").read_text().replace('"', "").split()[1:]
 
     for number, name in enumerate("abc", 1):
-        pairing.record(name, number, is_folder=True)
+        numbered.record(name, number, is_folder=True)
     with serving(root, log=tmp_path / "log") as server:
         update("a,1", "b,2", "c,3")
-        pairing.move("a", "d"), shutil.rmtree("clips/b")
-        text = update("d,4", "b,5", "c,3")
-        assert read_rows() == ["a,4", "b,2", "c,3"]
-        pairing.follow_advice(text, "If they are corrections, confirm them: ")
-        assert read_rows() == ["a,4", "b,5", "c,3"]
+        numbered.move("a", "d"), shutil.rmtree("clips/b")
+        error = update("d,1", "b,5", "c,3", run=shell.refuse).error
+        assert error.endswith("repeat the command with --confirm b")
+        assert read_rows() == ["a,1", "b,2", "c,3"]
+        update("d,1", "b,5", "c,3", option="--confirm b")
+        assert read_rows() == ["a,1", "b,5", "c,3"]

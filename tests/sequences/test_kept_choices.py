@@ -7,8 +7,8 @@ import numpy as np
 import pytest
 
 import vsodpipe as vp
+from sequences.numbered import save
 from sequences.shell import TRAIN, succeed
-from sequences.test_pairing import save
 from vsodpipe.models import weights_io
 
 FOR_NETWORK = f"pack my/D_test --for {shlex.quote(TRAIN[1])}"

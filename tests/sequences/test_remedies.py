@@ -11,8 +11,7 @@ import cv2
 import numpy as np
 import pytest
 
-from sequences.shell import refuse, succeed
-from sequences.test_pairing import (
+from sequences.numbered import (
     IMPORT,
     PACK,
     delete,
@@ -23,6 +22,7 @@ from sequences.test_pairing import (
     record,
     write_table,
 )
+from sequences.shell import refuse, succeed
 from vsodpipe.store.reader import Store
 
 FLOW = "flow lab --engine dis"

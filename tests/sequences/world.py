@@ -120,8 +120,8 @@ class World:
         self.layout = layout
         self.chance = chance
         self.recordings: list[Recording] = []
-        self.known_places: dict[int, set[str]] = {}
-        """The places at which a command has seen each recording."""
+        self.seen: dict[int, str] = {}
+        """The place at which the last update has seen each recording."""
         self.given_up: set[tuple[int, int]] = set()
         """The masks that the user has overwritten."""
         self.tables: dict[Path, list[tuple[object, ...]]] = {}
@@ -199,18 +199,17 @@ class World:
 
     def note_places(self) -> None:
         """Remember that a command has seen the files."""
-        for recording in self.list_usable():
-            known = self.known_places.get(recording.number, set())
-            known &= {recording.mask_place, recording.row_place}
-            self.known_places[recording.number] = known | {recording.place}
+        self.seen = {recording.number: recording.place for recording in self.list_usable()}
 
-    def _is_known(self, recording: Recording) -> bool:
-        """Return whether a command has seen a recording where its masks and its row are."""
-        places = {recording.mask_place, recording.row_place} - {""}
-        return places <= self.known_places.get(recording.number, set())
+    def follow_files(self) -> bool:
+        """Give masks and rows the names of their files; return whether any had others."""
+        lagging = [r for r in self.recordings if r.place and r.place != r.mask_place]
+        for recording in lagging:
+            self._relocate(recording, recording.place)
+        return bool(lagging)
 
     def _move(self, old: Path, new: Path) -> None:
-        if old.exists():
+        if old.exists() and old != new:
             new.parent.mkdir(parents=True, exist_ok=True)
             old.rename(new)
 
@@ -255,12 +254,8 @@ class World:
         Path("masks", recording.mask_place, f"{serial:05d}.png").unlink()
         return f"{recording.mask_place} {serial}"
 
-    def correct_label(self) -> str | None:
+    def correct_label(self) -> str:
         recording = self._pick()
-        others = (r for r in self.recordings if r != recording)
-        is_taken = any(recording.row_place in (r.place, r.mask_place) for r in others)
-        if is_taken or not recording.row_place:  # the edited row would be the other video's
-            return None
         recording.corrections += 1
         return recording.row_place
 
@@ -276,29 +271,21 @@ class World:
     def rename_file(self) -> str | None:
         """Rename only the file of a video that a command has seen."""
         recording, place = self._pick(), self._choose_place()
-        if place is None or not self._is_known(recording):
+        if place is None or self.seen.get(recording.number) != recording.mask_place:
             return None
         self._move(self.locate(recording.place), self.locate(place))
         old, recording.place = recording.place, place
         return f"{old} to {place}"
 
     def reuse_name(self) -> str | None:
-        """Rename a video and its masks. A new video takes its name, and the table is forgotten."""
-        place = self._choose_place()
-        for recording in filter(self._is_known, self._pick_tidy() if place else ()):
-            if (recording.label, recording.row_place) not in self._list_written_rows():
-                continue
-            old = recording.place
-            self._relocate(recording, place)
-            recording.row_place = old
-            self.add_video(old)
-            self.recordings[-1].row_place = ""
-            return f"{old} to {place}"
-        return None
-
-    def _list_written_rows(self) -> set[tuple[int, str]]:
-        labels = {row[1] for rows in self.tables.values() for row in rows}
-        return {(r.label, r.row_place) for r in self.recordings if r.label in labels}
+        """Rename a video with its masks and its row, and give its name to a new video."""
+        place, tidy = self._choose_place(), self._pick_tidy()
+        if not (place and tidy):
+            return None
+        old = tidy[0].place
+        self._relocate(tidy[0], place)
+        self.add_video(old)
+        return f"{old} to {place}"
 
     def renumber(self) -> str | None:
         """Delete a video, and let others move up, with their masks and rows."""
@@ -323,18 +310,13 @@ class World:
         return (recording := self._pick_spare()) and self._forget(recording)
 
     def delete_file(self) -> str | None:
-        """Delete a video, but not its masks or its row."""
+        """Delete a video that a command has seen, but not its masks or its row."""
         recording = self._pick_spare()
-        if recording and not self._would_seem_edited(recording):
+        if recording and self.seen.get(recording.number) == recording.mask_place:
             erase(self.locate(recording.place))
             place, recording.place = recording.place, ""
             return place
         return None
-
-    def _would_seem_edited(self, recording: Recording) -> bool:
-        """Return whether the files would then be just those of a video that was edited in place."""
-        is_taken = any(r.place == recording.row_place for r in self.recordings if r != recording)
-        return is_taken and not self._is_known(recording)
 
     def replace_all(self) -> str | None:
         """Record over a video, with new masks and a new row."""

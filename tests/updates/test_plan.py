@@ -89,3 +89,8 @@ def test_the_stop_names_the_videos_that_no_pattern_confirms():
         propose_confirming(lambda names: " ".join(["run", *names])),
     ):
         require_confirmation("s", parted, ["c*", "wolf"], lambda n: ["wolf"] * (n == "fox"))
+
+
+def test_two_copies_of_a_video_keep_their_names():
+    copies = [VideoEntry("first", "/x/1", "same"), VideoEntry("second", "/x/2", "same")]
+    assert plan_update(copies, copies[::-1]).entries == copies

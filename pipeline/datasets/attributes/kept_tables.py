@@ -20,6 +20,7 @@ from vsodpipe.datasets.video_table import VideoTable
 from vsodpipe.errors import counted, few
 from vsodpipe.io.files import read_bytes, shorten_location
 from vsodpipe.redaction import redact
+from vsodpipe.runtime.option_fields import NONE
 from vsodpipe.runtime.progress import Reporter
 
 
@@ -85,6 +86,9 @@ class TableReader:
 
     def __init__(self, named: str | None, reporter: Reporter) -> None:
         self._reporter = reporter
+        self.forgets_tables = named == NONE
+        """Whether the result is to lose its tables, and the values that they have given."""
+        named = None if self.forgets_tables else named
         self._named = named and locate_table(named)
         self._hashes: dict[str, str] = {}
         self._tables: dict[str, TableFile] = {}
@@ -104,7 +108,7 @@ class TableReader:
     @property
     def is_correction(self) -> bool:
         """Whether the command names only a table, whose rows then count for absent videos too."""
-        return self.has_named_table and not self.names_videos
+        return (self.has_named_table or self.forgets_tables) and not self.names_videos
 
     def _open_file(self, file: str) -> None:
         key = locate_table(file)
@@ -134,7 +138,7 @@ class TableReader:
             if self._can_read(place, table)
             else ReadTable(table, None)
             for table in kept
-            if table.file != self._named
+            if table.file != self._named and not self.forgets_tables
         ]
         if not self._named:
             return tables

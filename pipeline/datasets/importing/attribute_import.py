@@ -19,7 +19,7 @@ from vsodpipe.datasets.attributes.matching import EMPTY_CELL, VideoList, hash_va
 from vsodpipe.datasets.importing import import_record
 from vsodpipe.datasets.importing.dataset_record import describe_place
 from vsodpipe.datasets.importing.import_record import ImportedTable
-from vsodpipe.datasets.importing.import_types import NONE, ImportedDataset
+from vsodpipe.datasets.importing.import_types import ImportedDataset
 from vsodpipe.io.files import shorten_path
 from vsodpipe.io.set_aside import FileKeeper, Reason
 from vsodpipe.runtime.progress import Reporter
@@ -53,8 +53,7 @@ class AttributeImport:
         force: bool = False,
         has_sources: bool = True,
     ) -> None:
-        self._forgets_tables = named == NONE
-        self._reader = TableReader(None if self._forgets_tables else named, reporter)
+        self._reader = TableReader(named, reporter)
         self._reader.names_videos = has_sources
         self._force = force
         self._reporter = reporter
@@ -89,7 +88,7 @@ class AttributeImport:
         earlier = import_record.read_tables(folder)
         given = {table.file: _read_cells(table) for table in earlier}
         tables = []
-        if (earlier and not self._forgets_tables) or self._reader.has_named_table:
+        if earlier or self._reader.has_named_table:
             place = str(shorten_path(folder))
             tables = self._reader.read_tables(place, earlier, _list_places(entries))
 
@@ -98,7 +97,7 @@ class AttributeImport:
         dataset_file.warn_of_lost_zeros(file, old.list_videos(), videos, self._reporter)
         new = old.select_columns(None)
         new.erase(old.kinds, [entry.name for entry in entries if entry.is_removed])
-        if self._forgets_tables:
+        if self._reader.forgets_tables:
             new.erase({name for table in earlier for name in table.columns}, videos)
         # A moved video that has a row keeps the values that the user has edited in the dataset.
         with_row = {video for table in tables if table.rows for video in table.rows.videos}

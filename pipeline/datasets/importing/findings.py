@@ -14,10 +14,11 @@ from vsodpipe.datasets.discovery.map_folders import MapFolder
 from vsodpipe.datasets.discovery.mask_source import MaskRequest
 from vsodpipe.datasets.importing import conventions
 from vsodpipe.datasets.importing.annotations import annotation_masks
-from vsodpipe.datasets.importing.import_types import NONE, ImportCommand
+from vsodpipe.datasets.importing.import_types import ImportCommand
 from vsodpipe.datasets.naming import folders
 from vsodpipe.io import archive
 from vsodpipe.io.fingerprints import compute_digests
+from vsodpipe.runtime.option_fields import NONE
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.updates.record import VideoEntry
 
@@ -63,7 +64,7 @@ def find_labels(
         videos = discovery.find_masks(replace(request, conventions=recall(conventions.MASKS)))
 
     # A map that the dataset already has keeps its role.
-    maps = user_maps.parse_options(settings.given_maps)
+    maps = user_maps.parse_options(settings.maps or ())
     video_dirs = folders.list_entries(dataset) if maps else []
     kinds = {kind for video in video_dirs for kind, _ in folders.list_map_folders(video)}
     existing = {arrays.get_file_array(kind).name for kind in kinds}

@@ -14,18 +14,19 @@ from pathlib import Path
 from pydantic import TypeAdapter
 
 from vsodpipe import record_files
+from vsodpipe.datasets import user_maps
 from vsodpipe.datasets.attributes.kept_tables import KeptTable
 from vsodpipe.datasets.discovery import patterns
 from vsodpipe.datasets.discovery.found import Convention
 from vsodpipe.datasets.frame_selection import FrameSelection
 from vsodpipe.datasets.importing import source_record
-from vsodpipe.datasets.importing.import_types import NONE, ImportSettings, get_map_key
+from vsodpipe.datasets.importing.import_types import ImportSettings
 from vsodpipe.datasets.masks import class_values
 from vsodpipe.datasets.masks.mask_options import MaskOptions, MaskReading
 from vsodpipe.errors import DataError
 from vsodpipe.io import derived
 from vsodpipe.io.files import name_in_project, read_json, shorten_path, write_bytes
-from vsodpipe.runtime.option_fields import collect_given, format_flags
+from vsodpipe.runtime.option_fields import NONE, collect_given, format_flags
 
 MASK_RULE = "their reading"
 """The key of the rule among the inputs of the record of converted masks."""
@@ -66,8 +67,10 @@ class ImportCall(FrameSelection, MaskOptions):
         call = cls(
             sources=tuple(sources),
             damaged=settings.damaged,
-            maps=tuple(settings.given_maps),
-            **settings.mask_arguments,
+            maps=tuple(text for text in settings.maps or () if not text.endswith(f"={NONE}")),
+            masks=settings.masks,
+            unlabelled=settings.unlabelled,
+            **settings.reading_arguments,
             **settings.frame_arguments,
         )
         return call.convert_paths(lambda path: os.path.abspath(os.path.expanduser(path)))
@@ -333,7 +336,7 @@ def write_record(
     earlier_calls = read_calls(folder) if card is None and is_imported(folder) else []
     for earlier in earlier_calls:
         if {*(earlier.videos or ())} <= {*(call.videos or ())}:
-            maps = (text for text in earlier.maps if get_map_key(text) not in dropped_maps)
+            maps = (text for text in earlier.maps if user_maps.get_key(text) not in dropped_maps)
             earlier = replace(earlier, maps=tuple(maps))
         if call.repeats(earlier):  # its videos stay, also if they have left their source
             videos = tuple(dict.fromkeys([*videos, *(earlier.videos or ())]))

@@ -5,12 +5,10 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import NamedTuple
 
+from vsodpipe.datasets import user_maps
 from vsodpipe.datasets.frame_selection import FrameSelection
 from vsodpipe.datasets.masks.mask_options import MaskOptions, MaskReading
 from vsodpipe.io import images
-
-NONE = "none"
-"""In place of a source of masks, maps or attributes: the dataset is to have none."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -32,22 +30,16 @@ class ImportSettings(FrameSelection, MaskOptions):
     """Import all videos again, with the recorded settings."""
 
     @property
-    def given_maps(self) -> list[str]:
-        """The `maps` that name files."""
-        return [text for text in self.maps or () if not text.endswith(f"={NONE}")]
-
-    @property
     def dropped_keys(self) -> set[str]:
-        """The labels that `none` takes out of the videos: `gt`, and the keys of maps."""
-        keys = {get_map_key(text) for text in self.maps or () if text.endswith(f"={NONE}")}
-        return keys | {"gt"} if self.masks == NONE else keys
+        return user_maps.list_dropped_keys(self.masks, self.maps or ())
 
     def __post_init__(self) -> None:
         self.require_stride()
         # The command line gives a path and a list, which are compared with recorded values.
         object.__setattr__(self, "masks", None if self.masks is None else str(self.masks))
-        for name, value in vars(MaskReading(**self.reading_arguments)).items():
-            object.__setattr__(self, name, value)
+        reading = MaskReading(**self.reading_arguments)
+        object.__setattr__(self, "classes", reading.classes)
+        object.__setattr__(self, "void", reading.void)
 
 
 class ImportCommand(NamedTuple):
@@ -55,11 +47,6 @@ class ImportCommand(NamedTuple):
 
     sources: Sequence[str]
     settings: ImportSettings
-
-
-def get_map_key(text: str) -> str:
-    """Return KEY of a `--map` value `KEY[:ROLE]=FOLDER`."""
-    return text.partition("=")[0].partition(":")[0]
 
 
 @dataclass(frozen=True, slots=True)

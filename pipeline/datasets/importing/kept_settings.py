@@ -9,20 +9,15 @@ from dataclasses import replace
 from pathlib import Path
 from typing import TypeVar
 
-from vsodpipe.datasets import catalogue
+from vsodpipe.datasets import catalogue, user_maps
 from vsodpipe.datasets.importing import import_record, source_record
 from vsodpipe.datasets.importing.annotations.annotation_masks import LABEL_SUFFIXES
 from vsodpipe.datasets.importing.import_record import ImportCall
-from vsodpipe.datasets.importing.import_types import (
-    NONE,
-    ImportCommand,
-    ImportSettings,
-    get_map_key,
-)
+from vsodpipe.datasets.importing.import_types import ImportCommand, ImportSettings
 from vsodpipe.datasets.masks.mask_options import NO_VOID
 from vsodpipe.errors import shell
 from vsodpipe.io.set_aside import FileKeeper
-from vsodpipe.runtime.option_fields import collect_given, format_flags, inherit_options
+from vsodpipe.runtime.option_fields import NONE, collect_given, format_flags, inherit_options
 from vsodpipe.runtime.progress import Reporter
 
 Settings = TypeVar("Settings", bound=ImportSettings)
@@ -59,8 +54,8 @@ def list_recorded_commands(folder: Path, settings: ImportSettings) -> list[Impor
 
 
 def _repeat_call(call: ImportCall, settings: ImportSettings) -> ImportCommand:
-    given_keys = set(map(get_map_key, settings.maps or ()))
-    kept_maps = (text for text in call.maps if get_map_key(text) not in given_keys)
+    given_keys = set(map(user_maps.get_key, settings.maps or ()))
+    kept_maps = (text for text in call.maps if user_maps.get_key(text) not in given_keys)
     repeated = replace(
         settings,
         masks=settings.masks or _find_earlier_masks([call]),
@@ -101,8 +96,8 @@ def inherit_settings(
     calls = import_record.read_calls(folder)
     same_source_calls = [call for call in calls if call.has_sources(sources)]
     masks = _find_earlier_masks(same_source_calls) if settings.masks is None else None
-    maps = {get_map_key(text): text for call in same_source_calls for text in call.maps}
-    explicit_map_keys = set(map(get_map_key, settings.maps or ()))
+    maps = {user_maps.get_key(text): text for call in same_source_calls for text in call.maps}
+    explicit_map_keys = set(map(user_maps.get_key, settings.maps or ()))
     same_mask_calls = [
         call for call in calls if _used_same_masks(call, settings.masks or masks, same_source_calls)
     ]

@@ -100,7 +100,7 @@ def plan_decoding(command: PackCommand) -> PackPlan:
         if is_whole and (mask := next(own_masks, None)):
             readings.check_mask_file(mask, choice.reading, target.url)
         if choice.ignores_nearby:
-            videos = _drop_layout_masks(videos, target)
+            videos = _drop_layout_masks(videos, None if options.masks else target)
         choices = mask_choices.add_choice(stored_choices, choice)
         _, split = catalogue.get_group_and_split(card.load_cards(command.root), dataset)
         inherited = replace(options, unlabelled=choice.unlabelled)
@@ -201,12 +201,15 @@ def _find_masks(
     )
 
 
-def _drop_layout_masks(videos: list[found.FoundVideo], target: Target) -> list[found.FoundVideo]:
-    """Apply `--masks none` to the masks beside the frames. A stored video keeps its masks."""
+def _drop_layout_masks(
+    videos: list[found.FoundVideo], target: Target | None
+) -> list[found.FoundVideo]:
+    """Apply `--masks none` to the masks beside the frames, except those that `target` has."""
     annotated = set()
     with suppress(DataError):  # a new store has none, and packing reports a damaged one
-        store = Store(target.url, allow_damage=True)
-        annotated = {name for n, name in enumerate(store.videos) if any(store.annotated(n))}
+        if target is not None:
+            store = Store(target.url, allow_damage=True)
+            annotated = {name for n, name in enumerate(store.videos) if any(store.annotated(n))}
 
     def drop_masks(frame: catalogue.FrameFiles) -> catalogue.FrameFiles:
         maps = {k: f for k, f in frame.maps.items() if get_file_array(k).origin != "objects"}

@@ -58,6 +58,7 @@ from vsodpipe.store.reader import Store
 def add_maps(
     source: PackSource[Any],
     given: Mapping[MapName, Path],
+    dropped_keys: Collection[str],
     url: str,
     metadata: Mapping[str, Any],
     reporter: Reporter,
@@ -67,11 +68,13 @@ def add_maps(
     Args:
         source: The videos to pack.
         given: The folder or pattern of each `--map` of this command.
+        dropped_keys: The maps that the store is to lose.
         url: The store.
         metadata: The metadata of the existing store, which records its earlier maps.
         reporter: Gets notes on how the files were matched.
     """
     stored = mapped_flow.drop_replaced(read_stored_maps(metadata), source.context)
+    stored = {name: stored[name] for name in stored if get_array(name).key not in dropped_keys}
     if MapName("flow") in given or any(get_array(name).key == "flow" for name in stored):
         source = mapped_flow.hide_own_flow(source)
     if not given and not stored:

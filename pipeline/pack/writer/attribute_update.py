@@ -72,7 +72,9 @@ def plan_attributes(
         replaced = turnover.list_replaced()
         kept.erase(earlier.inherited, replaced)
         kept_tables.erase_left_rows(kept, earlier.tables, turnover.list_moved(), replaced)
-    if earlier.tables or reader.has_named_table:
+    if reader.forgets_tables:
+        kept.erase({name for table in earlier.tables for name in table.columns}, videos)
+    elif earlier.tables or reader.has_named_table:
         listed = _list_videos(given, turnover)
         tables = reader.read_tables(url, earlier.tables, listed)
         places = listed.places

@@ -23,7 +23,6 @@ class PackRequest(Generic[V]):
     force: bool = False
     remove: Sequence[str] = ()
     """Names of videos to remove; see `updates.name_patterns`."""
-
     confirm: Sequence[str] = ()
     """Names of videos whose labels are right, although they may have parted from their frames."""
     root: Path | None = None
@@ -34,6 +33,8 @@ class PackRequest(Generic[V]):
     """Called with the tasks of the missing shards before they start."""
     maps: Mapping[MapName, Path] = field(default_factory=dict)
     """The folders of `--map`."""
+    dropped_keys: Collection[str] = ()
+    """The labels that `--masks none` and `--map KEY=none` take out."""
     tables: TableReader | None = None
     """Has the table of `--attributes`."""
     skip_bad: bool = False

@@ -14,6 +14,7 @@ from vsodpipe.datasets.keeping import OutgoingVideo
 from vsodpipe.errors import DataError, UsageError, counted, shell
 from vsodpipe.pack.source import Listing, PackVideo
 from vsodpipe.pack.writer.layout import ShardLayout
+from vsodpipe.pack.writer.outgoing_labels import is_label
 from vsodpipe.pack.writer.request import PackRequest
 from vsodpipe.provenance.records.damaged_options import list_damaged_options
 from vsodpipe.provenance.records.store_record import (
@@ -59,7 +60,7 @@ def check_lost_arrays(
     """Raise DataError if the videos that stay would lose the only copy of an array."""
     store = request.url.rstrip("/")
     if not request.force:
-        _check_arrays(store, stored_videos, layout, outgoing)
+        _check_arrays(request, stored_videos, layout, outgoing)
     elif lost_arrays := _find_lost_arrays(metadata, stored_videos, layout):
         lost_content = f"all its {' and '.join(lost_arrays)}, whose files are gone"
         settings = layout.settings
@@ -79,7 +80,7 @@ def check_lost_arrays(
 
 
 def _check_arrays(
-    store: str,
+    request: PackRequest[Any],
     stored_videos: Sequence[PackVideo],
     layout: ShardLayout[Any],
     outgoing: Sequence[OutgoingVideo],
@@ -88,8 +89,15 @@ def _check_arrays(
 
     def list_lost(names: set[str]) -> list[str]:
         staying = ShardLayout([v for v in stored_videos if v.name in names], layout.settings)
-        return _list_unplanned_arrays(staying.arrays, layout)
+        arrays = map(get_array, staying.arrays)
+        # Labels that the user has given up or confirmed are set aside.
+        gives_up_labels = request.confirm or request.dropped_keys
+        names_to_keep = [
+            a.name for a in arrays if not (gives_up_labels and (is_label(a) or a.origin == "masks"))
+        ]
+        return _list_unplanned_arrays(names_to_keep, layout)
 
+    store = request.url.rstrip("/")
     names = {video.name for video in layout.videos}
     if list_lost(names):  # a video that is set aside keeps its arrays there
         names -= {video.name for video in outgoing if video.is_endangered()}

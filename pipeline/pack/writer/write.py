@@ -228,7 +228,9 @@ class _StoreUpdate(Generic[V]):
         if request.is_disposable:  # other stores were repaired while they were planned
             damage.restore_metadata(target.output, reporter.say)
         self.metadata = self._read_metadata()
-        self.source = add_maps(request.source, request.maps, target.name, self.metadata, reporter)
+        self.source = add_maps(
+            request.source, request.maps, request.dropped_keys, target.name, self.metadata, reporter
+        )
 
     def _read_metadata(self) -> dict[str, Any]:
         """Return the metadata of the store; empty if it is new, or has lost it."""

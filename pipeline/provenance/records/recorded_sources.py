@@ -48,6 +48,8 @@ def list_sources(
     for name, own_videos in _list_arguments(url, metadata, videos, choices).items():
         choice = by_source.get(name) or next((c for c in choices[::-1] if c.covers([name])), None)
         masks = (choice and choice.masks) or older_records.recall_mask_source(own_videos)
+        if masks == mask_choices.NO_MASKS and any("gt" in v.labels.arrays for v in own_videos):
+            masks = None  # a later command has given them masks, which `none` would drop
         names_by_masks.setdefault(_keep_existing(masks), []).append(name)
     return [RecordedSource(tuple(names), masks) for masks, names in names_by_masks.items()]
 

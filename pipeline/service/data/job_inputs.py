@@ -22,6 +22,7 @@ from vsodpipe.provenance.records import attribute_sources, mask_choices, source_
 from vsodpipe.provenance.records.removed_videos import read_removed
 from vsodpipe.provenance.records.segment_tables import read_tables
 from vsodpipe.provenance.records.stored_maps import read_stored_maps
+from vsodpipe.runtime.option_fields import NONE
 from vsodpipe.runtime.progress import SilentReporter
 from vsodpipe.service.data import stores
 from vsodpipe.service.input_files import ClientFiles, JobInputs, ServerVideo
@@ -41,7 +42,7 @@ def describe_inputs(
         classes=values.get("class", []),
         maps=values.get("map", []),
         segments=[values["segments"]] if "segments" in values else [],
-        attributes=[values["attributes"]] if "attributes" in values else [],
+        attributes=[] if values.get("attributes", NONE) == NONE else [values["attributes"]],
     )
     sources = list_sources(request.kind, values)
     name = name_target(request.kind, values)

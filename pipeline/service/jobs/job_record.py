@@ -44,6 +44,8 @@ class JobRecord(TypedDict):
     page_message: str | None
     """`message` as the web page words it."""
     page_warnings: list[str]
+    unconfirmed: list[str]
+    """If it has stopped for `--confirm`: the values with which it would go on."""
     summary: Any
     """The result of the command, as with --json."""
 

@@ -21,6 +21,7 @@ from vsodpipe.cli.choices import hide_old_words
 from vsodpipe.cli.help_page import list_choices
 from vsodpipe.cli.parameters import REQUIRED, Parameter, format_command_line, list_parameters
 from vsodpipe.errors import UsageError, shell, unknown, use_slashes
+from vsodpipe.runtime.option_fields import NONE
 from vsodpipe.service.data.removal import UploadRemoval
 from vsodpipe.service.data.runs import RUN_RECORDS
 from vsodpipe.service.jobs.conflicts import Locks, list_locks
@@ -94,7 +95,7 @@ def validate_request(kind: str, arguments: dict[str, Any], settings: Settings) -
         rules = {**rules, _RUN_ARGUMENTS[kind]: Rule.RUN}
     allowed = {}
     for name, value in requested.items():
-        is_word = (kind, name, value) == ("pack", "masks", "none")
+        is_word = kind in ("pack", "import") and name in ("masks", "attributes") and value == NONE
         rule = Rule.FREE if is_word else rules.get(name, Rule.FREE)
         try:
             allowed[name] = confine_value(value, rule, settings)

@@ -2,7 +2,7 @@
 import { openCommandForm } from "./command_form.js";
 import { startCopies } from "./copies.js";
 import { ask, at, count, createButton, createFault, duration, h, name, redraw, table, when } from "./dom.js";
-import { cancelJob, complain, isOpen, listJobs, loadJobs, on, state } from "./state.js";
+import { cancelJob, complain, isOpen, listJobs, loadJobs, on, state, submitJobs } from "./state.js";
 
 const MAX_CARDS = 8; // further open jobs are folded away
 const MAX_LOG_LINES = 5000;
@@ -25,6 +25,13 @@ export const createCancelButton = (job) => {
   return createButton("Cancel", `cancel-${job.id}`, onCancel, { "aria-label": `cancel job ${job.id}` });
 };
 
+// A job that has stopped because frames and labels may have parted runs again with --confirm.
+const createConfirmButton = (job) => {
+  if (!job.unconfirmed.length || JSON.stringify(job.arguments).includes(SENT_COPIES)) return false;
+  const onConfirm = () => submitJobs([job.kind, { ...job.arguments, confirm: job.unconfirmed }]).catch(complain);
+  return createButton("Confirm", `confirm-${job.id}`, onConfirm, { "aria-label": `confirm the videos of job ${job.id}` });
+};
+
 export const describeProgress = (job) => {
   const now = job.progress;
   if (job.state !== "running") {
@@ -45,7 +52,7 @@ export const createJobCard = (job, title = job.title) => {
   return h("article", { class: "card job", "data-job": job.id },
     h("div", { class: "line" },
       h("div", { class: "what" }, createTitle(job, title), createBadge(job), job.sender && h("span", { class: "soft" }, "from ", name(job.sender))),
-      h("span", { class: "buttons" }, createLogButton(job), isOpen(job) && createCancelButton(job))),
+      h("span", { class: "buttons" }, createConfirmButton(job), createLogButton(job), isOpen(job) && createCancelButton(job))),
     // a bar without a value is animated: the job runs but has not reported progress yet
     job.state === "running" && h("progress", { max: now?.total || 1, value: now?.total ? now.done : null, "aria-label": `progress of job ${job.id}` }),
     job.state === "failed" ? createFault(job.page_message) : h("p", { class: "note status" }, isOpen(job) ? describeProgress(job) : job.page_message),
@@ -84,7 +91,7 @@ export const drawJobs = () => {
     ["ended", (job) => when(job.ended)],
     ["took", (job) => (job.started ? duration(job.ended - job.started) : "-")],
     ["message", (job) => [h("span", { class: job.state === "failed" ? "words fault" : "words" }, job.page_message ?? "-"), ...createWarnings(job)]],
-    ["", (job) => [job.kind === "predict" && job.state === "done" && createButton("Result", `result-${job.id}`, () => (location.hash = `#job-${job.id}`)), createLogButton(job),
+    ["", (job) => [job.kind === "predict" && job.state === "done" && createButton("Result", `result-${job.id}`, () => (location.hash = `#job-${job.id}`)), createConfirmButton(job), createLogButton(job),
       !JSON.stringify(job.arguments).includes(SENT_COPIES) && createButton("Again", `again-${job.id}`, () => openCommandForm(job.kind, job.arguments), { "aria-label": `fill in the form like job ${job.id}` })]],
   ];
   const ended = jobs.filter((job) => !isOpen(job));

@@ -67,6 +67,8 @@ class Job(_Body):
     page_message: str | None
     """`message` as the web page words it, without options of the shell."""
     page_warnings: list[str]
+    unconfirmed: list[str]
+    """If it has stopped for `--confirm`: the values with which it would go on."""
     summary: Any
     """What the command prints with --json."""
 

@@ -229,7 +229,7 @@ def report_kept_masks(
     if names := [v.name for v in videos if v.url in without_new and "gt" in v.labels.arrays]:
         reporter.say(
             f"note: {shell('--masks', redact(masks))} gives {few(names)} no masks, so the store "
-            "keeps the earlier ones. For a store without them, pack a new one with --masks none."
+            "keeps the earlier ones. To drop them, pack these videos with --masks none."
         )
 
 

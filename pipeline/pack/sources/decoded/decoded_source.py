@@ -72,6 +72,7 @@ from vsodpipe.provenance.records.store_record import DecodeSettings, read_cuts_s
 from vsodpipe.redaction import redact
 from vsodpipe.runtime.cluster import split_tasks
 from vsodpipe.runtime.cores import choose_threads
+from vsodpipe.runtime.option_fields import NONE
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.store.settings import Size, check_frame_count, check_video_count
 from vsodpipe.updates.record import vacate_path
@@ -148,6 +149,8 @@ class DecodedSource:
             context.stored, self.videos, context.removed_earlier
         )
         stored = drop_left_labels(context.stored, located, self.videos)
+        if self.masks.masks == NONE:
+            stored = [replace(v, labels=Labels()) if v.url in self._by_url else v for v in stored]
         is_removed = naming.add_present_names(context.is_removed, stored)
         return replace(
             context, stored=stored, removed_earlier=removed, is_removed=is_removed
@@ -474,7 +477,7 @@ class DecodedSource:
         """Tell the user how the masks were read, and how they were paired with the frames."""
         checks.report_masks(self.dataset, videos, reporter)
         checks.report_pairing(videos, self._by_url, self.masks.unlabelled, reporter)
-        if self.masks.masks is not None:
+        if self.masks.masks is not None and self.masks.masks != NONE:
             checks.report_kept_masks(videos, self._by_url, self.masks.masks, reporter)
 
     def take_sample(self, frames: int) -> SourceSample:

@@ -328,7 +328,8 @@ def _compare_with_stored(
     Earlier versions have their `--masks-as` only inside the hash. Such labels stay valid with any
     value of that option, so that their store is not packed again with another reading.
     """
-    choices = [settings.masks_as] if settings.masks_as else [None, *mask_survey.CHOICES]
+    is_known = settings.masks_as or stored_labels.options
+    choices = [settings.masks_as] if is_known else [None, *mask_survey.CHOICES]
     for choice in choices:
         candidate = replace(settings, masks_as=choice)
         if stored_labels.stamp == inputs.compute_stamp(candidate):

@@ -1,0 +1,178 @@
+"""The four rules of an update, for `import` and `pack`. `test_histories` combines them."""
+
+import os
+import shutil
+from pathlib import Path
+
+import cv2
+import numpy as np
+import pytest
+
+import vsodpipe as vp
+from helpers.videos import write_file
+from sequences.history import hash_results
+from sequences.numbered import (
+    IMPORT,
+    PACK,
+    ROADS,
+    SEGMENTS,
+    delete,
+    move,
+    paint,
+    read_clips,
+    read_labels,
+    read_widths,
+    record,
+    save,
+    start,
+    write_table,
+)
+from sequences.shell import refuse, succeed
+
+
+def stop(command):
+    """Run a command that has to stop without a change, and return the command that it prints."""
+    before = hash_results()
+    error = refuse(command).error
+    assert hash_results() == before
+    printed = error.partition(": vsodpipe ")[2]
+    assert "--confirm" in printed, error
+    return printed
+
+
+@ROADS
+@pytest.mark.parametrize("is_folder", [False, True])
+def test_a_consistent_swap_needs_nothing(command, is_folder):
+    start(command, is_folder=is_folder)
+    move("a", "spare"), move("b", "a"), move("spare", "b")
+    write_table("b,1", "a,2")
+    succeed(command)
+    assert (read_labels(command), read_widths(command)) == ({1: 1, 2: 2}, {1: [2] * 3, 2: [4] * 3})
+
+
+@ROADS
+def test_a_file_that_leaves_its_labels_stops_the_update(command):
+    start(command)
+    move("a", "c", "clips")
+    confirming = stop(command)
+    assert confirming.endswith("--confirm a")
+    succeed(confirming.replace("--confirm a", "--confirm c"))
+    assert (read_labels(command)[1], read_widths(command)[1]) == (None, [0] * 3)
+
+
+@ROADS
+@pytest.mark.parametrize("is_folder", [False, True])
+def test_other_frames_with_an_unchanged_row_stop_the_update(command, is_folder):
+    start(command, is_folder=is_folder)
+    record("a", 3, is_folder=is_folder)
+    succeed(stop(command))
+    succeed(command)
+    assert read_labels(command) == {2: 2, 3: 1}
+
+
+@ROADS
+def test_a_shorter_video_with_the_same_masks_stops_the_update(command):
+    record("a", 1, length=5), record("b", 2)
+    for frame in (3, 4):
+        Path(f"masks/a/{frame:05d}.png").unlink()
+    succeed(command)
+    write_file("clips/a.mp4", [np.full((32, 48, 3), 99, np.uint8)] * 4)
+    assert "a has other frames, but the same masks" in refuse(command).error
+
+
+@ROADS
+def test_a_folder_that_moves_and_loses_an_image_is_the_same_video(command):
+    start(command, is_folder=True)
+    Path("masks/a/00001.png").unlink()
+    succeed(command)
+    Path("clips/a/00001.png").unlink(), move("a", "c")
+    write_table("c,1", "b,2")
+    succeed(command)
+    assert read_widths(command) == {1: [2, 2], 2: [4] * 3}
+
+
+@ROADS
+def test_an_absent_video_stays_and_takes_no_changed_row_unasked(command):
+    start(command)
+    delete("a")
+    removal = succeed(command).text.partition("To remove them: vsodpipe ")[2].splitlines()[0]
+    write_table("a.mp4,7", "b.mp4,2")
+    succeed(stop(command))
+    assert (read_labels(command), read_widths(command)[1]) == ({1: 7, 2: 2}, [2] * 3)
+    write_table("a.mp4,8", "b.mp4,2")
+    succeed(removal.replace("--remove a", "--attributes t.csv"))
+    assert read_labels(command) == {1: 8, 2: 2}
+    succeed(removal)
+    assert read_labels(command) == {2: 2}
+
+
+@ROADS
+def test_a_table_alone_changes_no_video_whose_path_has_another(command):
+    start(command)
+    record("a", 3), write_table("a.mp4,3", "b.mp4,2")
+    stop(f"{'pack lab.zarr' if command == PACK else 'import --own lab'} --attributes t.csv")
+
+
+def test_the_rules_hold_for_the_recordings_of_segments():
+    header = "video,start_frame,end_frame,label"
+    record("a", 1), record("b", 2), write_table("a,0,2,1", "b,1,3,2", header=header)
+    succeed(SEGMENTS)
+    move("a", "c")
+    stop(SEGMENTS)
+    write_table("c,0,2,1", "b,1,3,2", header=header)
+    succeed(SEGMENTS)
+    record("b", 3)
+    succeed(stop(SEGMENTS))
+    assert (read_labels(), read_widths()) == ({1: 1, 3: 2}, {1: [2, 2], 3: [6, 6]})
+
+
+@ROADS
+def test_a_mask_is_compared_by_its_content(command):
+    def save_bitmap(width):
+        mask = np.zeros((32, 48), np.uint8)
+        mask[4:9, :width] = 255
+        cv2.imwrite("masks/a/00000.png", mask, [cv2.IMWRITE_PNG_COMPRESSION, 0])
+        os.utime("masks/a/00000.png", (1e9, 1e9))
+
+    record("a", 1), save_bitmap(5), succeed(command)
+    save_bitmap(9), succeed(command)
+    assert read_widths(command)[1][0] == 9
+
+
+@ROADS
+def test_force_keeps_settings_and_removals_and_none_takes_labels_back(command):
+    start(command)
+    shutil.copytree("masks", "edges")
+    succeed(f"{command} --masks-as black --map edge=edges --remove b")
+    succeed(f"{command} --force")
+    assert read_widths(command) == {1: [46] * 3}
+    succeed(f"{command} --masks-as auto --map edge=none --attributes none")
+    assert read_widths(command) == {1: [2] * 3}
+    for key in ("edge", "label"):
+        with pytest.raises(vp.VsodpipeError):
+            read_clips(command, key)
+    succeed(command.replace("--masks masks", "--masks none"))
+    assert not list(Path().glob("datasets/lab/*/GT/*"))
+    assert command == IMPORT or "gt" not in vp.Store("lab.zarr").arrays
+
+
+def test_a_bare_import_reads_all_recorded_sources_and_copies_masks():
+    record("day1/a", 1), record("day2/b", 2)
+    for day in ("day1", "day2"):
+        succeed(f"import --own lab clips/{day} --masks masks/{day}")
+    paint("day1/a", 0, 9), record("day2/c", 3)
+    assert cv2.imread("datasets/lab/a/GT/00000.png", 0)[4].sum() == 2 * 255
+    succeed("import --own lab")
+    assert read_widths(IMPORT) == {1: [9, 2, 2], 2: [4] * 3, 3: [6] * 3}
+
+
+def test_a_new_class_applies_to_all_videos():
+    for place, number in (("day1/a", 1), ("day2/b", 2)):
+        record(place, number)
+        for frame in range(3):
+            mask = np.zeros((32, 48), np.uint8)
+            mask[:, :5], mask[:, 10:17] = 1, 2
+            save(f"masks/{place}/{frame:05d}.png", mask)
+        succeed(f"import --own lab clips/{place[:4]} --masks masks/{place[:4]} --class 1")
+    succeed("import --own lab clips/day2 --class 2")
+    assert read_widths(IMPORT) == {1: [7] * 3, 2: [7] * 3}
