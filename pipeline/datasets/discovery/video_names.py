@@ -17,6 +17,7 @@ from vsodpipe.datasets.naming import folders
 from vsodpipe.io.text import make_name_key
 
 _WORD = re.compile(r"[0-9]+|[^\W\d_]+|.")
+_SMALL_NUMBER = re.compile(r"[0-9]{1,2}")
 
 
 class VideoNames:
@@ -93,11 +94,14 @@ class VideoNames:
         """Return the longest name of a video or of a neighbour in `text`; empty if there is none.
 
         `cat_seg` and `of_cat` name the video `cat`. `cattle` does not, and `cat_2` is another take.
+        A small number after other text counts something else, as in `day1` and `sam_2`.
         """
         text = make_name_key(text)
         bounds = [0, *(word.end() for word in _WORD.finditer(text))]
         for start, stop in sorted(combinations(bounds, 2), key=lambda span: span[0] - span[1]):
             name, rest = text[start:stop], text[:start] + text[stop:]
+            if start and _SMALL_NUMBER.fullmatch(name):
+                continue
             is_video = name in self.index or self.is_other_video(name, outside)
             if is_video and (not rest or any(map(str.isalpha, rest))):
                 return name

@@ -41,6 +41,8 @@ def assign(videos, files, recorded="", absent=""):
         ("cat dog", "cat/0 val/dog/0", "{video}/*", {"cat": "cat/0", "dog": "val/dog/0"}),
         ("cat dog", "of_cat/0 dog_2/0 dogs/0", "of_{video}/*", {"cat": "of_cat/0"}),
         ("1 2", "1/1/0 1/2/0", "{video}/*", {"1": "1/1/0 1/2/0"}),
+        ("1 2", "sam2/1/0 sam2/7/0", "{video}/*", {"1": "sam2/1/0"}),
+        ("day1/1 day2/1", "day2/1/0", "{video}/*", {"day2/1": "day2/1/0"}),
         ("cat dog", "cat_0 cat_1 eel_0", "{video}_*", {"cat": "cat_0 cat_1"}),
         ("cat dog", "cat eel", "{video}.*", {"cat": "cat"}),
         ("cat", "cat_0 cat_1_old", "{video}_*", {"cat": "cat_0 cat_1_old"}),
