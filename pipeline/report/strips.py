@@ -231,12 +231,11 @@ class _VideoReader:
         frame = self.frames[frame_index]
         image = self._dataset.read_image(frame)
         yield _encode_thumbnail(image)
-        prediction, gt = self.read_pair(0, frame_index)
-        yield _encode_thumbnail(gt.astype(np.uint8) * 255)
+        pairs = [self.read_pair(method, frame_index) for method in range(len(self._maps))]
+        yield _encode_thumbnail(pairs[0][1].astype(np.uint8) * 255)
         if self.has_flow:
             yield _encode_thumbnail(self._dataset.read_image(frame, "flow")) if frame.flow else ""
-        for method_index in range(len(self._maps)):
-            prediction, gt = self.read_pair(method_index, frame_index)
+        for prediction, gt in pairs:
             yield _encode_thumbnail(prediction)
             yield _encode_thumbnail(render_errors(image, binarise(prediction), gt))
 

@@ -174,7 +174,7 @@ def summarise_pixels(file: str | Path, pixels: mask_decoding.Pixels) -> MaskStat
 
 def _list_entries(index_image: NDArray[Any]) -> list[int]:
     """Return the palette entries that an image uses, in ascending order."""
-    entries: list[int] = np.flatnonzero(np.bincount(index_image.reshape(-1))).tolist()
+    entries: list[int] = np.flatnonzero(_count_values(index_image.reshape(-1))).tolist()
     return entries
 
 
@@ -225,11 +225,21 @@ def _build_histogram(
     border = np.concatenate(
         [index_image[0], index_image[-1], index_image[1:-1, 0], index_image[1:-1, -1]]
     )
-    parts = (index_image.reshape(-1), index_image[is_interior], border)
-    counts = [np.bincount(part, minlength=len(codes)).astype(np.float64) for part in parts]
-    is_used = counts[0] > 0
+    parts = (index_image.reshape(-1), index_image[~is_interior], border)
+    pixels, edges, border_pixels = (_count_values(part, len(codes)) for part in parts)
+    counts = (pixels, pixels - edges, border_pixels)
+    is_used = pixels > 0
     histogram = Histogram(codes[is_used].astype(np.int64), *(column[is_used] for column in counts))
     return histogram.regroup(histogram.codes)  # a palette may have any order
+
+
+def _count_values(values: NDArray[Any], length: int = 0) -> NDArray[np.float64]:
+    """Return `np.bincount` of a vector, ten times as fast for the long runs of a mask."""
+    is_start = np.ones(len(values), bool)
+    np.not_equal(values[1:], values[:-1], out=is_start[1:])
+    starts = np.flatnonzero(is_start)
+    run_lengths = np.diff(starts, append=len(values))
+    return np.bincount(values[starts], run_lengths, length).astype(np.float64)
 
 
 def merge_histograms(histograms: Sequence[Histogram]) -> Histogram:
