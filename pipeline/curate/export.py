@@ -8,6 +8,7 @@ files that the published data loader could not read are changed, with a note tha
 import filecmp
 import io
 import os
+import shutil
 from collections import Counter
 from collections.abc import Sequence
 from dataclasses import dataclass
@@ -27,9 +28,8 @@ from vsodpipe.curate.export_plan import (
 from vsodpipe.datasets.masks import mask_decoding
 from vsodpipe.datasets.naming import file_tree
 from vsodpipe.errors import DataError, UsageError, counted
-from vsodpipe.io import images
-from vsodpipe.io.files import read_bytes, replace_atomically, write_bytes
-from vsodpipe.io.links import share_file
+from vsodpipe.io import images, sync
+from vsodpipe.io.files import get_partial_path, read_bytes, replace_atomically, write_bytes
 from vsodpipe.manifest.layouts.table import MaskReading
 from vsodpipe.runtime.progress import Reporter
 
@@ -149,13 +149,24 @@ def _write_files(
             data = _render_content(planned, Path(path).suffix)
             (out / path).unlink(missing_ok=True)  # it may be a link to the user's own file
             if data is None:
-                with replace_atomically(out / path) as partial:
-                    share_file(os.path.realpath(str(planned.source)), partial)
+                _link_or_copy(os.path.realpath(str(planned.source)), out / path)
             else:
                 write_bytes(out / path, data)
             counts["linked" if data is None else _name_rendering(planned)] += 1
             counter.advance()
+    sync.sync_paths((out / path).parent for path in todo)
     return counts
+
+
+def _link_or_copy(source: str, target: Path) -> None:
+    """Make a hard link, which is whole at once and so waits for no disk, or else a copy."""
+    try:
+        sync.make_folders(target.parent)
+        os.link(source, target)
+        get_partial_path(target).unlink(missing_ok=True)  # of an interrupted copy
+    except OSError:
+        with replace_atomically(target) as partial:
+            shutil.copy2(source, partial)
 
 
 def _name_rendering(planned: PlannedFile) -> str:

@@ -520,6 +520,16 @@ def test_an_export_continues_and_refuses_other_things(
         layouts_export.run(ODD, "ianet", out, awkward, quiet)
 
 
+def test_an_export_syncs_no_linked_file(
+    awkward: Path, tmp_path: Path, quiet: Reporter, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    synced: list[Path] = []
+    monkeypatch.setattr("vsodpipe.io.sync.sync_path", synced.append)
+    layouts_export.run(["ODD_test"], "davsod", tmp_path / "out", awkward, quiet)
+    assert synced.count(tmp_path / "out/ODD_test/red_fox/Imgs") == 1
+    assert not any("red_fox_00008.jpg" in path.name for path in synced)
+
+
 def test_file_systems_without_links(
     awkward: Path, tmp_path: Path, quiet: Reporter, monkeypatch: pytest.MonkeyPatch
 ) -> None:
