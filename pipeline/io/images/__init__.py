@@ -300,9 +300,8 @@ def encode_jpeg(image: NDArray[np.uint8], quality: int = 95) -> bytes:
 def encode_png(image: NDArray[np.uint8]) -> bytes:
     """Encode `image`, uint8 grey (H, W), RGB (H, W, 3) or RGBA (H, W, 4), as PNG."""
     bgr = image[..., [2, 1, 0, 3][: image.shape[2]]] if image.ndim == 3 else image
-    flags = [cv2.IMWRITE_PNG_COMPRESSION, 3]
-    if image.ndim == 2:  # a map, with long runs of one level
-        flags += [cv2.IMWRITE_PNG_STRATEGY, cv2.IMWRITE_PNG_STRATEGY_RLE]
+    # Filtered rows have runs, but few other repeats, whose search would double the time.
+    flags = [cv2.IMWRITE_PNG_COMPRESSION, 3, cv2.IMWRITE_PNG_STRATEGY, cv2.IMWRITE_PNG_STRATEGY_RLE]
     is_encoded, buffer = cv2.imencode(".png", np.ascontiguousarray(bgr), flags)
     if not is_encoded:
         raise DataError(f"an image of shape {image.shape} cannot be written as PNG.")
