@@ -4,6 +4,7 @@ The entry point is `find_in_folder`; `find_or_advise` also proposes a path patte
 *clip* here is a video that is a folder of frames.
 """
 
+import os
 import re
 from collections.abc import Collection, Sequence
 from contextlib import suppress
@@ -235,6 +236,23 @@ def has_video_files(folder: Path, depth: int = 1) -> bool:
         depth += 1
     paths = folders.list_entries(folder)
     return depth > 1 and any(has_video_files(p, depth - 1) for p in paths if not _is_sidecar(p))
+
+
+def count_video_files(folder: str) -> int:
+    """Return how many files in the top two levels of a folder are videos, by their names alone.
+
+    Whatever may be a frame, a mask, a result or a small copy is left out. Unlike a search, this
+    takes only a second for hundreds of thousands of files.
+    """
+    suffixes = images.VIDEO_SUFFIXES - {".gif", ".lrv"}
+    count = 0
+    for parent, subfolders, files in os.walk(folder):
+        is_top = parent == folder
+        subfolders[:] = [n for n in subfolders if is_top and not _is_sidecar(Path(parent, n))]
+        names = (os.path.splitext(file) for file in files if not folders.is_hidden(file))
+        stems = (stem for stem, suffix in names if suffix.lower() in suffixes)
+        count += sum(not (".vsod" in stem or _MASK_NAME.fullmatch(stem)) for stem in stems)
+    return count
 
 
 def select_and_report_masks(paths: Sequence[Path], reporter: Reporter) -> set[Path]:

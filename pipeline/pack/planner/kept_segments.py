@@ -35,6 +35,7 @@ from vsodpipe.provenance.source_checksums import hash_file
 from vsodpipe.redaction import redact
 from vsodpipe.runtime.option_fields import format_flags
 from vsodpipe.runtime.progress import SilentReporter
+from vsodpipe.store.settings import check_video_count
 
 
 class ChosenTables(NamedTuple):
@@ -61,6 +62,7 @@ class ChosenTables(NamedTuple):
         for file, table in self.tables.items():
             content = "" if "://" in file else hash_file(file)
             source = segments.open_table(file, self.command.reporter.say)
+            check_video_count(sum(not row.has_hash for row in source.rows))
             record = table.model_copy(update={"content": content})
             opened_table = OpenTable(file, record, source, is_edited=content != table.content)
             if not source.needs_videos:  # its errors need not wait for the search

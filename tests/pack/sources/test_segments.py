@@ -206,6 +206,13 @@ def test_a_folder_counts_by_its_names_and_given_flow_stays_within_a_segment(run)
     assert "line 2: the frames of road have no times" in run(PACK, 2)
 
 
+def test_too_many_rows_are_refused_before_they_are_parsed(run, monkeypatch):
+    record("clips/walk.mp4", range(4))
+    write_table("walk,0,0.2,a", "# a comment", "walk,soon,,b")
+    monkeypatch.setattr("vsodpipe.store.settings.MAX_VIDEOS", 1)
+    assert "2 videos: a store holds 1 at most" in run(FIRST, 2)
+
+
 def test_a_wrong_row_is_named_before_any_flow(run):
     record("clips/walk.mp4")
     for row, message in {

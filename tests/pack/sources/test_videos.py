@@ -470,6 +470,11 @@ def test_limits_are_refused_before_any_work(pack, monkeypatch, computed):
     with monkeypatch.context() as patch:
         patch.setattr(settings, "MAX_VIDEOS", 1)
         assert "a store holds 1 at most" in pack(code=2) and not Path("s.zarr").exists()
+        for name in ("1.mp4", "1_mask.mp4", "1.vsod.mp4", "dog/2.MOV", "masks/2.mp4", "a.txt"):
+            Path("many", name).parent.mkdir(parents=True, exist_ok=True)
+            Path("many", name).touch()
+        patch.setattr("vsodpipe.pack.sources.decoded.listing.is_video_argument", None)
+        assert "2 videos: a store holds 1 at most" in pack(names=["many"], code=2)
     with monkeypatch.context() as patch:
         patch.setattr(scan, "MAX_VIDEO_FRAMES", 11)
         assert "b.mp4: has more than 11 frames" in pack(code=2)
