@@ -27,7 +27,6 @@ from vsodpipe.io.files import read_bytes, shorten_path
 from vsodpipe.manifest import hashing
 from vsodpipe.manifest.schema import MANIFEST_SUFFIXES
 from vsodpipe.manifest.source import Source
-from vsodpipe.models import checkpoint, trained, weights_io
 from vsodpipe.provenance import results
 from vsodpipe.provenance.change import Change, format_remedy
 from vsodpipe.report.training_data import inspect_stage_data
@@ -120,8 +119,8 @@ def _trace_path(path: Path) -> Iterator[Finding]:
         yield from list_datasets(open_source(path))
     elif (path / record_files.RUN).is_file():
         # A run: start from its most derived result.
-        outputs = (path / record_files.SCORES, path / "maps", weights_io.locate(path))
-        yield from _trace_path(next(output for output in outputs if output.exists()))
+        outputs = [out for out in (path / record_files.SCORES, path / "maps") if out.exists()]
+        yield from _trace_path(outputs[0]) if outputs else _trace_checkpoint(path)
     elif (path / record_files.FLOW).is_file():
         yield _trace_flow(path)
     elif import_record.is_imported(path):
@@ -131,8 +130,16 @@ def _trace_path(path: Path) -> Iterator[Finding]:
     elif folders.has_record(path.parent):  # a single file within an output folder
         yield from _trace_path(path.parent)
     else:
-        weights_io.load(path)  # raises DataError if it is not a weights file
-        yield from _trace_weights(path)
+        yield from _trace_checkpoint(path)
+
+
+def _trace_checkpoint(path: Path) -> Iterator[Step]:
+    """Yield the steps of a run's checkpoint, or of a file. Raises WeightsError for other files."""
+    from vsodpipe.models import weights_io  # torch takes seconds to import
+
+    file = weights_io.locate(path)
+    weights_io.load(file)
+    yield from _trace_weights(file)
 
 
 def _read_report_scores(file: Path) -> EvalResult:
@@ -247,6 +254,8 @@ def _trace_weights(file: Path, expected_sha256: str | None = None) -> Iterator[S
     `expected_sha256` is the hash of the weights that the traced saliency maps were made with. If
     the checkpoint differs, its step gets a fault.
     """
+    from vsodpipe.models import checkpoint, trained  # torch takes seconds to import
+
     try:
         saved_weights = checkpoint.read_without_code(file)
     except VsodpipeError as error:

@@ -248,6 +248,13 @@ def test_a_missing_manifest_is_reported_without_torch(tmp_path) -> None:
 
 
 @pytest.mark.slow
+def test_the_status_of_a_project_needs_no_torch() -> None:
+    code = "import sys, vsodpipe.report.status; print('torch' in sys.modules)"
+    done = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True)
+    assert done.stdout == "False\n"
+
+
+@pytest.mark.slow
 def test_reading_a_store_imports_nothing_of_the_writer(tmp_path, monkeypatch) -> None:
     monkeypatch.chdir(tmp_path)
     videos = {"cat": {"img": np.zeros((2, 16, 16, 3), np.uint8)}}
