@@ -35,7 +35,8 @@ class ResNet(nn.Module):
     """
 
     def __init__(self, name: str, width: int = 64, last_stride: int = 2) -> None:
-        from torchvision.models.resnet import BasicBlock, Bottleneck  # takes seconds
+        with torch.device("cpu"):  # see `use_meta_device`
+            from torchvision.models.resnet import BasicBlock, Bottleneck  # takes seconds
 
         super().__init__()
         block = BasicBlock if name == "resnet34" else Bottleneck
@@ -89,7 +90,8 @@ class VGG16(nn.ModuleList):
     STARTS = (0, 4, 9, 16, 23, 30)
 
     def __init__(self, width: int = 64) -> None:
-        from torchvision.models.vgg import make_layers  # takes seconds
+        with torch.device("cpu"):  # see `use_meta_device`
+            from torchvision.models.vgg import make_layers  # takes seconds
 
         stages = ((1, 2), (2, 2), (4, 3), (8, 3), (8, 3))
         layers = [("M", *[multiple * width] * depth) for multiple, depth in stages]

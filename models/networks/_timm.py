@@ -70,7 +70,8 @@ def build_encoder(name: str) -> nn.Module:
 
     `encoder.feature_info.channels()` are the channels of its maps.
     """
-    import timm
+    with torch.device("cpu"):  # see `use_meta_device`
+        import timm
 
     options = {"out_indices": (1, 2, 3, 4)} if name in MOBILEVITS else _choose_options(name)
     encoder = timm.create_model(name, features_only=True, **options)

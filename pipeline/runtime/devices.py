@@ -1,6 +1,5 @@
 """Torch devices (`auto`, `cpu`, `cuda:1`, `mps`): choosing one, copies, timing and memory."""
 
-import importlib
 import logging
 import time
 from collections.abc import Callable
@@ -254,7 +253,8 @@ def is_thread_safe(device: torch.device | str) -> bool:
 
 
 def use_meta_device() -> torch.device:
-    """Return a context in which a network is built without memory for its weights."""
-    # A backbone may import dynamo through torchvision. On the meta device, older torch fails at it.
-    importlib.import_module("torch._dynamo")
+    """Return a context in which a network is built without memory for its weights.
+
+    Older torch fails to import torchvision or timm here, except under `torch.device("cpu")`.
+    """
     return torch.device("meta")
