@@ -80,6 +80,22 @@ def test_only_the_masks_and_maps_of_the_named_videos_are_used():
     assert find("pack", [], inputs, masks="drawn") == {"MASK": name_frames("drawn/eel")}
 
 
+def test_masks_that_can_be_read_in_two_ways_stop_a_new_dataset_before_the_upload():
+    write_file(Path("clips/cat.mp4"), render_shot(0, 4))
+    write_masks(Path("drawn/cat"), [1, 2], (48, 64))
+    with pytest.raises(DataError, match=r"or --masks 'drawn/{video}/{frame\+1}.png'"):
+        find("pack", ["clips"], JobInputs(is_new=True), masks="drawn")
+    assert find("pack", ["clips"], masks="drawn")["MASK"]  # the server has a record of the count
+
+
+def test_an_archive_of_masks_is_sent_in_place_of_its_files():
+    write_project()
+    shutil.make_archive("painted", "zip", "drawn")
+    used = find("pack", ["clips/cat.mp4"], masks="painted.zip")
+    assert used == {"VIDEO": {"clips/cat.mp4"}, "ARCHIVE": {"painted.zip"}}
+    assert not list(Path().glob("painted.zip?*"))
+
+
 def test_unpacked_frames_are_sent_with_their_times():
     write_masks(Path("cat/RGB"), range(3), (48, 64))
     Path("cat/.inherited.json").write_text("{}")

@@ -8,6 +8,7 @@ from dataclasses import replace
 from functools import cache
 from itertools import chain
 from pathlib import Path
+from typing import NamedTuple
 
 from vsodpipe.datasets.discovery import folder_videos, locations, roboflow
 from vsodpipe.datasets.discovery.found import FileSet, FoundVideo
@@ -36,45 +37,50 @@ def list_default_sources(paths: Iterable[Path]) -> dict[Path, list[Path]]:
     These are `cat_mask` beside `cat`; what is called `masks` or similar inside the video's folder,
     beside the video or one level up; and the folders in which labelling tools have saved files.
     """
-    list_named, has_labels = cache(_list_named_like_masks), cache(_has_label_files)
-    index_siblings = cache(_index_siblings)
+    inspect, index_siblings = cache(_inspect_folder), cache(_index_siblings)
     sources = {}
     for path in paths:
-        near = [path.parent] if locations.is_video_file(str(path)) else [path, path.parent]
-        own_paths = (path, path.parent) if folders.is_inner_name(path) else (path,)
+        parent = path.parent
+        near = [parent] if path.suffix.lower() in images.VIDEO_SUFFIXES else [path, parent]
+        own_paths = (path, parent) if folders.is_inner_name(path) else (path,)
         stems = map(locations.strip_video_suffix, own_paths)
         siblings = (source for p in stems for source in index_siblings(p.parent).get(p, ()))
-        named = (source for folder in (*near, path.parent.parent) for source in list_named(folder))
         sources[path] = [
             *filter(folder_videos.shows_masks, siblings),
-            *named,
-            *filter(has_labels, near),
+            *(source for folder in (*near, parent.parent) for source in inspect(folder).named),
+            *(folder for folder in near if inspect(folder).has_labels),
         ]
     return sources
 
 
-def _index_siblings(folder: Path) -> dict[Path | None, list[Path]]:
-    """Return the entries of a folder by the video whose masks they are named as."""
-    siblings: dict[Path | None, list[Path]] = {}
-    for path in sorted(folders.list_entries(folder)):
-        siblings.setdefault(folder_videos.locate_masked_video(path), []).append(path)
-    return siblings
+def _index_siblings(folder: Path) -> dict[Path, list[Path]]:
+    """Return the entries of a folder that are named like the masks of a video, by that video."""
+    siblings: dict[Path, list[Path]] = {}
+    for path in folders.list_entries(folder):
+        if video := folder_videos.locate_masked_video(path):
+            siblings.setdefault(video, []).append(path)
+    return {video: sorted(paths) for video, paths in siblings.items()}
 
 
-def _list_named_like_masks(folder: Path) -> list[Path]:
-    return sorted(
+class _Content(NamedTuple):
+    named: list[Path]
+    """The entries of a folder that are called like masks."""
+    has_labels: bool
+    """Whether it may have the files of a labelling tool."""
+
+
+def _inspect_folder(folder: Path) -> _Content:
+    entries = folders.list_entries(folder)
+    named = [
         path
-        for path in folders.list_entries(folder)
+        for path in entries
         if folders.KIND_OF.get(path.stem.lower()) == "gt"
         and (path.suffix.lower() in _SUFFIXES or (not path.suffix and folders.is_folder(path)))
-    )
-
-
-def _has_label_files(folder: Path) -> bool:
-    entries = folders.list_entries(folder)
+    ]
     frames = {path.stem for path in entries if images.is_image_file(path)}
     has_yolo = any(path.suffix == yolo.SUFFIX and path.stem in frames for path in entries)
-    return has_yolo or any(p.suffix.lower() in annotation_masks.LABEL_SUFFIXES for p in entries)
+    has_export = any(path.suffix.lower() in annotation_masks.LABEL_SUFFIXES for path in entries)
+    return _Content(sorted(named), has_yolo or has_export)
 
 
 def read_default_sources(

@@ -7,7 +7,7 @@ videos, but is not among them. The files of a neighbour must never be taken for 
 import os
 import re
 from collections.abc import Mapping, Sequence
-from functools import cached_property
+from functools import cache, cached_property
 from itertools import combinations
 from pathlib import Path
 
@@ -38,13 +38,11 @@ class VideoNames:
         *,
         has_neighbours: bool = True,
     ) -> None:
-        self.paths = {key: Path(locations.to_path(str(path))) for key, path in paths.items()}
-        self.aliases = found.qualify_aliases(aliases, self.paths)
-        """These include one such as `day1/cat` for each video that shares its name."""
-        self.index = patterns.index_aliases(self.aliases)
-        self._local_keys = {key for key, path in paths.items() if "://" not in str(path)}
         self.absent_paths = absent_paths
+        self._own_names = aliases
+        self._locations = paths
         self._has_neighbours = has_neighbours
+        self._has_frames = cache(lambda folder: folders.find_frame_folder(folder) is not None)
 
     @classmethod
     def from_videos(
@@ -63,11 +61,25 @@ class VideoNames:
         return cls(aliases, paths, absent_paths, has_neighbours=has_neighbours)
 
     @cached_property
+    def paths(self) -> dict[str, Path]:
+        return {key: Path(locations.to_path(str(path))) for key, path in self._locations.items()}
+
+    @cached_property
+    def aliases(self) -> dict[str, list[str]]:
+        """The names of each video, with one such as `day1/cat` if it shares a name."""
+        return found.qualify_aliases(self._own_names, self.paths)
+
+    @cached_property
+    def index(self) -> dict[str, list[str]]:
+        """Each of the `aliases` -> the keys of the videos that have it."""
+        return patterns.index_aliases(self.aliases)
+
+    @cached_property
     def neighbours(self) -> dict[str, Path | None]:
         """The name of each neighbour -> its file or folder; None for one of the absent videos."""
         if not self._has_neighbours:
             return {}
-        paths = [self.paths[key] for key in self._local_keys]
+        paths = [path for key, path in self.paths.items() if self._is_local(key)]
         parents = {path.parent for path in paths if folders.guess_kind(path) != "img"}
         parents |= {path.parent.parent for path in paths if folders.is_inner_name(path)}
         ancestors = {folder for parent in parents for folder in (parent, *parent.parents)}
@@ -88,7 +100,7 @@ class VideoNames:
         is_inside = bool(outside) and path.is_relative_to(outside)
         if is_inside or folders.is_mask_or_result(path) or folders.guess_kind(path):
             return False
-        return locations.is_video_file(str(path)) or folders.find_frame_folder(path) is not None
+        return locations.is_video_file(str(path)) or self._has_frames(path)
 
     def find_name(self, text: str, outside: str = "") -> str:
         """Return the longest name of a video or of a neighbour in `text`; empty if there is none.
@@ -118,8 +130,11 @@ class VideoNames:
             return False
         group = _locate_group(path)
         namesakes = (p.parent / name / path.relative_to(p) for p in (group, group.parent))
-        has_namesake = key in self._local_keys and any(map(os.path.exists, namesakes))
+        has_namesake = self._is_local(key) and any(map(os.path.exists, namesakes))
         return has_namesake or is_mirror or name in self._parent_names
+
+    def _is_local(self, key: str) -> bool:
+        return "://" not in str(self._locations[key])
 
     @cached_property
     def group_names(self) -> set[str]:

@@ -101,9 +101,8 @@ class _MaskFiles:
         self.has_masks = bool(self.stamps) or "gt" in self.layout_files
         self.convention: Convention | None = source.convention
         self.pattern = redact(masks.source) if patterns.is_pattern(masks.source) else ""
-        self.object_names = tuple(
-            sorted({(f.object, f.object_id) for f in masks.placed if f.object})
-        )
+        objects = {(entry.object, entry.object_id) for entry in masks.placed if entry.object}
+        self.object_names = tuple(sorted(objects))
 
     @cached_property
     def layout_stamps(self) -> dict[str, str]:
@@ -127,18 +126,16 @@ class _MaskFiles:
     @cached_property
     def files(self) -> dict[str, dict[str, Any]]:
         """Kind -> frame name -> its file, or the masks of its objects."""
-        return {
-            "gt": {name: list(urls) for name, urls in self.match.files.items()}
-        } | self.layout_files
+        masks = {name: list(urls) for name, urls in self.match.files.items()}
+        return {"gt": masks, **self.layout_files}
 
     def read_labels(
         self, files: Mapping[str, Any], frames: Frames, settings: MaskSettings, is_filled: bool
     ) -> Labels:
         """Decode and check some of the `files`, by the encoding of their source."""
         source, convention = self._source, self.convention
-        encoding = (
-            convention.encoding if convention and convention.options == settings.reading else ""
-        )
+        holds = convention is not None and convention.options == settings.reading
+        encoding = convention.encoding if convention and holds else ""
         settings = replace(settings, encoding=encoding, is_drawn=self._masks.is_drawn)
         video = ScannedVideo(source.url, source.name, source.stamp or "", frames)
         labels = read_labels(files, video, settings, has_layout_masks=not self.stamps)
@@ -170,12 +167,9 @@ class _StoredMaskFiles(_MaskFiles):
                 f"{stored.url}: other frames are stored now. Name its masks with "
                 f"{shell('--masks', labels.pattern) if labels.pattern else '--masks'} again."
             )
-        ids_by_frame = dict(zip(stored.list_names(), assign_object_ids(labels), strict=True))
-        ids = {
-            file: number
-            for masks in ids_by_frame.values()
-            for file, number in (masks or {}).items()
-        }
+        pairs = zip(stored.list_names(), assign_object_ids(labels), strict=True)
+        masks_of = {name: masks for name, masks in pairs if masks}
+        ids = {file: number for masks in masks_of.values() for file, number in masks.items()}
         if gone := next((f for f in ids if "://" not in f and not os.path.exists(f)), None):
             raise DataError(
                 f"{stored.url}: its stored masks would be lost, as {gone} is gone. Restore it, "
@@ -184,7 +178,7 @@ class _StoredMaskFiles(_MaskFiles):
         super().__init__(source, frames, FileSet(files=tuple(ids)))
         self.convention, self.pattern = labels.convention, labels.pattern
         self.object_names = labels.object_names
-        files = {name: tuple(masks) for name, masks in ids_by_frame.items() if masks}
+        files = {name: tuple(masks) for name, masks in masks_of.items()}
         self.match = FrameMatch(files, ids if labels.object_ids else {})
 
     def describe(self, labels: Labels, stamp: str, options: MaskReading) -> Labels:
