@@ -242,7 +242,7 @@ def _find_recordings_without_rows(videos: Sequence[FoundVideo], inputs: JobInput
         if "" in cells:  # the table has no column video
             return set()
         for owner in find_owners(table, sorted(cells), places).values():
-            unused_urls.difference_update(v.url for v in (*owner.videos, *owner.rivals))
+            unused_urls.difference_update(v.url for v in owner.videos)
     stored_keys = set(inputs.recording_keys)
     if not stored_keys:
         return unused_urls
