@@ -66,7 +66,8 @@ def read_usage() -> Costs:
 
 def load_first_batch(store: Store) -> None:
     """Load the first shuffled batch of 16 clips of four frames."""
-    loader = vp.VideoLoader(vp.VideoDataset(store, frames_per_clip=4), 16, shuffle=True, threads=0)
+    data = vp.VideoDataset(store, frames_per_clip=4, allow_outdated=True)
+    loader = vp.VideoLoader(data, 16, shuffle=True, threads=0)
     assert next(iter(loader))["img"].shape[:2] == (16, 4)
 
 
@@ -89,7 +90,9 @@ def measure_training(store: Path, *settings: str) -> Costs:
     size = f"data.size=[{large_store.SIDE}, {large_store.SIDE}]"
     changes = [size, "epochs=1", "steps_per_epoch=1", "batch=16", *settings]
     start = time.process_time()
-    result = vp.commands.train("tiny.py", manifest=store, set=changes, device="cpu", quiet=True)
+    result = vp.commands.train(
+        "tiny.py", manifest=store, set=changes, device="cpu", quiet=True, allow_outdated=True
+    )
     assert Path(result["weights"]).is_file()
     return {**read_usage(), "s": time.process_time() - start}
 
