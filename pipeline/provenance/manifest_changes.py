@@ -44,9 +44,10 @@ def find_faults(datasets: Sequence[Dataset]) -> list[Change]:
     except DataError as error:
         return [Change(str(error), rewrite)]
     if fault:
-        if any(freshness.find_flow_fault(d.split, d.root) for d in available):
-            lists = (Path(frame_list.file) for frame_list in source_files.open_lists(source))
-            rewrite[:0] = (c for path in lists for c in stale_flow.list_flow_commands(path))
+        with suppress(DataError):  # frames that are gone have no flow to compute
+            if any(freshness.find_flow_fault(d.split, d.root) for d in available):
+                lists = (Path(frame_list.file) for frame_list in source_files.open_lists(source))
+                rewrite[:0] = (c for path in lists for c in stale_flow.list_flow_commands(path))
         return [Change(fault.reason.removeprefix(f"{file}: "), rewrite)]
     if local_datasets and next(compact.describe_grown_stores(source.manifest, file), None):
         return [Change("it is still valid, but its store has videos that it lacks", rewrite)]

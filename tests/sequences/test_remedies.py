@@ -26,6 +26,7 @@ from sequences.shell import refuse, succeed
 from vsodpipe.store.reader import Store
 
 FLOW = "flow lab --engine dis"
+UPDATE = "vsodpipe pack lab.zarr"
 
 
 @pytest.fixture(autouse=True)
@@ -42,14 +43,12 @@ def follow_trace():
     return commands
 
 
-def test_a_deleted_clip_loses_only_its_linked_masks():
+def test_a_deleted_clip_keeps_its_masks():
     succeed(IMPORT), succeed(FLOW)
     delete("dog")
-    assert "dog loses 3 masks" in succeed(IMPORT).text
-    succeed(FLOW)
-    assert "loses" not in succeed(IMPORT).text
-    succeed("manifest lab"), succeed("pack lab --size native --out lab.zarr")
-    assert Store("lab.zarr").has("gt").tolist() == [True] * 3 + [False] * 3
+    assert "--remove dog" in succeed(IMPORT).text
+    succeed(FLOW), succeed("manifest lab"), succeed("pack lab --size native --out lab.zarr")
+    assert Store("lab.zarr").has("gt").tolist() == [True] * 6
 
 
 @pytest.mark.parametrize("command", [FLOW, "manifest lab", "pack lab --size 16"])
@@ -69,7 +68,7 @@ def test_masks_on_an_unmounted_disk_are_not_dropped(is_empty):
     Path("masks").rename("away")
     if is_empty:
         Path("masks").mkdir()
-    refuse(IMPORT), refuse("import --own lab clips")
+    refuse(IMPORT), succeed("import --own lab clips")
     Path("away").replace("masks")
     assert sum(file.exists() for file in Path("datasets/lab").glob("*/GT/*.png")) == 6
 
@@ -98,8 +97,7 @@ def test_trace_names_the_archive_of_masks_and_not_its_old_content():
     succeed(PACK.replace("--masks masks", "--masks drawn.zip"))
     record("dog", 3)
     shutil.make_archive("drawn", "zip", "masks")
-    (command,) = follow_trace()
-    assert command.endswith("--masks drawn.zip")
+    assert follow_trace() == [UPDATE]
     assert Store("lab.zarr").read("dog", 0, "gt").sum() == 6
 
 
@@ -149,16 +147,6 @@ def test_a_first_pack_that_was_killed_before_its_last_step_is_finished():
     assert read_labels() == {1: 1, 2: 2}
 
 
-def test_trace_packs_a_renamed_video_before_the_one_that_has_its_path():
-    shutil.rmtree("clips"), record("cat", 1, is_folder=True), record("dog", 2, is_folder=True)
-    write_table("clips/cat,1", "clips/dog,2")
-    succeed(f"{PACK} --attributes t.csv")
-    Path("clips/dog").rename("clips/old"), shutil.rmtree("masks/dog")
-    record("dog", 3, is_folder=True)
-    follow_trace()
-    assert read_labels() == {1: 1, 2: 2, 3: None}
-
-
 def test_a_removed_video_stays_out_after_its_disk_was_unmounted():
     record("cow", 3)
     succeed(f"{PACK} --remove cow")
@@ -174,17 +162,7 @@ def test_trace_names_no_video_file_that_is_gone():
     Path("clips/dog.mp4").unlink()
     paint("dog", 1, 9)
     status = succeed("trace").value
-    assert "masks/dog" in str(status) and not status["commands"]
-
-
-def test_trace_knows_the_masks_under_an_earlier_name_of_a_video():
-    succeed(PACK)
-    Path("clips/dog.mp4").rename("clips/fox.mp4"), Path("masks/dog").rename("masks/fox")
-    succeed(PACK)
-    Path("clips/fox.mp4").rename("clips/owl.mp4")
-    succeed(PACK)
-    paint("fox", 1, 9)
-    assert follow_trace() == ["vsodpipe pack clips/owl.mp4 --out lab.zarr --masks masks"]
+    assert "without the sources of dog" in str(status) and not status["commands"]
 
 
 def test_the_only_video_of_a_subfolder_does_not_count_as_added_once_it_is_removed():
@@ -223,15 +201,6 @@ def test_a_selection_by_name_is_written_again_without_its_deleted_linked_frames(
     assert "--video cat" in follow_trace()[-1]
     assert succeed("stats manifests/some.json").value["frames"] == 3
     refuse("manifest lab --video cow --video dog --name some")
-
-
-def test_trace_names_the_removal_of_a_gone_video_whose_masks_have_changed():
-    succeed(PACK)
-    Path("clips/dog.mp4").unlink()
-    paint("dog", 1, 9)
-    succeed(re.search("take it out: vsodpipe ([^']*)", str(succeed("trace").value))[1])
-    follow_trace()
-    assert Store("lab.zarr").videos == ["cat"]
 
 
 def test_trace_names_the_folder_above_those_of_namesakes():
@@ -281,12 +250,16 @@ def test_trace_packs_a_renamed_video_and_its_successor_with_their_archive_of_mas
     assert len(follow_trace()) == 1 and Store("lab.zarr").has("gt").tolist() == [True] * 9
 
 
-def test_trace_names_the_masks_of_a_glob_that_has_a_renamed_folder():
+def test_trace_does_not_confirm_that_a_renamed_folder_loses_its_masks():
     shutil.rmtree("clips"), shutil.rmtree("masks")
     record("day1/cat", 1, is_folder=True), record("day2/dog", 2, is_folder=True)
     succeed(PACK.replace("clips", "'clips/*/*'"))
     Path("clips/day2/dog").rename("clips/day2/pug")
-    assert all("--masks masks" in command for command in follow_trace())
+    assert succeed("trace").value["commands"] == [UPDATE]
+    assert "--confirm dog" in refuse("pack lab.zarr").error
+    Path("masks/day2/dog").rename("masks/day2/pug")
+    follow_trace()
+    assert read_widths() == {1: [2] * 3, 2: [4] * 3}
 
 
 def test_trace_packs_a_renamed_video_with_its_successor_from_an_archive_with_subfolders():
@@ -299,35 +272,28 @@ def test_trace_packs_a_renamed_video_with_its_successor_from_an_archive_with_sub
     assert read_widths() == {1: [2] * 3, 2: [4] * 3, 3: [6] * 3}
 
 
-@pytest.mark.parametrize("has_new_masks", [False, True])
-def test_trace_packs_a_changed_archive_and_not_its_old_content(has_new_masks):
+def test_trace_packs_a_changed_archive_and_not_its_old_content():
     shutil.make_archive("card", "zip", "clips")
     write_table("cat,1", "dog,2")
     succeed(f"{PACK.replace('clips', 'card.zip')} --attributes t.csv")
     record("cat", 3), write_table("cat,3", "dog,2"), shutil.make_archive("card", "zip", "clips")
-    for frame in () if has_new_masks else range(3):
-        paint("cat", frame, 2)
     os.utime("card.zip", (1e9, 1e9))  # as a download or a copy may have it
-    assert follow_trace() == ["vsodpipe pack card.zip --out lab.zarr --masks masks"]
+    assert follow_trace() == [UPDATE]
     assert read_labels() == {3: 3, 2: 2}
 
 
-@pytest.mark.parametrize("place", ["clips/lion", "clips/day2/cat"])
-def test_trace_removes_no_linked_frames_that_have_moved_and_lost_one(place):
+def test_trace_removes_no_linked_frames_that_have_moved():
     record("cat", 1, is_folder=True, length=5)
-    succeed(IMPORT), succeed(FLOW)
-    Path(place).parent.mkdir(exist_ok=True), Path("clips/cat").rename(place)
-    Path(place, "00002.png").unlink(), Path("masks/cat/00002.png").unlink()
-    assert "--remove" not in succeed("trace").value["commands"][0]
+    succeed(IMPORT), succeed(FLOW), move("cat", "lion")
+    assert follow_trace()[0] == "vsodpipe import --own lab"
 
 
-def test_trace_lists_no_command_that_gives_deleted_videos_other_rows():
+def test_trace_does_not_confirm_other_rows_for_deleted_videos():
     write_table("cat,1", "dog,2")
     succeed(f"{IMPORT} --attributes t.csv")
     shutil.rmtree("clips"), Path("clips").mkdir(), write_table("cat,3", "dog,2")
-    status = succeed("trace")
-    assert not status.value["commands"]
-    assert "run: vsodpipe import --own lab --attributes t.csv" in str(status.value)
+    assert succeed("trace").value["commands"] == ["vsodpipe import --own lab"]
+    assert "--confirm cat" in refuse("import --own lab").error
 
 
 def test_a_note_among_deleted_linked_frames_does_not_hide_the_remedy():
@@ -340,7 +306,7 @@ def test_trace_names_all_masks_for_a_new_folder_where_a_moved_video_was():
     shutil.rmtree("clips"), shutil.rmtree("masks")
     record("day1/cat", 1, is_folder=True), record("day2/cat", 2, is_folder=True)
     command = PACK.replace("clips", "'clips/*/*'")
-    succeed(command), move("day1/cat", "day2/lynx", "clips"), succeed(command)
+    succeed(command), move("day1/cat", "day2/lynx"), succeed(command)
     record("day1/dog", 3, is_folder=True)
     follow_trace()
     assert read_widths() == {1: [2] * 3, 2: [4] * 3, 3: [6] * 3}

@@ -29,6 +29,8 @@ def explain_update(folder: Path, plan: UpdatePlan) -> tuple[str, list[str]] | No
     if not lost:
         return None if plan.is_empty else (describe_plan(plan), commands)
     reason = f"the frames of {few(lost)} are links to files that are gone"
+    if links := frames[lost[0]]:
+        reason += f", such as {os.path.realpath(links[0])}"
     if len(lost) == len(list(folder.glob("*/RGB"))):
         return f"{reason}. Restore them, or import them from their new place.", []
     removals = (word for name in lost for word in ("--remove", name))
