@@ -54,12 +54,9 @@ def format_flow_remedy(
         manifest_command = shell("vsodpipe", "manifest", *data_option(dataset_root))
     else:
         manifest_command = manifest_commands.format_command(manifest)
-    engine_advice = flow_hints.describe_choice(dataset, dataset_root)
     # No full stop after an argument, where it would be copied with the command.
     end = "." if manifest_command == "vsodpipe manifest" else ""
-    return (
-        f"{engine_advice} Run: {flow_command}{extra_options}, then {manifest_command}{end}".lstrip()
-    )
+    return f"Run: {flow_command}{extra_options}, then {manifest_command}{end}"
 
 
 def explain_unlisted_flow(dataset: str, root: str | Path, manifest: Path | None) -> str | None:

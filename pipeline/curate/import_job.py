@@ -12,17 +12,16 @@ from pathlib import Path
 from vsodpipe.curate import read_back
 from vsodpipe.datasets import catalogue, scanning, video_layouts
 from vsodpipe.datasets.card import load_cards
-from vsodpipe.datasets.hints import flow_hints, next_step
+from vsodpipe.datasets.hints import next_step
 from vsodpipe.datasets.importing.attribute_import import AttributeImport
 from vsodpipe.datasets.importing.data_folder import lock_data_root
 from vsodpipe.datasets.importing.import_record import ImportCall, is_imported
-from vsodpipe.datasets.importing.import_types import ImportSettings
+from vsodpipe.datasets.importing.import_types import ImportedDataset, ImportSettings
 from vsodpipe.datasets.importing.official import import_dataset
 from vsodpipe.datasets.importing.user_videos import import_own
 from vsodpipe.datasets.lists.videos import is_list
-from vsodpipe.datasets.naming import folders
 from vsodpipe.datasets.pixels import pixel_check, pixel_measures
-from vsodpipe.errors import UsageError, counted, shell, unknown
+from vsodpipe.errors import UsageError, counted, few, shell, unknown
 from vsodpipe.io import images
 from vsodpipe.runtime.option_fields import collect_given, format_flags, name_flag
 from vsodpipe.runtime.outcome import Outcome
@@ -65,7 +64,6 @@ def _import_and_summarize(options: ImportOptions, root: Path, reporter: Reporter
     """Import and verify the datasets; return their counts, a summary and the next command."""
     name = options.name
     card = None
-    is_first_import = not any(map(is_imported, folders.list_entries(root)))
     if options.own:
         with propose_confirming(partial(_format_command, options)):
             imported = [
@@ -81,25 +79,34 @@ def _import_and_summarize(options: ImportOptions, root: Path, reporter: Reporter
             read_back.verify_or_roll_back(split, reporter)
         attributes.update_benchmark(imported)
 
-    lines = []
+    counts = {s.dataset: {"videos": s.videos, "frames": s.frames} for s in imported}
+    lines = list(map(_format_line, imported))
+    if not (options.force or options.attributes or any(map(_has_changed, imported))):
+        return Outcome(counts, tuple(f"{line} (up to date)" for line in lines))
     for split in imported:
         if split.videos:  # the number of videos, which is 0 for still images
             _warn_of_pixels(split.folder, reporter)
-        count_text = counted(split.frames, "frame" if split.videos else "image")
-        if split.videos:
-            count_text = f"{counted(split.videos, 'video')}, {count_text}"
-        lines += [f"{split.folder}: {count_text}", *(f"  note: {note}" for note in split.notes)]
-    if card is not None:
+        for note in split.notes:
+            reporter.say(f"note: {split.dataset}: {note}")
+    if card is not None and all(split.changes is None for split in imported):
         terms = f" ({card.terms})" if card.terms else ""
         cite = f"Please cite: {card.citation}" if card.citation else f"How to cite: {card.home}"
         lines.append(f"{card.title}{terms}. {cite}.")
-    counts = {s.dataset: {"videos": s.videos, "frames": s.frames} for s in imported}
     datasets = [next_step.inspect_folder(name, root) for name in counts]
-    if is_first_import and any(dataset.lacks_flow for dataset in datasets):
-        engine_advice = flow_hints.describe_choice(datasets[0].name, root)
-        if engine_advice:
-            lines.append(engine_advice)
     return Outcome(counts, tuple(lines), next_step.propose_command(datasets))
+
+
+def _has_changed(split: ImportedDataset) -> bool:
+    return split.changes is None or any(split.changes.values())
+
+
+def _format_line(split: ImportedDataset) -> str:
+    """Return what a dataset has, and which videos an update has changed."""
+    amount = counted(split.frames, "frame" if split.videos else "image")
+    if split.videos:
+        amount = f"{counted(split.videos, 'video')}, {amount}"
+    changes = (f"{kind}: {few(names)}" for kind, names in (split.changes or {}).items() if names)
+    return "; ".join([f"{split.folder}: {amount}", *changes])
 
 
 def _warn_of_pixels(folder: Path, reporter: Reporter) -> None:

@@ -121,8 +121,6 @@ class Listing(Generic[V]):
     skipped: Sequence[BadVideo]
     is_stored: bool
     """Whether the existing store has exactly these videos, so that nothing has to be written."""
-    unlisted_count: int = 0
-    """The number of stored videos that stay, although the command has not named them."""
     removed: Collection[RemovedVideo] = ()
     """The videos of `--remove`, in this command or earlier, that later updates leave out."""
     moved: Mapping[str, str] = field(default_factory=dict)

@@ -45,41 +45,50 @@ def summarize_removal(url: str, update: UpdatePreview) -> Summary:
     return {"videos": update.videos, "frames": update.frames}, [line]
 
 
-def summarize_result(result: PackResult, manifest: Path | None, reporter: Reporter) -> Summary:
-    """Return the summary of a written store, and warn of the videos that were skipped.
+def format_line(result: PackResult, manifest: Path | None) -> str:
+    """Return what a store has, and what has changed. `manifest` was written for it, if any was."""
+    layout = result.layout
+    sizes = few([format_size(group.size) for group, _ in layout.groups], 3)
+    parts = [
+        f"{result.path}: {counted(result.frames, 'frame')} at {sizes} of "
+        f"{counted(len(layout.videos), 'video')}{' (already up to date)' if result.kept else ''}",
+        f"{result.bytes / 1e6:.0f} MB of {', '.join(result.metadata['arrays'])}",
+    ]
+    added = result.added if len(result.added) < len(layout.videos) else ()
+    changes = {"new": added, "changed": result.changed, "removed": result.removed}
+    parts += [f"{kind}: {few(names)}" for kind, names in changes.items() if names]
+    if manifest is not None and not result.kept:
+        parts.append(f"wrote {manifest}")
+    return "; ".join(parts)
 
-    `manifest` is the manifest file that was written for the store, if any.
-    """
+
+def report_result(result: PackResult, reporter: Reporter, *, is_update: bool) -> None:
+    """Warn of skipped videos, and note the cuts and missing masks of those that were written."""
     layout = result.layout
     skipped = result.listing.skipped
     for bad in skipped[:LISTED_FAULTS]:
         reporter.warn(f"skipped: {bad.reason}")
-    cut_count = sum(len(video.cuts or ()) for video in layout.videos)
-    sizes = few([format_size(group.size) for group, _ in layout.groups], 3)
-    headline = (
-        f"{result.path}: {counted(result.frames, 'frame')} at {sizes} of "
-        f"{counted(len(layout.videos), 'video')}"
-    )
-    headline += " (already up to date); " if result.kept else f", {result.computed} of them new; "
-    if result.metadata.get("has_cuts"):
-        headline += f"{counted(cut_count, 'cut')}; "
-    headline += f"{result.bytes / 1e6:.0f} MB of {', '.join(result.metadata['arrays'])}"
-    lines = [headline]
-    if cut_count and layout.settings.detects_cuts:
-        names = [video.name for video in layout.videos if video.cuts]
-        lines.append(f"no flow or clip crosses the cuts of {few(names)}. {shots.advise_no_cuts()}")
-    lines += _describe_stretch(layout)
-    if layout.settings.compression == "raw" and result.bytes >= LARGE_STORE_BYTES:
-        lines.append("--compression video makes a lossy zarr store of about a thirtieth the size")
-    if result.listing.unlisted_count:
-        count = counted(result.listing.unlisted_count, "video")
-        lines.append(f"kept {count} of the store not named this time")
-    if result.removed:
-        lines.append(f"removed {counted(len(result.removed), 'video')}: {few(result.removed)}")
-    if skipped:
+    if len(skipped) > LISTED_FAULTS:
         command = shell("vsodpipe", "store", result.path)
-        lines.append(f"skipped {counted(len(skipped), 'bad video')}; {command} lists all")
-    store_json = {
+        reporter.warn(f"skipped {counted(len(skipped), 'bad video')}; {command} lists all")
+    names = {*result.added, *result.changed}
+    written = [video for video in layout.videos if video.name in names]
+    unlabelled = [v.name for v in written if "gt" not in v.hash_arrays(layout.settings)]
+    if unlabelled and "gt" in layout.arrays:
+        reporter.say(f"note: without any mask: {few(unlabelled)}")
+    with_cuts = [video.name for video in written if video.cuts]
+    if with_cuts and layout.settings.detects_cuts:
+        reporter.say(
+            f"note: no flow or clip crosses the cuts of {few(with_cuts)}. {shots.advise_no_cuts()}"
+        )
+    if layout.settings.compression == "raw" and result.bytes >= LARGE_STORE_BYTES and not is_update:
+        reporter.say("note: --compression video makes a lossy store of about a thirtieth the size")
+
+
+def format_json(result: PackResult, manifest: Path | None) -> dict[str, Any]:
+    """Return the values of `--json` for a written store."""
+    layout = result.layout
+    return {
         "path": result.path,
         "manifest": manifest,
         "videos": len(layout.videos),
@@ -87,20 +96,19 @@ def summarize_result(result: PackResult, manifest: Path | None, reporter: Report
         "sizes": {format_size(group.size): group.frames for group, _ in layout.groups},
         "shards": result.shards,
         "bytes": result.bytes,
-        "cuts": cut_count,
+        "cuts": sum(len(video.cuts or ()) for video in layout.videos),
         "computed": result.computed,
         "removed": list(result.removed),
         "kept": result.kept,
-        "skipped": [bad.as_record() for bad in skipped],
+        "skipped": [bad.as_record() for bad in result.listing.skipped],
     }
-    return store_json, lines
 
 
-def _describe_stretch(layout: ShardLayout[Any]) -> list[str]:
-    """Return a line if frames are stored with another aspect ratio."""
+def note_stretch(layout: ShardLayout[Any], reporter: Reporter) -> None:
+    """Say if frames are stored with another aspect ratio."""
     size = layout.settings.size
     if not isinstance(size, tuple):
-        return []
+        return
     stretched: Counter[tuple[int, int]] = Counter()
     for video in layout.videos:
         height, width = size
@@ -108,10 +116,9 @@ def _describe_stretch(layout: ShardLayout[Any]) -> list[str]:
         stretch = height * native_width * video.pixel_ratio / (width * native_height)
         if not 1 / MAX_STRETCH < stretch < MAX_STRETCH:
             stretched[video.size] += 1
-    if not stretched:
-        return []
-    natives = few([format_size(native) for native, _ in stretched.most_common()], 3)
-    return [
-        f"{counted(stretched.total(), 'video')} stretched from {natives} (height x width); "
-        f"--size short:{min(size)} keeps the aspect ratio"
-    ]
+    if stretched:
+        natives = few([format_size(native) for native, _ in stretched.most_common()], 3)
+        reporter.say(
+            f"note: {counted(stretched.total(), 'video')} stretched from {natives} "
+            f"(height x width); --size short:{min(size)} keeps the aspect ratio"
+        )

@@ -382,7 +382,6 @@ def _find_missing(
     if folders.list_images(folder):  # `eval` would take them for maps
         raise DataError(f"{folder}: has files that vsodpipe test did not write. Use --out FOLDER.")
     missing: dict[str, Record] = {}
-    messages: list[str] = []
     for video in split.videos:
         video_dir = folder / video.name
         names = {frame.name for frame in video.frames}
@@ -394,19 +393,16 @@ def _find_missing(
         metadata_file = video_dir / record_files.MAPS
         has_new_code = _has_only_new_code(derived.read_record(metadata_file), record)
         if has_new_code:
-            messages.append(f"{video_dir}: recreating it, because the network's code has changed.")
+            say(f"note: {video_dir}: recreating, because the network's code has changed.")
         is_reusable = derived.can_reuse_result(
             metadata_file,
             record,
             force=force or has_new_code,
             is_whole=is_whole,
-            say=messages.append,
+            say=say,
         )
         if not is_reusable:
             missing[video.name] = record
-    if messages:
-        others = counted(len(messages) - 1, "more video")
-        say(f"{messages[0]} Also recreating {others}." if len(messages) > 1 else messages[0])
     return missing
 
 

@@ -17,11 +17,6 @@ def propose_cpu_raft() -> str:
     return spell_options(engine="raft_small", max_side=CPU_RAFT_SIDE, tolerance=0.1)
 
 
-def describe_cpu_engines() -> str:
-    """Return both ways for a CPU, with the ratio of their times for DAVIS."""
-    return f"On a CPU, DIS is five times as fast as the more accurate RAFT ({propose_cpu_raft()})."
-
-
 @cache
 def has_gpu() -> bool:
     """Return whether there seems to be a GPU, without importing torch."""

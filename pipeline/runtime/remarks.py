@@ -12,7 +12,9 @@ WARNING = "warning: "
 MAX_SUBJECTS = 10
 """Names that one line lists; it counts the others."""
 
-_REMARK = re.compile(rf"({NOTE}|{WARNING})(?:(\S+): )?(.*)", re.DOTALL)
+_NAME = r"(?:(?![.,;:] ).)+"
+"""A name or path may have spaces, but no punctuation that ends a clause."""
+_REMARK = re.compile(rf"({NOTE}|{WARNING})(?:({_NAME}): )?(.*)", re.DOTALL)
 
 
 class Remarks:

@@ -2,11 +2,12 @@
 
 import shutil
 
+import cv2
 import pytest
 
 from vsodpipe.runtime.progress import Reporter
 
-ENCODING = "masks: white on black"
+ENCODING = "masks: black on white"
 
 
 @pytest.fixture
@@ -22,25 +23,59 @@ def say(vsodpipe):
 @pytest.mark.slow
 def test_the_command_that_detects_an_encoding_reports_it(say, data_root, tmp_path):
     dice = data_root / "TINY_test/dice"
+    assert "masks:" not in say("manifest", "TINY_test"), "white on black needs no word"
+    shutil.copytree(dice / "GT", tmp_path / "maps/dice")
+    for file in (dice / "GT").iterdir():
+        cv2.imwrite(str(file), 255 - cv2.imread(str(file), cv2.IMREAD_GRAYSCALE))
     shutil.copytree(dice / "RGB", tmp_path / "frames/dice")
     shutil.copytree(dice / "GT", tmp_path / "painted/dice")
     assert ENCODING in say("import", "--own", "mine_test", "frames", "--masks", "painted")
     assert ENCODING not in say("manifest", "mine_test")
-    assert ENCODING in say("manifest", "mine_test", "--masks-as", "white")
     assert ENCODING in say("manifest", "TINY_test")
 
-    shutil.copytree(dice / "GT", tmp_path / "maps/dice")
     first, *_, last = sorted((tmp_path / "maps/dice").iterdir())
     for file in (tmp_path / "maps/dice").glob("0000[1-3].png"):
         shutil.copy(first if file.stem == "00003" else last, file)
-    assert "white on black" not in say("eval", "maps", "--manifest", "manifests/tiny.json")
+    assert ENCODING not in say("eval", "maps", "--manifest", "manifests/tiny.json")
     assert ENCODING in say("eval", "maps", "--manifest", "TINY_test")
     assert ENCODING in say("eval", "maps", "--manifest", "manifests/tiny_test.txt")
 
 
+@pytest.mark.parametrize(
+    "command", ["import --own pets frames", "pack frames --size 16 --out pets.zarr"]
+)
+def test_an_update_names_its_changes_and_a_repetition_takes_one_line(
+    say, data_root, tmp_path, command
+):
+    def add_video(name):
+        shutil.copytree(data_root / f"TINY_train/{name}/RGB", tmp_path / f"frames/{name}")
+        shutil.copytree(data_root / f"TINY_train/{name}/GT", tmp_path / f"painted/{name}")
+
+    words = (*command.split(), "--masks", "painted")
+    add_video("ball")
+    assert len(say(*words).splitlines()) <= 5
+    add_video("cube")
+    first, *_, last = sorted((tmp_path / "painted/ball").iterdir())
+    shutil.copy(last, first)
+    lines = say(*words).splitlines()
+    assert "; new: cube; changed: ball" in lines[0] and lines[-1].startswith("Next: ")
+    (line,) = say(*words).splitlines()
+    assert "up to date" in line
+
+
+def test_a_repeated_flow_or_manifest_takes_one_line(say, data_root):
+    for words in (("flow", "TINY_test", "--engine", "dis"), ("manifest", "TINY_test")):
+        assert say(*words).splitlines()[-1].startswith("Next: ")
+        (line,) = say(*words).splitlines()
+        assert "up to date" in line
+
+
 def test_manifest_names_the_command_for_missing_flow_once(say, data_root):
     err = say("manifest")
-    assert err.count("has no flow yet") == 2 and err.count("vsodpipe flow") == 1
+    assert (
+        "warning: TINY_train, TINY_test: has no flow yet.\n" in err
+        and err.count("vsodpipe flow") == 1
+    )
     assert err.splitlines()[-1].startswith("Next: vsodpipe flow TINY_train TINY_test")
     assert "Run: vsodpipe flow TINY_test" in say("manifest", "--quiet")
 

@@ -126,7 +126,7 @@ def test_flow_belongs_to_its_frames(
     capsys.readouterr()
     assert kept(copy) == 1 and kept(copy) == 2
     said = capsys.readouterr().err
-    reason = f"recreating it, because the input has changed: {Path(names[1]).stem}."
+    reason = "recreating, because the input has changed."
     assert f"{Path('S/a/FLOW')}: {reason}" in said
     next((copy / "S/b/FLOW").glob("*.jpg")).unlink()
     assert kept(copy) == 1

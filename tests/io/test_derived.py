@@ -101,7 +101,7 @@ def test_missing_files_are_made_again(tmp_path: Path) -> None:
     write_bytes(note, WANTED.dump())
     assert derived.can_reuse_result(note, WANTED)
     assert not derived.can_reuse_result(note, WANTED, is_whole=lambda _: False, say=heard.append)
-    assert heard == [f"{tmp_path}: recreating missing or damaged files."]
+    assert heard == [f"note: {tmp_path}: recreating missing or damaged files."]
     write_bytes(note, b"[1]")
     with pytest.raises(DataError, match="not a record of results"):
         derived.can_reuse_result(note, WANTED)

@@ -372,7 +372,7 @@ def test_still_images_need_no_flow(
         write_bytes(data_root / "DUTS_train" / folder / "a.png", grey)
     code, _, err = vsodpipe("manifest", "DUTS_train", "--data", data_root)
     assert code == 0 and "has no flow yet" not in err
-    assert "TINY_train has no flow yet" in vsodpipe("manifest", "TINY_train")[2]
+    assert "TINY_train: has no flow yet" in vsodpipe("manifest", "TINY_train")[2]
 
 
 @pytest.mark.slow

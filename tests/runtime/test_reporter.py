@@ -37,7 +37,7 @@ def test_progress_starts_after_half_a_minute_and_thins_out(seconds, printed_at, 
 def test_notes_and_warnings_follow_the_result_with_one_line_for_each_subject(capsys):
     reporter = Reporter()
     with reporter.hold_remarks():
-        for video in ("cat", "dog", "cat"):
+        for video in ("cat", "my dog", "cat"):
             reporter.warn(f"{video}: no masks")
             reporter.say("note: masks are white on black")
         reporter.warn("fish: no frames")
@@ -47,10 +47,18 @@ def test_notes_and_warnings_follow_the_result_with_one_line_for_each_subject(cap
         "waiting for a lock",
         "pets: 3 videos",
         "note: masks are white on black",
-        "warning: cat, dog: no masks",
+        "warning: cat, my dog: no masks",
         "warning: fish: no frames",
         "Next: vsodpipe flow pets",
     ]
+
+
+def test_sentences_with_the_same_remedy_stay_apart(capsys):
+    reporter = Reporter()
+    with reporter.hold_remarks():
+        reporter.warn("cat is short. Run: vsodpipe trace")
+        reporter.warn("dog is dark. Run: vsodpipe trace")
+    assert capsys.readouterr().err.count(". Run: vsodpipe trace\n") == 2
 
 
 def test_a_warning_does_not_wait_for_the_end_of_a_long_task(clock, capsys):

@@ -99,11 +99,10 @@ def test_an_empty_folder_leads_to_the_demo(vsodpipe, words):
 
 
 @pytest.mark.slow
-def test_a_cpu_is_offered_raft_and_dis_until_it_has_flow(vsodpipe, data_root, monkeypatch):
+def test_a_cpu_is_offered_dis_until_it_has_flow(vsodpipe, data_root, monkeypatch):
     monkeypatch.setattr(hints, "has_gpu", lambda: False)
     _, out, err = vsodpipe("import", "--own", "mine", data_root / "TINY_test/dice/RGB")
-    choice = hints.describe_cpu_engines()
-    assert choice in out + err and choice in vsodpipe("manifest")[2]
+    assert "Next: vsodpipe flow mine --engine dis" in err
     _, out, err = vsodpipe("flow", "mine", "--engine", "dis", "--preset", "ultrafast")
     assert "from dis --preset ultrafast" in out + err
     err = vsodpipe("manifest")[2]

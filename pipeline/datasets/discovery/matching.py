@@ -18,7 +18,6 @@ from vsodpipe.datasets.discovery.found import FileSet
 from vsodpipe.datasets.discovery.patterns import PatternFile
 from vsodpipe.datasets.naming import frame_names, frame_pairing
 from vsodpipe.errors import DataError, UsageError, counted
-from vsodpipe.io import images
 from vsodpipe.io.files import shorten_location
 from vsodpipe.io.text import make_name_key
 from vsodpipe.redaction import redact
@@ -308,24 +307,6 @@ def try_label_pattern(
                 return 0
         return sum(map(len, files_by_video.values()))
     return 0
-
-
-def describe_pair(
-    video: str,
-    files_of: Mapping[str, Sequence[str]],
-    file_set: FileSet,
-    frame_files: Mapping[str, str | Path] = {},
-) -> str:
-    """Return an example of the matching: `frame 7 of cat <- gt/0008.png, for rgb/0008.jpg`.
-
-    `frame_files` has the image of each frame, unless the video is a video file.
-    """
-    (frame,) = images.sample_evenly(sorted(files_of, key=images.natural_key), 1)
-    file = file_set.origins.get(files_of[frame][0], files_of[frame][0])
-    pair = f"frame {patterns.strip_zeros(frame)} of {video} <- {redact(shorten_location(file))}"
-    return (
-        f"{pair}, for {shorten_location(str(frame_files[frame]))}" if frame in frame_files else pair
-    )
 
 
 def describe_unlabelled(count: int) -> str:

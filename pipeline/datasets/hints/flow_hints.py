@@ -62,12 +62,6 @@ def read_first_record(folder: Path) -> derived.Record | None:
     return next(_read_records(folder), None)
 
 
-def describe_choice(dataset: str, root: Path) -> str:
-    """Return advice on flow engines for a CPU; empty with a GPU, or if flow exists already."""
-    has_choice = not hints.has_gpu() and _find_nearest_record(dataset, root) is None
-    return hints.describe_cpu_engines() if has_choice else ""
-
-
 def name_engine(settings: Mapping[str, Any]) -> str:
     """Return the engine in the `settings` of a record, as in `raft_small --max-side 448`."""
     options = read_engine(settings.get("engine") or {}).engine_arguments

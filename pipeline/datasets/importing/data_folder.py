@@ -48,6 +48,11 @@ def lock_data_root(root: Path, reporter: Reporter) -> Iterator[None]:
         raise
 
 
+def is_finished(folder: Path) -> bool:
+    """Return whether the dataset in `folder` exists, and no import of it was interrupted."""
+    return folder.is_dir() and not (folder / record_files.UNFINISHED_IMPORT).exists()
+
+
 @contextmanager
 def mark_unfinished(folder: Path, force: bool) -> Iterator[None]:
     """Mark the dataset in `folder` as unfinished while the `with` block runs.

@@ -32,8 +32,6 @@ class FrameLabeller:
         self._unlabelled = unlabelled
         self._notes: list[str] = []
         self._warnings_by_option: dict[str, list[str]] = {}
-        self._example_pairs: dict[str, str] = {}
-        """An example for `--masks`, and for each `--map`."""
         self._frame_count = 0
         self._omitted_count = 0
         """Frames that the labels omit, so that they may be either empty or unlabelled."""
@@ -125,7 +123,7 @@ class FrameLabeller:
         names: str,
         title: str,
     ) -> matching.FrameMatch:
-        """Match files to frames, and keep the notes, warnings and one example for later.
+        """Match files to frames, and keep the notes and warnings for later.
 
         Args:
             video: The video.
@@ -134,23 +132,15 @@ class FrameLabeller:
             names: The pattern of the file names in their source.
             title: The prefix of the notes.
         """
-        files, option = matcher.file_set, matcher.option
         dropped = read_dropped_frames(video.path) if isinstance(all_frames, int) else 0
         match = infer.match_files(replace(matcher, frames=all_frames, dropped=dropped), names)
         if match.notes:
             self._notes.append(f"{title}: {'; '.join(match.notes)}")
-        self._warnings_by_option.setdefault(option, []).append(match.doubt)
-        if option not in self._example_pairs and match.files:
-            images = {frame.name: frame.img for frame in video.frames}
-            self._example_pairs[option] = matching.describe_pair(
-                video.name, match.files, files, images
-            )
+        self._warnings_by_option.setdefault(matcher.option, []).append(match.doubt)
         return match
 
     def report(self, reporter: Reporter) -> None:
-        """Print an example of a frame and its file for each option, and warn of uneven videos."""
-        for pair in self._example_pairs.values():
-            reporter.say(pair)
+        """Warn of videos whose files may be paired with the wrong frames."""
         for doubts in self._warnings_by_option.values():
             matching.report_doubts(doubts, reporter)
 

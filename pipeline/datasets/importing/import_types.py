@@ -99,6 +99,8 @@ class ImportedDataset:
     """The videos of this import."""
     added: tuple[str, ...] = field(default=(), compare=False)
     """The `written` videos that the dataset did not have before."""
+    changes: Mapping[str, Sequence[str]] | None = field(default=None, compare=False)
+    """The `new`, `changed` and `removed` videos of an update; None for a first import."""
 
 
 DEFAULT_SETTINGS = ImportSettings()

@@ -10,13 +10,12 @@ from pathlib import Path
 
 from vsodpipe.datasets import card as dataset_cards
 from vsodpipe.datasets.card import Card, CardSplit
-from vsodpipe.datasets.discovery import matching
-from vsodpipe.datasets.discovery.found import FileSet
 from vsodpipe.datasets.importing import copies, fbms
 from vsodpipe.datasets.importing.import_types import ImportFrame
 from vsodpipe.datasets.importing.locate import Files, SplitFiles
 from vsodpipe.datasets.naming import frame_names, frame_pairing
 from vsodpipe.errors import DataError, counted, few
+from vsodpipe.io.files import shorten_path
 
 MAX_NAMED_VIDEOS = 5
 """Videos named for each kind of difference from the card."""
@@ -123,8 +122,10 @@ def _choose_dense_videos(
 def _describe_copy(videos: FramesByVideo) -> list[str]:
     """Return a note with one frame and its mask, for a copy in a layout that no card has."""
     for video, frames in videos.items():
-        if masks := {frame.stem: [str(frame.masks[0])] for frame in frames if frame.masks}:
-            return [f"not the official layout; {matching.describe_pair(video, masks, FileSet())}"]
+        if labelled := [frame for frame in frames if frame.masks]:
+            frame = labelled[len(labelled) // 2]
+            pair = f"frame {frame.stem} of {video} has the mask {shorten_path(frame.masks[0])}"
+            return [f"not the official layout; {pair}"]
     return []
 
 

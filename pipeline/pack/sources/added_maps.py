@@ -42,7 +42,7 @@ from vsodpipe.pack.sources.decoded.recordings import has_other_recording
 from vsodpipe.pack.sources.mapped_video import MappedVideo, VideoMap
 from vsodpipe.pack.writer.rows import ReadContext, RowReader
 from vsodpipe.provenance.records.relocation import Relocator
-from vsodpipe.provenance.records.scanned import ScannedVideo, decompress
+from vsodpipe.provenance.records.scanned import ScannedVideo
 from vsodpipe.provenance.records.stored_maps import (
     RECORD_KEY,
     StoredMap,
@@ -104,8 +104,6 @@ class MappedSource:
         self._paths_by_map = _collect_search_paths(given, stored, relocator)
         self._new_record: dict[str, StoredMap] = {}
         """What the store will record about each map, by the name of its array."""
-        self._example_pairs: dict[str, str] = {}
-        """For the key of each map: a line that shows one frame with its file."""
         self._doubts: list[str] = []
         """Warnings that files may be paired with the wrong frames."""
         self._counts: list[ArrayCount] = []
@@ -332,7 +330,6 @@ class MappedSource:
         message_prefix = f"--map {key}, {_name_owner(video)}"
         scanned = video if isinstance(video, ScannedVideo) else None
         recording = scanned.url if scanned and scanned.segment else None
-        images = dict(decompress(scanned.frames.files)) if scanned and scanned.frames.files else {}
         if recording and (key, recording) in self._recording_matches:
             match = replace(self._recording_matches[key, recording], notes=[])
         else:
@@ -350,10 +347,6 @@ class MappedSource:
             match = replace(match, files={n: match.files[n] for n in names if n in match.files})
         for note in match.notes:
             self._reporter.say(f"note: {message_prefix}: {note}")
-        if match.files and key not in self._example_pairs:
-            self._example_pairs[key] = matching.describe_pair(
-                video.name, match.files, files, images
-            )
         self._doubts.append(match.doubt)
         paired = match.require_one_per_frame()
         paths = [str(paired[name]) if name in paired else None for name in video.list_names()]
@@ -419,10 +412,8 @@ class MappedSource:
         return self._source.collect_attributes([video.video for video in videos], reporter)
 
     def report_videos(self, videos: Sequence[MappedVideo], reporter: Reporter) -> None:
-        """Also show one matched file of each `--map`, and warn of doubtful matches."""
+        """Also warn of doubtful matches of each `--map`."""
         self._source.report_videos([video.video for video in videos], reporter)
-        for name in (name for name in self._given_maps if name.key in self._example_pairs):
-            reporter.say(self._example_pairs[name.key])
         matching.report_doubts(dict.fromkeys(self._doubts), reporter)
         report_losses(self._counts, reporter)
 

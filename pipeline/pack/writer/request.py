@@ -58,6 +58,10 @@ class PackResult:
     """Those among the frames whose flow images the writer has computed."""
     written_arrays: Collection[str]
     """The arrays of which it has written a shard."""
+    added: Sequence[str]
+    """The names of the videos that the store did not have."""
+    changed: Sequence[str]
+    """The names of those that have got other frames, masks, maps or flow."""
 
     @property
     def frames(self) -> int:

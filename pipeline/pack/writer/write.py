@@ -178,9 +178,9 @@ def _update_store(
 
     kept_tables.report_changes(name, table.old, table.new, reporter)
     update.source.report_videos(layout.videos, reporter)
-    old_videos = {(v.name, v.hash_arrays(settings)["img"]) for v in stored.layout.videos}
-    new_videos = {(v.name, v.hash_arrays(settings)["img"]) for v in layout.videos}
-    new_count = len(new_videos - old_videos)
+    old = {video.name: video.hash_arrays(settings) for video in stored.layout.videos}
+    new = {video.name: video.hash_arrays(settings) for video in layout.videos}
+    new_count = sum(new[video]["img"] != old.get(video, {}).get("img") for video in new)
     return PackResult(
         name,
         metadata,
@@ -191,6 +191,8 @@ def _update_store(
         is_up_to_date,
         update.still_frames,
         {array for change in changes for array in change.arrays},
+        added=[video for video in new if video not in old],
+        changed=[video for video in new if old.get(video, new[video]) != new[video]],
     )
 
 
@@ -364,7 +366,7 @@ class _StoreUpdate(Generic[V]):
         if "gt" in stored.layout.arrays and not self.metadata.get("keeps_soft_masks"):
             # Masks are copied from an older store, which may have lost their grey levels.
             provenance = replace(provenance, keeps_soft_masks=False)
-        if stored.layout.videos:
+        if stored.layout.videos and self._request.is_disposable:  # `pack` has its own summary
             inputs = pack_record.read_record(self.metadata).inputs
             if changed := derived.list_changed_keys(inputs, provenance.record.inputs):
                 self._reporter.say(

@@ -146,10 +146,10 @@ class TestReleasedDifferences:
 @pytest.mark.slow
 @pytest.mark.parametrize("command", READERS)
 class TestAdvice:
-    def test_a_guess_shows_one_pair(self, run, command):
+    def test_predictions_of_ultralytics_count_from_one(self, run, command):
         write_videos(FILES)
         write_masks("run/{v}_{m}.txt", [1])
-        assert "frame 1 of cat <- run/cat_2.txt" in run(f"{command} clips --masks run")
+        run(f"{command} clips --masks run")
         assert list_labelled(command) == [[1], [1]]
 
     def test_the_patterns_of_refusals_work(self, run, command):

@@ -22,7 +22,6 @@ from helpers.layouts import (
     write_videos,
 )
 from helpers.moving_discs import save_image
-from vsodpipe.datasets.hints import flow_hints
 from vsodpipe.datasets.importing.annotations import label_files
 from vsodpipe.datasets.importing.annotations.labelled_frame import LabelledFrame
 from vsodpipe.io.files import write_bytes
@@ -133,12 +132,10 @@ def test_the_downloads_of_youtube_objects(run, frames):
 
 
 @pytest.mark.slow
-def test_import_repeats_neither_its_tip_nor_an_encoding(run, monkeypatch):
-    monkeypatch.setattr(flow_hints, "describe_choice", lambda *_: "the tip")
+def test_import_names_the_objects_of_all_videos_once(run):
     write_videos("clips/{v}/{n}.png")
     for video, count in (("cat", 2), ("dog", 3)):
         ids = render_mask(0, 0) * (np.arange(W) // 8 % count + 1)
         save_image(Path(f"masks/{video}/0.png"), ids.astype(np.uint8))
     said = run(f"{IMPORT} clips")
-    assert "the tip" in said and said.count("% foreground") == 1 and "up to 3 objects" in said
-    assert "the tip" not in run("import --own second clips")
+    assert said.count("% foreground") == 1 and "up to 3 objects" in said

@@ -132,7 +132,7 @@ def test_corrected_masks_are_imported(
     write(flipped=True)
     import_own("mine", [str(tmp_path / "in")], root, Reporter())
     assert (here() == before[:, ::-1]).all() and (here() != before).any()
-    assert "recreating it, because the input has changed: 00000.png" in capsys.readouterr().err
+    assert "GT: recreating, because the input has changed" in capsys.readouterr().err
 
 
 def test_a_changed_video_file_is_imported_again(tmp_path: Path) -> None:

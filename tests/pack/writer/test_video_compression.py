@@ -232,7 +232,8 @@ def test_a_large_raw_store_names_the_compression(pack, vsodpipe, monkeypatch):
     words = ("pack", "clips/a.mp4", "--size", "32", "--out", "s.zarr")
     assert "--compression video" not in vsodpipe(*words)[2]
     monkeypatch.setattr(summary, "LARGE_STORE_BYTES", 1000)
-    assert "--compression video" in vsodpipe(*words)[2]
+    assert "--compression video" not in vsodpipe(*words)[2], "an update gets no advice"
+    assert "--compression video" in vsodpipe(*words[:-1], "new.zarr")[2]
 
 
 @pytest.mark.slow

@@ -21,7 +21,7 @@ from vsodpipe.datasets.masks import mask_survey, objects
 from vsodpipe.datasets.masks.mask_decoding import MaskEncoding
 from vsodpipe.datasets.masks.mask_options import describe_mixed_readings
 from vsodpipe.datasets.uneven_steps import VARYING_RATE, has_uneven_steps, note_uneven_steps
-from vsodpipe.errors import DataError, UsageError, counted, few, shell
+from vsodpipe.errors import DataError, UsageError, few, shell
 from vsodpipe.flows import review as flow_review
 from vsodpipe.io.files import shorten_location
 from vsodpipe.pack.sources.decoded.recordings import has_unchanged_source
@@ -31,7 +31,6 @@ from vsodpipe.redaction import redact
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.updates.confirmation import describe_absent
 
-MAX_NOTES = 10
 """Notes on the matching of masks that are shown."""
 
 
@@ -234,7 +233,7 @@ def report_kept_masks(
 
 
 def report_masks(dataset: str, videos: Sequence[ScannedVideo], reporter: Reporter) -> None:
-    """Say how the masks of decoded videos were read and matched, and which have none."""
+    """Say how the masks of decoded videos were read and matched."""
     all_labels = [video.labels for video in videos if "gt" in video.labels.arrays]
     surveys = [
         mask_survey.Survey(
@@ -253,15 +252,9 @@ def report_masks(dataset: str, videos: Sequence[ScannedVideo], reporter: Reporte
         readings = {v.name: v.labels.chosen_reading for v in videos if "gt" in v.labels.arrays}
         if mixture := describe_mixed_readings(readings):
             reporter.warn(f"{dataset}: {mixture}. To read them alike, pack each with one option.")
-    videos_by_note: dict[str, list[str]] = {}
     for video in videos:
         if video.labels.note:
-            videos_by_note.setdefault(video.labels.note, []).append(video.name)
-    for note in list(videos_by_note)[:MAX_NOTES]:
-        reporter.say(f"note: {few(videos_by_note[note])}: {note}")
-    unlabelled = [video.name for video in videos if "gt" not in video.labels.arrays]
-    if all_labels and unlabelled:
-        reporter.say(f"note: no masks for {counted(len(unlabelled), 'video')}: {few(unlabelled)}.")
+            reporter.say(f"note: {video.name}: {video.labels.note}")
 
 
 def report_pairing(
@@ -270,7 +263,7 @@ def report_pairing(
     unlabelled: str | None,
     reporter: Reporter,
 ) -> None:
-    """Print one frame with its mask file, and warn of doubtful pairs and of overlapping objects.
+    """Warn of doubtful pairs and of overlapping objects.
 
     Only the videos of this command count, which `discovered_by_url` holds. `unlabelled` is the
     value of `--unlabelled`.
@@ -280,14 +273,6 @@ def report_pairing(
         masks = discovered_by_url[video.url].masks if video.url in discovered_by_url else None
         if masks and "gt" in video.labels.arrays:
             labelled.append((video, masks))
-    if labelled:
-        video, masks = labelled[0]
-        pairs = zip(video.list_names(), video.labels.list_files()["gt"], strict=True)
-        files_by_frame = {
-            name: [file] if isinstance(file, str) else file for name, file in pairs if file
-        }
-        images = {frame.name: frame.img for frame in discovered_by_url[video.url].frames}
-        reporter.say(matching.describe_pair(video.name, files_by_frame, masks, images))
     matching.report_doubts((video.labels.doubt for video, _ in labelled), reporter)
     if overlapping := [video.name for video, _ in labelled if video.labels.has_overlap]:
         reporter.warn(objects.describe_overlap(overlapping))

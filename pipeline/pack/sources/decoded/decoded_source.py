@@ -213,7 +213,7 @@ class DecodedSource:
             context.journal.save_order([redact(video.url) for video in videos])
         unlisted = [v for v in videos if v.url not in self._by_url] if self.videos else []
         checks.report_absent(context.journal.output.url, unlisted, context.reporter)
-        return Listing(videos, skipped, is_stored, len(unlisted), removed, moves)
+        return Listing(videos, skipped, is_stored, removed, moves)
 
     def _check_headers(self, context: ListContext[ScannedVideo]) -> None:
         """Raise UsageError if the headers of the videos promise more frames than a store holds."""

@@ -94,11 +94,10 @@ class MemorySource:
         removed = _list_removed(given_names, context)
         names = [name for name in given_names if RemovedVideo(clean_name(name)) not in removed]
         unlisted = by_name.keys() - map(clean_name, names)
-        unlisted_count = len(unlisted)
         has_same_cut_rule = read_cuts_setting(context.metadata) == self.settings.cuts
         if not has_same_cut_rule:
             self._check_new_cut_rule([by_name[name] for name in sorted(unlisted)])
-        check_video_count(unlisted_count + len(names))
+        check_video_count(len(unlisted) + len(names))
         self._check_frame_count(names, sum(by_name[name].count for name in unlisted))
         skipped = []
         unread_count = len(set(names) - self.scanned.keys())
@@ -123,7 +122,7 @@ class MemorySource:
         check_same_keys(videos)
         has_same_skipped = [bad.as_record() for bad in skipped] == context.metadata.get("skipped")
         is_stored = videos == stored and has_same_skipped and has_same_cut_rule
-        return Listing(videos, skipped, is_stored, unlisted_count if names else 0, removed)
+        return Listing(videos, skipped, is_stored, removed)
 
     def outline_videos(self, stored: Sequence[MemoryVideo]) -> list[VideoOutline]:
         """Return the videos of the store. One with its stored length and size counts as stored."""
