@@ -2,7 +2,6 @@
 
 import csv
 import json
-import logging
 import re
 import shutil
 from pathlib import Path
@@ -62,9 +61,9 @@ def edit(file, old, new):
     write(file, text.replace(old, new))
 
 
-def read(source):
+def read(source, **options):
     """Return video -> its attributes, in a form that tells 1 from 1.0 and True."""
-    columns = vp.VideoDataset(source, keys=("img",)).read_attributes()
+    columns = vp.VideoDataset(source, keys=("img",), **options).read_attributes()
     videos = [video.rpartition("/")[2] for video in columns.pop("video")]
     rows = {
         video: {name: values[n] for name, values in columns.items() if values[n] is not None}
@@ -139,7 +138,7 @@ def test_store_and_stats_show_them():
 
 
 @pytest.mark.parametrize("store", ["lab.zarr", "lab.h5"])
-def test_a_correction_changes_only_the_attributes(store, monkeypatch, trusted_hdf5, caplog):
+def test_a_correction_changes_only_the_attributes(store, monkeypatch, trusted_hdf5):
     succeed(IMPORT)
     command = f"pack mine --size 16 --out {store} --format {'hdf5' if 'h5' in store else 'zarr'}"
     succeed(f"{command} --attributes t.csv")
@@ -149,9 +148,9 @@ def test_a_correction_changes_only_the_attributes(store, monkeypatch, trusted_hd
     assert succeed(command).value["kept"]
 
     write("t.csv", "video,label,caption\ncat,4,\nfox,7,a fox\n")
-    with caplog.at_level(logging.WARNING):
-        assert read(store) == VALUES
-    assert "t.csv had before it was edited" in caplog.text
+    with pytest.raises(DataError, match=f"run: vsodpipe pack {store}"):
+        read(store)
+    assert read(store, allow_outdated=True) == VALUES
     assert "no longer score, patient, is_wild" in succeed(command).text
     expected = {"cat": {"label": 4}, "fox": {"label": 7, "caption": "a fox"}}
     assert read("manifests/all.json") == expected
@@ -362,15 +361,15 @@ def test_a_name_that_two_files_have_had_is_not_guessed(command, result):
     assert read(result) == {"cat": {"label": 1}, "fox": {"label": 3}}
 
 
-def test_a_store_of_a_dataset_tells_of_the_edited_table_of_its_import(caplog):
+def test_a_store_of_a_dataset_stops_at_the_edited_table_of_its_import():
     succeed(f"{IMPORT} --attributes t.csv")
     succeed("pack mine --size 16 --out files.zarr")
-    assert "edited" not in str(succeed("trace files.zarr").value)
+    assert succeed("trace files.zarr").value["fits"]
     edit("t.csv", ",3,", ",4,")
-    with caplog.at_level(logging.WARNING):
-        assert read("files.zarr") == VALUES
-    assert "repeat its vsodpipe import" in caplog.text
-    assert "t.csv had before it was edited" in str(succeed("trace files.zarr").value)
+    update = ["vsodpipe import --own mine", "vsodpipe pack files.zarr"]
+    with pytest.raises(DataError, match=" && ".join(update)):
+        read("files.zarr")
+    assert succeed("trace files.zarr").value["commands"] == update
 
 
 def test_a_correction_has_no_dry_run_and_reaches_unpacked_files():

@@ -131,7 +131,7 @@ def test_an_update_follows_the_table(run, monkeypatch):
     assert "vsodpipe pack" not in run("trace")
 
     write_table("run.mp4,1.5,,new", "walk.mp4,0.3,1,same", "walk.mp4,1.1,1.6,moved")
-    assert "vsodpipe pack clips --segments parts.csv --out parts.zarr" in run("trace", None)
+    assert "vsodpipe pack parts.zarr" in run("trace", None)
     decoded = []
     plan = decode.plan_decoded_rows
     monkeypatch.setattr(
