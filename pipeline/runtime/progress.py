@@ -162,10 +162,9 @@ class Reporter:
     def hold_remarks(self) -> Iterator[None]:
         """Keep the notes and warnings of a command for its end, where the user finds them.
 
-        They appear earlier while a task is long, so that the user can still stop it. A program that
-        reads JSON lines gets them at once.
+        They appear earlier while a task is long, so that the user can still stop it.
         """
-        self._remarks = None if self._json else Remarks()
+        self._remarks = Remarks()
         try:
             yield
         finally:

@@ -79,11 +79,3 @@ def test_a_command_that_fails_keeps_its_warnings(capsys):
         reporter.warn("cat: no masks")
         raise DataError("dog: no frames")
     assert capsys.readouterr().err == "warning: cat: no masks\n"
-
-
-def test_a_program_gets_each_warning_at_once(monkeypatch, capsys):
-    monkeypatch.setenv("VSODPIPE_PROGRESS", "json")
-    reporter = Reporter()
-    with reporter.hold_remarks():
-        reporter.warn("cat: no masks")
-        assert capsys.readouterr().err == "warning: cat: no masks\n"
