@@ -4,7 +4,6 @@ A fish, a car, a kite, an elephant and a boat move through landscapes. Their exa
 are known, so the flow engine and the trained network can both be evaluated, offline.
 """
 
-import time
 from contextlib import chdir, closing
 from dataclasses import replace
 from pathlib import Path
@@ -51,7 +50,6 @@ def run(out: Path, reporter: Reporter) -> Outcome:
     The value has the scores of each method, the mean end-point error of the engine's flow in
     pixels, and the mean length of the exact flow: the error of an engine that sees no motion.
     """
-    started = time.monotonic()
     _prepare_folder(out)
     reporter.say(f"working in {out}")
     with chdir(out):  # the results record paths that start here, so the folder can be moved
@@ -59,9 +57,9 @@ def run(out: Path, reporter: Reporter) -> Outcome:
     written = {what: out / path for what, path in outcome.value["written"].items()}
     return Outcome(
         outcome.value | {"written": written},
-        (f"Done in {time.monotonic() - started:.0f} s.",),
+        (f"wrote {written['report']} and {written['picture']}, beside the data and the run",),
         "follow the tutorial, docs/tutorial.md in the repository. It begins with video files.",
-        shown=(*outcome.shown, *(f"  {what}: {path}" for what, path in written.items())),
+        shown=outcome.shown,
     )
 
 
@@ -69,7 +67,6 @@ def _run_steps(reporter: Reporter) -> Outcome:
     """Run the demo in the working directory."""
     root = Path("datasets")
     clips = {name: _write_clips(root / name, count) for name, count in VIDEOS.items()}
-    reporter.say(f"rendered {sum(VIDEOS.values())} clips of {FRAMES} frames in {root}")
     _write_video(Path("video.mp4"), clips["DEMO_test"]["fish"])
 
     networks = _choose_networks()

@@ -47,13 +47,15 @@ def run(options: RunOptions, reporter: Reporter) -> Outcome:
     steps = plan.make_plan(options, reporter)
     value = {"plan": [asdict(step) for step in steps]}
     if options.dry_run:
-        return Outcome(value, shown=tuple(plan.format_plan(steps, is_timed=True)))
-    for line in (*plan.format_plan(steps, is_timed=False), ""):
-        reporter.say(line)
+        return Outcome(value, shown=tuple(plan.format_plan(steps)))
+    reporter.say(f"to do: {', '.join(step.name for step in steps if step.state != 'done')}")
 
     if not is_archive:
         _import_download(options, reporter)
-    for job in choose_flow(options, find_splits(options, options.root), options.root).jobs:
+    flow = choose_flow(options, find_splits(options, options.root), options.root)
+    for job in flow.jobs:
+        if flow.reason:
+            reporter.say(f"note: the engine is {job.engine}, {flow.reason}")
         flow_job.run(job, reporter)
     splits = find_splits(options, options.root)  # now with their flow
     networks = training.choose_networks(options, splits)
@@ -88,7 +90,7 @@ def run(options: RunOptions, reporter: Reporter) -> Outcome:
     files = {"manifest": str(source.file), "table": str(markdown), "report": str(report)}
     return Outcome(
         {**value, **files, "rows": [asdict(row) for row in rows], "failed": failed},
-        (f"table: {markdown}", f"report: {report}"),
+        (f"wrote {markdown}, {report}",),
         shown=tuple(table.format_terminal(rows)),
         fault=" ".join(f"{name} failed: {reason}" for name, reason in failed.items()),
         fault_type=fault_type,
@@ -139,7 +141,6 @@ def _run_baselines(
     """Write and evaluate the maps of the baselines."""
     silent = Reporter(quiet=True)
     silent.console.quiet = True  # it would warn that these maps, poor on purpose, look wrong
-    reporter.say("evaluating the baselines")
     evaluations = []
     for baseline in baselines.choose_baselines(has_flow=splits.tests_videos):
         maps = baseline.locate_maps(options.folder)

@@ -216,15 +216,14 @@ def _is_evaluated(
     return False
 
 
-def format_plan(steps: Sequence[PlanStep], *, is_timed: bool) -> list[str]:
-    """Return the plan as aligned lines of text; `is_timed` if the networks had their trial."""
+def format_plan(steps: Sequence[PlanStep]) -> list[str]:
+    """Return the plan as aligned lines of text, for a dry run."""
     rows = [("step", "state", "time", "")]
     rows += [(step.name, step.state, _format_time(step), step.detail) for step in steps]
     widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
     lines = ["  ".join(map(str.ljust, row, widths)).rstrip() for row in rows]
     if any(step.state != "done" and step.seconds is None for step in steps):
-        hint = "" if is_timed else " vsodpipe run --dry-run times the networks."
-        lines.append(f"?: not measured. The step shows its remaining time once it runs.{hint}")
+        lines.append("?: not measured. The step shows its remaining time once it runs.")
     return lines
 
 
