@@ -15,12 +15,14 @@ from pathlib import Path
 from typing import Any
 
 from vsodpipe import flows
-from vsodpipe.datasets import catalogue
+from vsodpipe.datasets import catalogue, owners
 from vsodpipe.datasets.catalogue import DatasetFolder, VideoFiles
 from vsodpipe.datasets.discovery import local_videos
 from vsodpipe.datasets.discovery.found import warn_of_conversion
 from vsodpipe.datasets.discovery.search import discover_videos
 from vsodpipe.datasets.engine_options import DEFAULT_ENGINE
+from vsodpipe.datasets.importing import dataset_record
+from vsodpipe.datasets.importing.import_record import is_imported
 from vsodpipe.errors import counted
 from vsodpipe.flows import Engine, review
 from vsodpipe.flows.compute.compute_video import WrittenFlow, compute_video_flow
@@ -117,7 +119,9 @@ def _find_videos(
         out = _locate_for_workers(options.out, options)
         dataset = redirect_flow(dataset, out, has_several_outputs)
     if options.video:  # after --out, so that output paths do not depend on --video
-        return local_videos.keep_videos(dataset, options.video), dataset.videos
+        places = dataset_record.locate_videos(dataset.root) if is_imported(dataset.root) else {}
+        names = owners.translate_names(options.video, places.values())
+        return local_videos.keep_videos(dataset, names), dataset.videos
     return dataset, ()
 
 

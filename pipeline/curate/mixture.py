@@ -5,6 +5,7 @@
 the datasets that share a complete manifest, such as DAVIS_train and DAVIS_test in davis.json.
 """
 
+import glob
 import os
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
@@ -15,7 +16,7 @@ from pathlib import Path
 from vsodpipe.curate import attribute_splits, hold_out
 from vsodpipe.curate.inputs import open_names, sort_splits
 from vsodpipe.curate.options import ManifestOptions, build_command, collect_arguments
-from vsodpipe.datasets import catalogue
+from vsodpipe.datasets import catalogue, owners
 from vsodpipe.datasets.hints import manifest_commands
 from vsodpipe.datasets.masks.mask_options import ReadingUpdate
 from vsodpipe.errors import DataError, shell
@@ -24,6 +25,7 @@ from vsodpipe.manifest import freshness, subset
 from vsodpipe.manifest.arguments import parse_old_command, read_arguments
 from vsodpipe.manifest.schema import Manifest
 from vsodpipe.manifest.source import Source, read_outline
+from vsodpipe.provenance import video_places
 from vsodpipe.provenance.outdated import require_current_attributes
 from vsodpipe.resolve.dataset import list_datasets
 from vsodpipe.resolve.names import (
@@ -78,7 +80,8 @@ def build_mixture(
     if options.split is not None:
         manifest = subset.select_split(manifest, options.split)
     if options.video:
-        manifest = _select_videos(manifest, options.video, options.out / f"{name}.json", reporter)
+        patterns = _translate_names(options.video, parts)
+        manifest = _select_videos(manifest, patterns, options.out / f"{name}.json", reporter)
     subset.check_name_is_not_reserved(manifest, root)
     if options.cuts == "none":
         manifest = subset.drop_cuts(manifest)
@@ -115,6 +118,16 @@ def build_mixture(
     for subject_name in checked_names:
         attribute_splits.warn_of_unknown_subjects(source, subject_name, reporter)
     return source
+
+
+def _translate_names(patterns: Sequence[str], parts: Sequence[Source]) -> Sequence[str]:
+    """Let `--video` take the present name of a renamed video too."""
+    datasets = [dataset for part in parts for dataset in list_datasets(part)]
+    names = {video.name for dataset in datasets for video in dataset.videos}
+    if all(pattern in names or glob.has_magic(pattern) for pattern in patterns):
+        return patterns
+    places = {p for dataset in datasets for p in video_places.trace_dataset(dataset).values()}
+    return owners.translate_names(patterns, {place for place in places if place.name in names})
 
 
 def _select_videos(

@@ -1,9 +1,10 @@
 """`VideoEntry.labels` of the videos that discovery has found."""
 
 from collections import defaultdict
-from collections.abc import Mapping, Sequence
+from collections.abc import Container, Mapping, Sequence
 
 from vsodpipe.arrays import get_file_array
+from vsodpipe.datasets.discovery import infer
 from vsodpipe.datasets.discovery.found import FileSet, FoundVideo
 from vsodpipe.updates.hashes import hash_labels
 from vsodpipe.updates.record import MASKS
@@ -44,3 +45,19 @@ def list_label_files(
         if file_set is not None and "://" not in file_set.source:
             files[key] = file_set.list_files()
     return files
+
+
+def list_mask_sources(videos: Sequence[FoundVideo]) -> set[str]:
+    """Return the `Convention.source` of each source that gives masks to any of the `videos`."""
+    examples = {video.masks.source: video for video in videos if video.masks}
+    return set(filter(None, map(infer.find_source, examples.values())))
+
+
+def drop_unread_labels(
+    labels: Mapping[str, str], recorded: Mapping[str, str], read: Container[str]
+) -> dict[str, str]:
+    """Return the `labels` of a video in its place, which keeps those of a source that is not read.
+
+    `recorded` has the source of each label that it has, and `read` those of the command.
+    """
+    return {key: files for key, files in labels.items() if files or recorded.get(key, "") in read}

@@ -7,7 +7,7 @@ cell may mean a video. `_Table` lists the claims of each cell, and `find_owners`
 import os
 import re
 from collections import Counter, defaultdict
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from functools import cache
 from pathlib import PurePosixPath
 from typing import NamedTuple
@@ -100,6 +100,13 @@ def find_owners(table: str, cells: Iterable[str], videos: Sequence[VideoPlace]) 
             others = [video for video in owner.videos if video not in with_row]
             owners[cell] = owner._replace(videos=others or owner.videos)
     return owners
+
+
+def translate_names(names: Iterable[str], videos: Collection[VideoPlace]) -> list[str]:
+    """Return `names` with the stored name in place of the present one of each renamed video."""
+    stored = {video.present_name: video.name for video in videos}
+    stored |= {video.name: video.name for video in videos}
+    return [stored.get(name, name) for name in names]
 
 
 def _is_loose(claim: _Claim) -> bool:

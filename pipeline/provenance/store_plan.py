@@ -14,7 +14,12 @@ from vsodpipe.arrays import get_array
 from vsodpipe.datasets.discovery.found import FoundVideo
 from vsodpipe.datasets.discovery.locations import has_frames
 from vsodpipe.datasets.discovery.search import Discovery
-from vsodpipe.datasets.found_labels import hash_found_labels, list_label_files
+from vsodpipe.datasets.found_labels import (
+    drop_unread_labels,
+    hash_found_labels,
+    list_label_files,
+    list_mask_sources,
+)
 from vsodpipe.errors import DataError, UsageError
 from vsodpipe.io import archive
 from vsodpipe.provenance import map_changes, table_changes, video_places, video_search
@@ -125,12 +130,17 @@ def _hash_labels(
     if absent_paths := list({video.url for video in stored} - listed):
         discovery = replace(discovery, absent_paths=absent_paths)
     with discovery.peek_masks(source.masks, classes, conventions) as videos:
-        return [
-            dict(_compare_older_labels(store, older_groups[video.url], video, labels))
-            if video.url in older_groups
-            else labels
-            for video, labels in zip(videos, hash_found_labels(videos), strict=True)
-        ]
+        read = list_mask_sources(videos)
+        sources = {
+            v.url: {MASKS: v.labels.convention.source} for v in stored if v.labels.convention
+        }
+        all_labels = hash_found_labels(videos)
+        for position, (video, labels) in enumerate(zip(videos, all_labels, strict=True)):
+            if group := older_groups.get(video.url):
+                all_labels[position] = dict(_compare_older_labels(store, group, video, labels))
+            elif video.url in sources:
+                all_labels[position] = drop_unread_labels(labels, sources[video.url], read)
+    return all_labels
 
 
 def _needs_search(

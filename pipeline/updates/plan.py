@@ -125,17 +125,9 @@ def is_renamed(old: VideoEntry, new: VideoEntry) -> bool:
 
 
 def _inherit_labels(old: VideoEntry, found: VideoEntry) -> VideoEntry:
-    """Return a found video with its stored name, and with the stored labels that stay.
-
-    A video in its place keeps those that its sources lack, since users may delete what they have
-    stored. Any other keeps those that the command does not read, unless it was renamed.
-    """
-    if is_renamed(old, found):
-        labels = dict.fromkeys(old.labels, "") | dict(found.labels)
-    elif has_moved(old, found) or old.is_unchecked or not has_same_frames(old, found):
-        labels = {**old.labels, **found.labels}
-    else:
-        labels = {**old.labels, **{key: files for key, files in found.labels.items() if files}}
+    """Return a found video with its stored name. Unless renamed, it keeps the unread labels."""
+    kept = dict.fromkeys(old.labels, "") if is_renamed(old, found) else old.labels
+    labels = {**kept, **found.labels}
     return replace(found, name=old.name, labels=labels, is_removed=old.is_removed)
 
 
@@ -156,7 +148,9 @@ def _compare_video(
 
     if has_moved(old, new):
         plan.moved[name] = new.path
-    outdated = [key for key in differing if new.labels.get(key) != ""]
+    # What a moved video has is still right if its labels have only stayed behind.
+    has_left = name in plan.moved or old.is_unchecked
+    outdated = [key for key in differing if not has_left or new.labels.get(key) != ""]
     if old.content != new.content:
         outdated.insert(0, FRAMES)
     if outdated:
@@ -169,7 +163,7 @@ def _compare_video(
             kept += old.values
         if kept:
             plan.parted[name] = f"has other frames, but the same {_name_labels(kept, old, new)}"
-    elif name in plan.moved or old.is_unchecked:
+    elif has_left:
         if other := [key for key in differing if key in known_keys]:
             plan.parted[name] = (
                 f"is now {shorten_location(new.path)}, and would get other "

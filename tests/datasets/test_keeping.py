@@ -58,7 +58,7 @@ def test_a_second_card_sets_the_first_aside_with_all_arrays(options):
     write_masks("drawn/b", [0, 2])
     succeed(f"{PACK} --engine dis --masks drawn {options}")
     first = read_store("lab_train.zarr")
-    record("b", 2)
+    record("b", 2), shutil.rmtree("drawn")
     text = succeed(PACK).text
     (aside,) = list_aside()
     assert read_store(aside) == {"b": first["b"]} and re.search(rf"{aside} \([0-9.]+ [kM]B\)", text)
@@ -76,8 +76,7 @@ def test_an_import_sets_aside_frames_masks_and_flow():
     succeed("flow lab_train --engine dis")
     first = read_folder("datasets/lab_train/b")
     record("b", 2)
-    text = succeed(IMPORT).text
-    assert "but not the masks" in text
+    text = succeed(f"{IMPORT} --confirm b").text
     assert follow_advice(text) == [("train", ["a", "b"]), ("train", ["b"])]
     (aside,) = list_aside()
     assert "old-" not in succeed("manifest").text
@@ -85,9 +84,9 @@ def test_an_import_sets_aside_frames_masks_and_flow():
     assert read_folder(aside / "b") == first
 
     record("b", 3)  # its first mask is already that of the next video
-    assert "cannot set aside 1 file" in succeed(IMPORT).text
+    succeed(IMPORT)
     (second,) = set(list_aside()) - {aside}
-    assert [file.name for file in second.glob("b/GT/*.png")] == ["00001.png"]
+    assert (second / "b/GT/00000.png").read_bytes() == (aside / "b/GT/00000.png").read_bytes()
 
 
 @pytest.mark.slow
@@ -114,7 +113,7 @@ def test_nothing_is_set_aside_that_is_given_up_or_still_there(command):
     write_masks("drawn/b", [0])
     succeed(f"{command} --masks drawn")
     record("b", 3)
-    succeed(f"{command} --masks drawn --force")
+    succeed(f"{command} --masks drawn --force --confirm b")
     record("b", 4)
     succeed(f"{command} --remove b")
     assert not list_aside()
@@ -220,7 +219,7 @@ def test_an_import_warns_of_a_copy_under_another_name():
     succeed(IMPORT)
     Path("shelf").mkdir()
     shutil.copy("card/a.mp4", "shelf/z.mp4")
-    command = "import --own lab_train shelf --quiet"
+    command = "import --own lab_train card shelf --quiet"
     assert "under two names: a and z." in succeed(command).text
     assert "two names" not in succeed(f"{command} --remove a").text
 
@@ -241,26 +240,17 @@ def test_a_store_gives_up_only_the_frames_that_its_dataset_has_removed(options, 
     assert list(map(read_store, list_aside())) == [{"b": first["b"]}] * is_overwritten
 
 
-@pytest.mark.parametrize("masks", ["drawn", "drawn/{video}/{frame}.png"])
-def test_only_a_pattern_gives_masks_to_a_replaced_video(masks):
-    record("a", 0)
-    write_masks("drawn/a", [0])
-    succeed(f"{PACK} --masks {masks}")
-    record("a", 3)
-    assert succeed(PACK).names("have no masks" if masks == "drawn" else "but not the masks")
-
-
 @pytest.mark.parametrize("command", [PACK, IMPORT])
 @pytest.mark.parametrize("key", ["edge", pytest.param("flow", marks=pytest.mark.slow)])
-def test_new_frames_with_old_maps_get_a_warning(command, key):
+def test_new_frames_with_old_maps_stop_the_update(command, key):
     for seed, name in enumerate("ab"):
         record(name, 3 * seed)
         write_masks(f"extra/{name}", [0, 1])
     succeed(f"{command} --map {key}=extra")
     record("a", 6), record("b", 9)
     shutil.copy("extra/b/00001.png", "extra/b/00000.png")
-    assert succeed(command).names(f"frames of a have changed, but not the files of --map {key}")
-    assert "have changed" not in succeed(command).text
+    assert f": a has other frames, but the same {key}. " in refuse(command).error
+    succeed(f"{command} --confirm a"), succeed(command)
 
 
 @pytest.mark.parametrize("has_video_column", [False, True])

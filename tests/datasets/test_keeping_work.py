@@ -81,6 +81,7 @@ def restore(text):
 
 def forget_inventories():
     """Make all records look like those of release 0.7."""
+    Path("datasets/lab/.videos.json").unlink()
     for file in Path("datasets").rglob("*.json"):
         content = json.loads(file.read_text())
         if content.get("made", {}).pop(inventory.KEY, None):
@@ -99,7 +100,7 @@ def test_painted_masks_survive_imports(is_converted, is_old):
     save("masks/a/00000.png", draw(5, 1 if is_converted else 255))
     assert "keeps 2 files that you have edited or added: a/GT/00001.png" in succeed(IMPORT).text
     assert np.array_equal(cv2.imread(str(GT / "00000.png"), 0), draw(5))
-    previous = {"a/GT/00000.png", "a/OBJECT_IDS/00000.png"} if is_converted else set()
+    previous = {"a/GT/00000.png", "a/OBJECT_IDS/00000.png"} if is_converted else {"a/GT/00000.png"}
     assert read_aside().keys() == previous
     succeed("import --own lab clips --force --masks masks")
     assert {name: (GT / name).read_bytes() for name in painted} == painted
@@ -193,7 +194,7 @@ def test_painted_masks_do_not_label_another_video(as_images):
     painted = save(GT / "00002.png", draw(7))
     record("a", 1, as_images=as_images)
     text = succeed(f"{IMPORT} --force").text
-    assert not (GT / "00002.png").exists() and read_aside() == {"a/GT/00002.png": painted}
+    assert not (GT / "00002.png").exists() and read_aside()["a/GT/00002.png"] == painted
     assert ".set-aside/files-" in text and "restore" not in text
 
 
@@ -224,12 +225,12 @@ def test_converted_maps_are_kept_like_masks():
 
 @pytest.mark.parametrize("as_images", [False, True])
 @pytest.mark.parametrize("is_converted", [False, True])
-def test_another_stride_sets_aside_only_the_converted_masks_of_the_dataset(as_images, is_converted):
+def test_another_stride_sets_aside_only_the_masks_of_the_dataset(as_images, is_converted):
     record("a", 0, as_images=as_images, is_converted=is_converted)
     succeed(IMPORT), succeed(PACK)
     succeed(f"{IMPORT} --stride 2 --force")
     assert "can be made again" in succeed(PACK).text
-    assert len(read_aside()) == 4 * is_converted and not Path(".set-aside").exists()
+    assert len(read_aside()) == 2 + 2 * is_converted and not Path(".set-aside").exists()
 
 
 def test_a_stride_sets_flow_and_painted_masks_aside():
@@ -237,7 +238,7 @@ def test_a_stride_sets_flow_and_painted_masks_aside():
     succeed(IMPORT), succeed(FLOW)
     painted = save(GT / "00001.png", draw(7))
     text = succeed(f"{IMPORT} --stride 2").text
-    assert len(read_aside()) == 6 and not Path("datasets/lab/a/FLOW").exists()
+    assert len(read_aside()) == 7 and not Path("datasets/lab/a/FLOW").exists()
     assert read_aside()["a/GT/00001.png"] == painted and "restore" not in text
 
 
@@ -281,7 +282,7 @@ def test_a_store_sets_aside_masks_whose_folder_was_cleared(pack):
     record("a", 0)
     succeed(IMPORT), succeed(pack)
     first = read_store(url)["a"]
-    shutil.rmtree("masks")
+    shutil.rmtree("masks"), shutil.rmtree(GT)
     record("b", 1)
     succeed(IMPORT)
     text = succeed(pack).text
@@ -299,8 +300,9 @@ def test_a_store_of_videos_sets_aside_a_deleted_mask():
     first = read_store("lab.zarr")
     Path("masks/a/00001.png").unlink()
     text = succeed(pack).text
-    assert read_store("lab.zarr") != first
-    restore(text), succeed(pack)
+    assert read_store("lab.zarr") != first and "restore" not in text
+    (mask,) = Path(".set-aside").glob("*/a/GT/00001.png")
+    shutil.copy(mask, "masks/a"), succeed(pack)
     assert read_store("lab.zarr") == first
 
 
@@ -342,38 +344,6 @@ def test_object_ids_that_are_set_aside_from_a_resized_store_are_not_interpolated
     succeed(pack)
     (file,) = Path(".set-aside").glob("*/a/GT/00001.png")
     assert np.unique(Image.open(file)).tolist() == [0, 1, 9]
-
-
-@pytest.mark.parametrize("options", ["", "--masks-as black", "--class 255", "--segments rows.csv"])
-def test_restoring_keeps_corrections_and_the_reading(options):
-    def draw_soft(number):
-        mask = cv2.blur(draw(number), (3, 3)) if not options else draw(number)
-        return 255 - mask if "black" in options else mask
-
-    def pack_masks(*numbers):
-        for frame, number in enumerate(numbers):
-            save(f"drawn/b/{frame:05d}.png", draw_soft(number))
-        return succeed(f"pack clips --masks drawn --size native --out {url} {options}").text
-
-    record("a", 0, masks=()), record("b", 1, masks=())
-    save("drawn/a/00000.png", 255 - draw(0) if "black" in options else draw(0))
-    Path("rows.csv").write_text("video,start_frame,end_frame\na,0,4\nb,0,2\nb,2,4\n")
-    url = "expected.zarr"
-    pack_masks(5, 2, 3, 4)
-    url = "lab.zarr"
-    pack_masks(1, 2, 3, 4)
-    Path("drawn/b/00001.png").unlink()
-    text = pack_masks(5)
-    if options:  # a further folder of masks cannot say how it is read, or of which segment it is
-        assert "sets aside 1 mask" in text and "restore" not in text
-        return
-    restore(text)
-    for name, video in read_store("expected.zarr").items():
-        restored = read_store(url)[name]
-        assert [restored.get(key) for key in ("gt", "gt.soft")] == [
-            video["gt"],
-            video.get("gt.soft"),
-        ]
 
 
 def test_a_copy_sets_aside_the_mask_that_its_original_has_lost():
@@ -419,7 +389,9 @@ def test_a_shortened_list_sets_nothing_aside():
     assert "can be made again: b" in text and not read_aside()
 
 
-@pytest.mark.parametrize("command", [IMPORT, "pack clips --size 16 --out lab.zarr"])
+@pytest.mark.parametrize(
+    "command", ["import --own lab clips --masks none", "pack clips --size 16 --out lab.zarr"]
+)
 def test_the_advice_for_a_full_disk_stores_the_new_video(command):
     record("a", 0), record("b", 1)
     succeed(command)

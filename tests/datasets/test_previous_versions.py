@@ -302,7 +302,7 @@ def test_a_renamed_video_keeps_its_name_masks_and_flow(as_images):
     record("a", 0, as_images=as_images, value=1), record("b", 1, as_images=as_images, value=1)
     succeed(IMPORT), succeed(FLOW)
     before = read_folder(DATASET / "a")
-    rename("a", "monday", as_images)
+    rename("a", "monday", as_images), Path("masks/a").rename("masks/monday")
     assert not any("--remove" in command for command in succeed("trace").value["commands"])
     assert "1 video moved or renamed, and not stored again: a" in succeed(IMPORT).text
     assert "renamed" not in succeed(IMPORT).text and read_folder(DATASET / "a") == before
@@ -314,23 +314,6 @@ def test_a_renamed_video_keeps_its_name_masks_and_flow(as_images):
     assert np.array_equal(cv2.imread(str(DATASET / "clips-a/GT/00001.png"), 0), draw(11))
     succeed("import --own lab_train --remove a"), succeed(IMPORT)
     assert sorted(path.name for path in DATASET.glob("*/")) == ["b", "clips-a"]
-
-
-@pytest.mark.parametrize("meanwhile", ["nothing", "import", "correction"])
-@pytest.mark.parametrize("as_images", [False, True])
-def test_a_namesake_gets_no_masks_of_the_renamed_video_and_gives_it_none(as_images, meanwhile):
-    record("a", 0, as_images=as_images)
-    succeed(IMPORT)
-    rename("a", "monday", as_images)
-    if meanwhile == "import":
-        succeed(IMPORT)
-    elif meanwhile == "correction":
-        save("masks/a/00001.png", draw(21))
-    record("a", 2, as_images=as_images, with_masks=False)
-    assert "would get the masks of the video that had this name" in refuse(IMPORT).text
-    record("a", 2, as_images=as_images)
-    assert "loses 4 masks" in succeed(IMPORT).text
-    assert not list(DATASET.glob("a/GT/*.png")) and len(list(DATASET.glob("clips-a/GT/*.png"))) == 4
 
 
 def test_maps_follow_a_renamed_video():

@@ -31,6 +31,7 @@ HARMLESS = {
     **dict.fromkeys(("dry_run", "as_json", "quiet"), "changes only what is printed"),
     "skip_bad": "the skipped videos are listed, and each update tries them again",
     "force": "rebuilds the store",
+    "confirm": "only lets an update go on",
     "no_occlusion": "takes back a setting, which is recorded",
     "allow_outdated": "only skips a check of the source",
 }
@@ -51,6 +52,7 @@ NOT_IN_WRITE_STORE = {
     **dict.fromkeys(("masks_as", "class", "void", "unlabelled"), "arrays need no decoding"),
     **dict.fromkeys(("segments", "fps"), "the caller slices the arrays"),
     "json": "it returns the result",
+    "confirm": "frames and labels come together",
     "allow_outdated": "arrays have no source that could have changed",
 }
 

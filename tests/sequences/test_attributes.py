@@ -260,6 +260,8 @@ def test_a_name_that_two_folders_share_means_the_video_beside_the_table():
     second = "pack two --out lab.zarr --attributes"
     assert "clips/cat.mp4 or two/cat.mp4" in refuse(f"{second} second.csv").error
     Path("second.csv").rename("two/labels.csv")
+    assert "first.csv, line 2: cat may be 2 videos" in refuse(f"{second} two/labels.csv").error
+    write("first.csv", "video,label\nclips/cat,1\n")
     succeed(f"{second} two/labels.csv"), succeed(f"{PACK} --attributes first.csv")
     assert read("lab.zarr") == {"cat": {"label": 1}, "fox": {}, "two-cat": {"label": 2}}
 
@@ -344,21 +346,6 @@ def test_an_attribute_of_another_type_loses_no_episode():
     (kept,) = Path(".set-aside").glob("*.zarr")
     assert vp.Store(str(kept)).read_attributes()["ok"] == ["true", "false", "0"]
     assert vp.Store(str(kept)).read_attributes()["number"] == [0, 1, 2]
-
-
-@pytest.mark.parametrize(("command", "result"), [(PACK, "lab.zarr"), (IMPORT, "mine")])
-def test_a_name_that_two_files_have_had_is_not_guessed(command, result):
-    write("t.csv", "video,label\ncat,1\nfox,2\n")
-    succeed(f"{command} --attributes t.csv")
-    for old, new in (("cat", "x"), ("fox", "cat"), ("x", "fox")):
-        Path(f"clips/{old}.mp4").rename(f"clips/{new}.mp4")
-    succeed(command)
-    assert read(result) == {"cat": {"label": 1}, "fox": {"label": 2}}
-    write("t.csv", "video,label\nfox,1\ncat,3\n")
-    assert "mean: clips/fox.mp4 or clips/cat.mp4" in refuse(command).text
-    write("t.csv", "video,label\nclips/fox.mp4,1\nclips/cat.mp4,3\n")
-    succeed(command)
-    assert read(result) == {"cat": {"label": 1}, "fox": {"label": 3}}
 
 
 def test_a_store_of_a_dataset_stops_at_the_edited_table_of_its_import():

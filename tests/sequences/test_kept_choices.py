@@ -48,11 +48,9 @@ def test_a_dataset_that_is_named_by_its_path_brings_its_attributes():
     assert vp.Store("s.zarr").read_attributes()["label"] == [1, 2]
 
 
-def test_a_partly_annotated_video_gets_its_new_mask_despite_masks_none():
-    succeed(DECODING)
-    Path("my/D_test/a/GT/00000.png").write_bytes(Path("my/D_test/a/GT/00001.png").read_bytes())
-    succeed(f"{DECODING} --masks none")
-    assert vp.Store("s.zarr").has("gt").sum() == 9
+def test_masks_none_drops_the_masks_beside_the_frames():
+    succeed(DECODING), succeed(f"{DECODING} --masks none"), succeed(DECODING)
+    assert "gt" not in vp.Store("s.zarr").arrays
 
 
 def test_the_label_zero_survives_the_addition_of_a_store():

@@ -248,7 +248,7 @@ def test_ambiguous_masks_need_their_option_only_once(lab, road):
 @pytest.mark.parametrize(
     "command", ["import --own lab_train", "pack --size native --out datasets/lab_train.zarr"]
 )
-def test_a_change_for_some_videos_names_the_others(lab, command):
+def test_a_changed_class_applies_to_all_videos(lab, command):
     def run(video, option=""):
         return lab.run(f"{command} {video}/frames --masks {video}/labels {option}")
 
@@ -256,11 +256,9 @@ def test_a_change_for_some_videos_names_the_others(lab, command):
         lab.use_own_folders(f"{video}/")
         lab.add_video(video)
     run("a", "--class 2")
-    assert "different ways" not in run("b")
+    run("b")
     lab.check_samples("lab_train", {2}, {255})
-    said = run("a", "--class 1")
-    assert "a with --class 1" in said and "b with --class 2" in said
-    assert "different ways" not in run("b", "--class 1")
+    run("a", "--class 1")
     lab.check_samples("lab_train", {1}, {255})
 
 
@@ -463,7 +461,7 @@ def test_given_flow_is_not_computed_until_an_import_drops_it(lab):
     lab.run("manifest")
     lab.add_video("b")
     assert "vsodpipe flow" not in "".join(lab.vsodpipe("trace")[1:])
-    lab.run("import --own lab_train frames --force")
+    lab.run("import --own lab_train frames --map flow=none")
     lab.run(FLOW)
     lab.run("import --own lab_train frames")
     assert "flow from dis" in lab.run("manifest")

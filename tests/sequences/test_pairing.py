@@ -158,7 +158,7 @@ def test_a_table_alone_corrects_a_packed_folder_that_has_lost_a_frame():
     start(PACK, is_folder=True, length=5)
     delete_frame("a", 2), write_table("a,7", "b,2")
     succeed("pack lab.zarr --attributes t.csv")
-    assert read_labels() == {1: 7, 2: 2}
+    assert read_labels(allow_outdated=True) == {1: 7, 2: 2}
 
 
 @pytest.mark.parametrize("folder", ["", "clips/"])

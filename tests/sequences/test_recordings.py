@@ -172,8 +172,8 @@ def test_a_table_speaks_for_its_own_recordings():
     ("source", "undo"),
     [
         ("rec --masks masks", "rec/park --masks masks"),
-        ("rec --segments parts.csv", "rec --force"),
-        pytest.param("rows.txt", "rows.txt --force", marks=pytest.mark.slow),
+        ("rec --segments parts.csv", "rec --confirm park"),
+        pytest.param("rows.txt", "rows.txt --confirm park", marks=pytest.mark.slow),
         pytest.param("rec --map edge=masks", "rec --force", marks=pytest.mark.slow),
     ],
 )

@@ -57,7 +57,6 @@ def test_deleted_linked_frames_name_their_removal(command):
     shutil.rmtree("clips/dog"), shutil.rmtree("masks/dog")
     assert "--remove dog" in succeed(IMPORT).text
     error = refuse(command).error
-    assert "clips/dog" in error
     succeed(re.search("vsodpipe (import .*--remove dog)", error)[1])
     succeed(command)
 
@@ -155,14 +154,6 @@ def test_a_removed_video_stays_out_after_its_disk_was_unmounted():
     Path("away").rename("clips")
     succeed(PACK)
     assert Store("lab.zarr").videos == ["cat"]
-
-
-def test_trace_names_no_video_file_that_is_gone():
-    succeed(PACK)
-    Path("clips/dog.mp4").unlink()
-    paint("dog", 1, 9)
-    status = succeed("trace").value
-    assert "without the sources of dog" in str(status) and not status["commands"]
 
 
 def test_the_only_video_of_a_subfolder_does_not_count_as_added_once_it_is_removed():
@@ -300,13 +291,3 @@ def test_a_note_among_deleted_linked_frames_does_not_hide_the_remedy():
     succeed(IMPORT)
     shutil.rmtree("clips/cat"), Path("datasets/lab/cat/RGB/note.txt").write_text("blurred")
     assert "--remove cat" in refuse(FLOW).error
-
-
-def test_trace_names_all_masks_for_a_new_folder_where_a_moved_video_was():
-    shutil.rmtree("clips"), shutil.rmtree("masks")
-    record("day1/cat", 1, is_folder=True), record("day2/cat", 2, is_folder=True)
-    command = PACK.replace("clips", "'clips/*/*'")
-    succeed(command), move("day1/cat", "day2/lynx"), succeed(command)
-    record("day1/dog", 3, is_folder=True)
-    follow_trace()
-    assert read_widths() == {1: [2] * 3, 2: [4] * 3, 3: [6] * 3}

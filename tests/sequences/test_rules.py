@@ -23,7 +23,6 @@ from sequences.numbered import (
     read_labels,
     read_widths,
     record,
-    save,
     start,
     write_table,
 )
@@ -166,13 +165,29 @@ def test_a_bare_import_reads_all_recorded_sources_and_copies_masks():
     assert read_widths(IMPORT) == {1: [9, 2, 2], 2: [4] * 3, 3: [6] * 3}
 
 
-def test_a_new_class_applies_to_all_videos():
-    for place, number in (("day1/a", 1), ("day2/b", 2)):
-        record(place, number)
-        for frame in range(3):
-            mask = np.zeros((32, 48), np.uint8)
-            mask[:, :5], mask[:, 10:17] = 1, 2
-            save(f"masks/{place}/{frame:05d}.png", mask)
-        succeed(f"import --own lab clips/{place[:4]} --masks masks/{place[:4]} --class 1")
-    succeed("import --own lab clips/day2 --class 2")
-    assert read_widths(IMPORT) == {1: [7] * 3, 2: [7] * 3}
+@ROADS
+def test_a_video_loses_the_masks_that_their_source_no_longer_has(command):
+    start(command)
+    shutil.rmtree("masks/a")
+    assert not succeed("trace").value["fits"]
+    succeed(command)
+    assert read_widths(command) == {1: [0] * 3, 2: [4] * 3}
+    assert len(list(Path().glob("**/.set-aside/*/a/GT/*.png"))) == 3
+
+
+@ROADS
+def test_options_take_the_present_name(command):
+    start(command), record("c", 3)
+    move("a", "d"), write_table("d,1", "b,2", "c,3")
+    succeed(command)
+    result = "lab.zarr" if command == PACK else "lab"
+    if command == IMPORT:
+        succeed("flow lab --engine dis --video d")
+        assert [file.parts[-3] for file in Path().glob("datasets/lab/*/FLOW/flow.json")] == ["a"]
+        succeed("flow lab --engine dis")
+    succeed(f"manifest {result} --video d --name one")
+    assert [name.rpartition("/")[2] for name in vp.VideoDataset("manifests/one.json").videos] == [
+        "a"
+    ]
+    succeed(f"{command} --remove d")
+    assert read_labels(command) == {2: 2, 3: 3}

@@ -92,7 +92,7 @@ def settle_masks(
         recorded.setdefault(convention.source, Counter())[convention] += 1
     parts: dict[Convention, list[FoundVideo]] = {}
     for video in videos:
-        if source := _find_source(video):
+        if source := find_source(video):
             wanted = Convention(source, options=get_options(video))
             parts.setdefault(_recall(wanted, video, records, recorded), []).append(video)
     settled: dict[str, Convention] = {}
@@ -117,7 +117,7 @@ def choose_options(video: FoundVideo, reading: MaskReading) -> MaskReading | Non
     return (reading if has_values else MaskReading(masks_as=reading.masks_as)).reading
 
 
-def _find_source(video: FoundVideo) -> str:
+def find_source(video: FoundVideo) -> str:
     """Return the path, URL or pattern that a video's masks come from; empty without masks.
 
     The masks beside each video, as in `VIDEO/GT`, form one source.
@@ -200,7 +200,7 @@ def make_matcher(
 def describe_masks(videos: Sequence[FoundVideo], convention: Convention) -> str:
     """Return the line that tells the user how the masks of these videos are read."""
     first = videos[0]
-    place = _find_source(first)
+    place = find_source(first)
     if convention.names:
         matchers = [make_matcher(video) for video in videos if video.masks is not None]
         place = name_forms.format_pattern(matchers, convention.names) or place

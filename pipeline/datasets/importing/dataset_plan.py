@@ -13,7 +13,12 @@ from vsodpipe.attribute_table import AttributeTable
 from vsodpipe.datasets.attributes.matching import hash_rows, list_other_rows
 from vsodpipe.datasets.discovery import locations, patterns
 from vsodpipe.datasets.discovery.found import FoundVideo
-from vsodpipe.datasets.found_labels import hash_found_labels, list_label_files
+from vsodpipe.datasets.found_labels import (
+    drop_unread_labels,
+    hash_found_labels,
+    list_label_files,
+    list_mask_sources,
+)
 from vsodpipe.datasets.importing import (
     dataset_record,
     findings,
@@ -29,7 +34,7 @@ from vsodpipe.errors import DataError, UsageError
 from vsodpipe.io import archive, images
 from vsodpipe.runtime.progress import SilentReporter
 from vsodpipe.updates.plan import UpdatePlan, compare_videos, plan_update
-from vsodpipe.updates.recognition import recognise_videos
+from vsodpipe.updates.recognition import has_same_frames, recognise_videos
 from vsodpipe.updates.record import VideoEntry
 
 
@@ -78,11 +83,21 @@ def plan_import(
 
     Of the commands that find a video, the last one with masks for it imports it, or else the last.
     """
+    by_path = {video.path: video for video in recorded}
+    conventions = import_record.read_conventions(dataset)
     found: dict[str, FoundSource] = {}
     for finding in all_findings:
         entries = dataset_record.describe_found(finding.videos, recorded if trusts_stamps else ())
         labels = hash_found_labels(finding.videos, finding.map_files)
+        read = list_mask_sources(finding.videos)
+        read.update(os.path.realpath(folder.root) for folder in finding.maps)
         for entry, video, hashes in zip(entries, finding.videos, labels, strict=True):
+            old = by_path.get(entry.path)
+            if old and not old.is_unchecked and has_same_frames(old, entry):
+                sources = {
+                    key: c[old.name].source for key, c in conventions.items() if old.name in c
+                }
+                hashes = drop_unread_labels(hashes, sources, read)
             earlier = found.get(entry.path)
             if earlier is None or hashes.get("gt") or not earlier.entry.labels.get("gt"):
                 found[entry.path] = FoundSource(replace(entry, labels=hashes), video, finding)

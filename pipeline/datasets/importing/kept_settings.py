@@ -28,20 +28,22 @@ def list_commands(
 ) -> list[ImportCommand]:
     """Return the commands to carry out: without `sources`, the recorded ones.
 
-    A new `--class` applies to all videos, so the commands that had another one are repeated.
+    A changed `--class` applies to all videos that had the old one, so their commands are repeated.
+    The first one for new videos is theirs alone, since a source may mix encodings.
     """
     if not sources:
         return list_recorded_commands(folder, settings)
     command = ImportCommand(sources, inherit_settings(settings, folder, sources, reporter))
-    if not settings.classes or not import_record.is_imported(folder):
+    calls = import_record.read_calls(folder) if settings.classes else []
+    earlier = next((call for call in reversed(calls) if call.has_sources(sources)), None)
+    if earlier is None or set(earlier.classes) == set(settings.classes):
         return [command]
-    kind = _name_kind_of_masks(command.settings.masks)
     new_class = ImportSettings(classes=settings.classes)
     others = [
         repeated
-        for call in import_record.read_calls(folder)
-        if not call.has_sources(sources) and set(call.classes) != set(settings.classes)
-        if _name_kind_of_masks(call.masks) == kind and _has_masks(folder, call)
+        for call in calls
+        if not call.has_sources(sources) and call.reads_like(earlier) and _has_masks(folder, call)
+        if _name_kind_of_masks(call.masks) == _name_kind_of_masks(earlier.masks)
         if (repeated := _repeat_call(call, new_class)).sources
     ]
     return [*others, command]

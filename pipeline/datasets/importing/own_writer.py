@@ -103,8 +103,8 @@ def write_update(
     batches: Sequence[Batch],
     attributes: AttributeImport,
     reporter: Reporter,
-) -> None:
-    """Write the videos, attributes and record of a dataset, and delete its removed videos."""
+) -> list[str]:
+    """Write the videos, attributes and record of a dataset. Return its absent videos."""
     plan = own_update.import_plan.plan
     force = any(batch.settings.force for batch in batches)
     sources = {v.name: list_source_files(v) for batch in batches for v in batch.videos}
@@ -136,7 +136,7 @@ def write_update(
         importer.report(dataset_dir.name)
     pairs = zip(recorded, plan.entries, strict=True)
     note_moved_videos([old.name for old, new in pairs if is_renamed(old, new)], reporter)
-    update.warn_of_absent(dataset_dir, absent if batches else (), reporter)
+    return absent
 
 
 def _list_lost_keys(own_update: OwnUpdate) -> dict[str, set[str]]:

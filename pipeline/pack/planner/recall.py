@@ -1,5 +1,6 @@
 """`vsodpipe pack STORE`: the commands that read the recorded sources of a store again."""
 
+import os
 from dataclasses import replace
 from pathlib import Path
 
@@ -8,6 +9,7 @@ from vsodpipe.io.files import shorten_path
 from vsodpipe.pack.options import PackOptions
 from vsodpipe.pack.planner.command import find_named_store
 from vsodpipe.provenance import store_origin
+from vsodpipe.provenance.records import mask_choices, store_record
 from vsodpipe.provenance.records.recorded_sources import list_sources
 from vsodpipe.provenance.store_plan import plan_store
 from vsodpipe.store.reader import Store
@@ -21,6 +23,8 @@ def recall_commands(options: PackOptions) -> list[PackOptions]:
     Raises UnconfirmedError if one of several commands would stop after another has written.
     """
     reads_no_video = options.remove or options.attributes
+    if options.out and options.classes:
+        return [options, *_spread_class(options)]
     if options.more or options.out or options.network or reads_no_video:
         return [options]
     store = find_named_store(options)
@@ -34,6 +38,33 @@ def recall_commands(options: PackOptions) -> list[PackOptions]:
         parted = plan_store(store).parted
         require_confirmation(store.url, parted, options.confirm, lambda _: ())
     return [first, *(replace(other, force=False) for other in others)]  # one rebuilds all videos
+
+
+def _spread_class(options: PackOptions) -> list[PackOptions]:
+    """Return the commands that give a changed `--class` to the other videos that had the old one.
+
+    The first one for new videos is theirs alone, since a source may mix encodings.
+    """
+    assert options.out is not None
+    url = options.out.rstrip("/")
+    metadata = store_record.read_metadata(url) or {}
+    choices = mask_choices.read_choices(url, metadata)
+    named = sorted(name if "://" in name else os.path.abspath(name) for name in options.names)
+    earlier = next((choice for choice in reversed(choices) if choice.covers(named)), None)
+    if earlier is None or set(earlier.reading.classes) == set(options.classes):
+        return []
+    others = {
+        source
+        for choice in choices
+        if choice.reading.reads_like(earlier.reading)
+        for source in choice.sources
+    }.difference(named)
+    plain = replace(options, remove=(), attributes=None, maps=(), force=False)
+    return [
+        replace(plain, name=names[0], more=names[1:], masks=source.masks, segments=source.segments)
+        for source in list_sources(url, metadata)
+        if (names := [name for name in source.names if name in others])
+    ]
 
 
 def _name_sources(update: PackOptions, store: Store) -> list[PackOptions]:

@@ -11,14 +11,10 @@ from typing import Any
 
 from vsodpipe.arrays import Array, get_array
 from vsodpipe.datasets import catalogue
-from vsodpipe.datasets.discovery.found import derive_video_name
-from vsodpipe.datasets.engine_options import list_missing_files
 from vsodpipe.datasets.file_model import FrameFiles
 from vsodpipe.datasets.importing import import_record, source_record
 from vsodpipe.datasets.importing.remaking import ImportSources
-from vsodpipe.datasets.masks.mask_decoding import WHITE_ON_BLACK
 from vsodpipe.errors import DataError, UsageError
-from vsodpipe.io.files import shorten_location
 from vsodpipe.manifest import inheritance
 from vsodpipe.pack.maintenance import ledger
 from vsodpipe.pack.sources.copied import CopiedSource
@@ -54,11 +50,6 @@ class OldSources:
     def is_from_arrays(self) -> bool:
         """Whether `write_store` makes the update."""
         return isinstance(self.request.source, MemorySource)
-
-    @property
-    def is_decoded(self) -> bool:
-        """Whether the update decodes videos, and so takes `--masks`."""
-        return isinstance(self.request.source, DecodedSource)
 
     def has_frames(self, name: str) -> bool:
         """Return whether the stored frames of a video can be made again."""
@@ -102,29 +93,10 @@ class OldSources:
         readings = [read_mask_reading(self.metadata), *(s.labels.chosen_reading for s in scans)]
         return any(reading.reading_arguments for reading in readings)
 
-    def takes_further_masks(self, name: str) -> bool:
-        """Return whether `--masks` adds a folder of a video's name to the masks that it has."""
-        if not self.is_decoded or name not in self._scans:
-            return False
-        video = self._scans[name]
-        labels = video.labels
-        if list_missing_files(self.request.source.context.settings.as_record().get("engine") or {}):
-            return False  # the command would have to name the file of the engine
-        if video.segment or video.pattern or labels.pattern or labels.has_layout_masks:
-            return False
-        has_name = name == derive_video_name(video.url)
-        is_mixable = labels.reading == str(WHITE_ON_BLACK)  # as the masks that are set aside
-        return has_name and is_mixable and not labels.is_filled and has_unchanged_source(video)
-
     def name_recording(self, name: str) -> str:
         """Return the name by which a video finds its masks and maps."""
         segment = self._scans[name].segment if name in self._scans else None
         return segment.recording if segment else name
-
-    def list_recordings(self, names: Sequence[str]) -> list[str]:
-        """Return the files and folders from which these videos were decoded."""
-        scans = (self._scans[name] for name in names if name in self._scans)
-        return [*dict.fromkeys(scan.pattern or shorten_location(scan.url) for scan in scans)]
 
     def is_removed_from_dataset(self, name: str) -> bool:
         """Return whether `import --remove` has given up exactly the stored frames of a video."""

@@ -234,20 +234,17 @@ def _write_files(sources: OldSources, aside: AsideLabels, labels: DroppedLabels)
 
 
 def _propose_restoring(sources: OldSources, aside: AsideLabels) -> str | None:
-    """Return the command that brings all labels back, so that later updates keep them; or None."""
+    """Return the command that brings all labels back through the store's dataset; or None."""
     videos = list(dict.fromkeys(labels.video for labels in aside.dropped))
-    if sources.has_chosen_reading(videos) or not all(d.has_frames for d in aside.dropped):
-        return None
     folder = shorten_location(aside.folder.url)
+    if (dataset := aside.dataset) is None or "://" in folder or sources.has_chosen_reading(videos):
+        return None
+    if not all(labels.has_frames for labels in aside.dropped):
+        return None
     url = sources.request.url.rstrip("/")
     container = "hdf5" if url.endswith(hdf5_format.SUFFIXES) else None
     options: dict[str, Any] = {"out": shorten_location(url), "container": container}
-    if (dataset := aside.dataset) is not None and "://" not in folder:
-        if dataset.parent.resolve() != catalogue.data_root(None).resolve():
-            options["data"] = dataset.parent
-        copy = format_restoring_copy(Path(folder), shorten_path(dataset))
-        return copy and f"{copy} && {format_pack_command(dataset.name, **options)}"
-    are_masks = all(labels.array == "gt" for labels in aside.dropped)
-    if are_masks and all(map(sources.takes_further_masks, videos)):
-        return format_pack_command(*sources.list_recordings(videos), masks=folder, **options)
-    return None
+    if dataset.parent.resolve() != catalogue.data_root(None).resolve():
+        options["data"] = dataset.parent
+    copy = format_restoring_copy(Path(folder), shorten_path(dataset))
+    return copy and f"{copy} && {format_pack_command(dataset.name, **options)}"

@@ -29,7 +29,7 @@ from vsodpipe.updates.confirmation import require_confirmation
 from vsodpipe.updates.plan import UpdatePlan, compare_videos
 from vsodpipe.updates.record import FRAMES, VideoEntry, get_file_name, is_vacated
 
-_ROWS = "segments"
+_ROWS = "rows"
 """The key of the bounds of a recording's segments among its labels."""
 
 Group = Sequence[PackVideo]

@@ -54,7 +54,7 @@ def test_import_links_frames_and_merges_palette_masks(official: Path, quiet: Rep
     assert "28 of the 30 official videos are missing" in done.notes
     assert "bear has 2 frames instead of 82" in done.notes
     bear, bus = catalogue.find("DAVIS_train", root).videos
-    assert bear.frames[0].img.is_symlink() and bus.frames[0].gt.is_symlink()  # type: ignore[union-attr]
+    assert bear.frames[0].img.is_symlink() and not bus.frames[0].gt.is_symlink()  # type: ignore[union-attr]
     values = np.asarray(Image.open(str(bear.frames[1].gt)))
     assert values[0, :4].tolist() == [255, 255, 0, 0], (
         "objects are merged, void (255) is background"

@@ -96,10 +96,8 @@ def test_a_second_import_keeps_existing_videos(tmp_path: Path) -> None:
     own(root, tmp_path / "in/a.avi")
     assert len(held(root)["a"][0]) == 4, "a missing frame is restored"
     write_file(tmp_path / "other/a.avi", 7, 3)
-    with pytest.raises(UsageError, match=r"other/a\.avi\. Choose another name"):
-        own(root, tmp_path / "other/a.avi")
-    own(root, tmp_path / "other/a.avi", force=True)
-    assert held(root) == {"a": (["00000", "00001", "00002"], [])}
+    own(root, tmp_path / "other/a.avi")
+    assert {name: len(frames) for name, (frames, _) in held(root).items()} == {"a": 4, "other-a": 3}
 
 
 @pytest.mark.parametrize("coded", ["palette", "plain"])
@@ -157,9 +155,6 @@ def test_added_and_removed_frames(tmp_path: Path) -> None:
     shutil.copy(rgb / "00000.jpg", rgb / "00003.jpg")
     own(root, tmp_path / "in")
     assert len(held(root)["a"][0]) == 4
-    write_video(tmp_path / "other/a", 2, 3)
-    with pytest.raises(UsageError, match="already exists, with other frames"):
-        own(root, tmp_path / "other")
 
 
 def test_every_third_frame(tmp_path: Path) -> None:
@@ -186,7 +181,7 @@ def test_folders_of_frames_with_masks_beside_them(tmp_path: Path, frames: str, m
     (name,) = held(tmp_path / "data")
     assert name == ("x" if "/x/" in frames else "set")
     video = catalogue.find("mine", tmp_path / "data").videos[0]
-    assert video.frames[0].img.is_symlink() and video.frames[1].gt.is_symlink()  # type: ignore[union-attr]
+    assert video.frames[0].img.is_symlink() and not video.frames[1].gt.is_symlink()  # type: ignore[union-attr]
 
 
 def test_known_layouts_globs_and_several_sources(tmp_path: Path) -> None:
@@ -251,7 +246,9 @@ def test_masks_of_known_layouts_are_matched_as_any_others(
         write_bytes(tmp_path / "in" / masks / f"{t + 1:03d}.png", images.encode_png(clip.gt[t]))
     own(tmp_path / "data", tmp_path / "in")
     (video,) = catalogue.find("mine", tmp_path / "data").videos
-    assert [frame.gt.resolve().stem for frame in video.frames] == ["001", "002", "003"]
+    assert [frame.gt.read_bytes() for frame in video.frames] == list(
+        map(images.encode_png, clip.gt)
+    )
 
 
 def test_masks_in_the_folder_of_the_frames(tmp_path: Path) -> None:
@@ -545,13 +542,6 @@ def test_moved_frames(tmp_path: Path) -> None:
     with pytest.raises(DataError, match=f"{link}: links to .*, which is gone. Restore it, or"):
         images.read_image(link)
     assert own(tmp_path / "data", tmp_path / "moved").frames == 2
-    write_video(tmp_path / "other/dog", 2, 2)
-    (tmp_path / "moved").rename(tmp_path / "away")
-    with pytest.raises(
-        UsageError, match="its frames were in .*/moved/dog/RGB, which is gone.*--force"
-    ):
-        own(tmp_path / "data", tmp_path / "other")
-    assert own(tmp_path / "data", tmp_path / "other", force=True).frames == 2
     assert images.read_image(link).any()
 
 
@@ -614,5 +604,5 @@ def test_a_card_pairs_masks_and_depth_with_the_frames_of_a_stride(tmp_path, quie
     import_dataset("lab", raw, root, quiet, ImportSettings(stride=3))
     (video,) = catalogue.find("Lab_train", root).videos
     for frame, name in zip(video.frames, ("000.png", "003.png"), strict=True):
-        assert frame.gt.samefile(raw / "masks/one" / name)
-        assert frame.maps["depth"].samefile(raw / "depth/one" / name)
+        assert frame.gt.read_bytes() == (raw / "masks/one" / name).read_bytes()
+        assert frame.maps["depth"].read_bytes() == (raw / "depth/one" / name).read_bytes()

@@ -107,9 +107,9 @@ def test_settings_are_kept(update: Callable[..., str]) -> None:
 
 def test_a_removal_that_cannot_be_meant_is_refused(update: Callable[..., str]) -> None:
     assert "unknown dataset 'toy'" in update("--remove", "ant", code=2)
+    assert "missing argument SOURCE" in update(code=2)
     update("clips")
     shutil.copytree("clips/ant", DATASET / "original/RGB")
-    assert "missing argument SOURCE" in update(code=2)
     assert "Did you mean ant?" in update("--remove", "and", code=2)
     assert "would have no videos" in update("--remove", "*", code=2)
     assert "may be its only copy" in update("--remove", "original", code=2)

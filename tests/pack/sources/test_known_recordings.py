@@ -56,7 +56,9 @@ def test_a_renamed_recording_keeps_its_name_its_table_and_its_removed_rows(old):
     pack(f"{old} --remove out", *rows)
     park = pack("park.mp4", WITHOUT_VIDEO, "0,2,p", table="u.csv")["p"]
     new = str(Path(old).rename(f"foyer{Path(old).suffix}"))
-    Path("t.csv").write_text("\n".join([*rows, f"{old},2,4,"]))
+    Path("t.csv").write_text("\n".join(rows).replace(old, new))
+    pack(new)
+    Path("t.csv").write_text("\n".join([*rows, f"{old},2,4,"]).replace(old, new))
     expected = {"hall_0-2": ("hall", new, 0), "p": park, "hall_2-4": ("hall", new, 2)}
     assert pack(new) == expected and pack(new) == expected
 
@@ -81,7 +83,7 @@ def test_another_recording_at_the_same_path_gets_no_old_masks():
     pack("park.mp4 --masks drawn", WITHOUT_VIDEO, "0,2,a")
     Path("day1/hall.mp4").replace("park.mp4")
     Path("drawn").rename("shelved")
-    pack("park.mp4", WITHOUT_VIDEO, "0,2,a")
+    pack("park.mp4 --confirm park", WITHOUT_VIDEO, "0,2,a")
     assert not load_videos("s.zarr")[0].labels.arrays and Path(".set-aside").exists()
 
 

@@ -241,15 +241,16 @@ def test_an_iterator_repairs_a_damaged_shard(vsodpipe):
     assert np.array_equal(Store("s.zarr").read_clip("a", slice(None), "img"), shot)
 
 
-def test_masks_of_a_video_that_is_gone_are_not_passed_over_in_silence(vsodpipe):
+def test_a_video_that_is_gone_is_named_and_keeps_its_masks(vsodpipe):
     for seed, name in enumerate("ab"):
         write_file(f"clips/{name}.mp4", render_shot(seed, 2)), write_masks(f"masks/{name}", [0])
     words = ("pack", "clips", "--masks", "masks", "--size", 16, "--out", "s.zarr")
     assert vsodpipe(*words)[0] == 0
     Path("clips/b.mp4").unlink()
-    assert "old masks" not in vsodpipe(*words)[2]
+    fingerprint = Store("s.zarr").fingerprint
     cv2.imwrite("masks/b/00000.png", np.full((48, 64), 255, np.uint8))
-    assert "keeps the old masks or maps of b" in vsodpipe(*words)[2]
+    assert "vsodpipe pack s.zarr --remove b" in vsodpipe(*words)[2]
+    assert Store("s.zarr").fingerprint == fingerprint
 
 
 @pytest.mark.slow

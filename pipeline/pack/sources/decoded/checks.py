@@ -19,7 +19,6 @@ from vsodpipe.datasets.discovery.found import FoundVideo
 from vsodpipe.datasets.left_out import ArrayCount
 from vsodpipe.datasets.masks import mask_survey, objects
 from vsodpipe.datasets.masks.mask_decoding import MaskEncoding
-from vsodpipe.datasets.masks.mask_options import describe_mixed_readings
 from vsodpipe.datasets.uneven_steps import VARYING_RATE, has_uneven_steps, note_uneven_steps
 from vsodpipe.errors import DataError, UsageError, few, shell
 from vsodpipe.flows import review as flow_review
@@ -248,10 +247,6 @@ def report_masks(dataset: str, videos: Sequence[ScannedVideo], reporter: Reporte
         for labels in all_labels
     ]
     mask_survey.report_surveys(dataset, surveys, reporter)
-    if any(labels.options for labels in all_labels):
-        readings = {v.name: v.labels.chosen_reading for v in videos if "gt" in v.labels.arrays}
-        if mixture := describe_mixed_readings(readings):
-            reporter.warn(f"{dataset}: {mixture}. To read them alike, pack each with one option.")
     for video in videos:
         if video.labels.note:
             reporter.say(f"note: {video.name}: {video.labels.note}")

@@ -85,7 +85,6 @@ def find_lasting_masks(
             saved_masks |= _save_source_masks(export, labelled_videos, root, classes)
     if source is None:
         _note_nearby_masks(videos, discovery.reporter)
-    _warn_of_vanished_masks(videos, by_source, root, classes, discovery.reporter)
     return [replace(v, masks=saved_masks[v.url]) if v.url in saved_masks else v for v in videos]
 
 
@@ -108,33 +107,6 @@ def _note_nearby_masks(videos: Sequence[FoundVideo], reporter: Reporter) -> None
         reporter.say(
             f"note: {sources} {'has' if len(counts) == 1 else 'have'} masks of "
             f"{counted(counts.total(), 'video')}; --masks {NO_MASKS} ignores them"
-        )
-
-
-def _warn_of_vanished_masks(
-    videos: Sequence[FoundVideo],
-    sources: Collection[str],
-    root: Path,
-    classes: Sequence[str],
-    reporter: Reporter,
-) -> None:
-    """Warn of videos for which an earlier command has converted masks, but this one finds none."""
-    if not (root / CONVERTED_FOLDER).is_dir():
-        return
-    # Earlier masks came from the video itself, or from the one source that all videos share.
-    shared_sources = list(sources) if len(sources) == 1 else []
-    emptied = []
-    for video in videos:
-        if video.masks is None:
-            candidates = (video.url, *shared_sources)
-            if any(
-                _locate_mask_folder(source, video, root, classes).is_dir() for source in candidates
-            ):
-                emptied.append(video.name)
-    if emptied:
-        reporter.warn(
-            f"the labels no longer have masks of {few(emptied)}. A store keeps those that it has; "
-            "to drop them, take these videos out with --remove, and pack them again."
         )
 
 

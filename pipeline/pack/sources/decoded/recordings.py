@@ -12,6 +12,7 @@ from typing import NamedTuple
 
 from vsodpipe.datasets.discovery import locations
 from vsodpipe.datasets.discovery.found import FoundVideo
+from vsodpipe.datasets.found_labels import list_mask_sources
 from vsodpipe.errors import DataError, RefusedError
 from vsodpipe.io.fingerprints import compute_fingerprints, read_time_stamp
 from vsodpipe.provenance.records import store_entries
@@ -110,10 +111,12 @@ def locate_recordings(
     }
     paths = {video: entry.path for video, entry in zip(lost, entries[len(groups) :], strict=True)}
     pairs = zip(recorded[: len(groups)], entries, strict=False)
+    moves = {old.path: new.path for old, new in pairs if old.path != new.path}
+    # A removed row that was never stored has no content, and follows the rest of its recording.
     return Located(
         [moved.get(video.name, video) for video in stored],
-        {replace(video, url=paths.get(video, video.url)) for video in removed},
-        {old.path: new.path for old, new in pairs if old.path != new.path},
+        {replace(v, url=moves.get(v.url) or paths.get(v, v.url)) for v in removed},
+        moves,
     )
 
 
@@ -127,18 +130,26 @@ def _has_stamp(video: FoundVideo, stamp: str | None) -> bool:
 def drop_left_labels(
     stored: Sequence[ScannedVideo], located: Sequence[ScannedVideo], listed: Sequence[FoundVideo]
 ) -> list[ScannedVideo]:
-    """Return the `located` videos, without the masks that they have left at their old paths.
+    """Return the `located` videos, without the masks that they do not have at their paths.
 
-    A video keeps them if it has only changed its folder, and the command reads no masks at all.
+    A video in its place keeps those of a source that the command does not read. So does one that
+    has only changed its folder, if the command reads no masks at all.
     """
-    labelled_urls = {video.url for video in listed if video.masks or video.has_masks}
-    listed_urls = {video.url for video in listed}
+    sources = list_mask_sources(listed)
+    has_masks = {video.url: bool(video.masks or video.has_masks) for video in listed}
+    reads_masks = any(has_masks.values())
+
+    def has_left_masks(old: ScannedVideo, video: ScannedVideo) -> bool:
+        if old.url != video.url or old.former_urls:
+            return reads_masks or get_file_name(old.url) != get_file_name(video.url)
+        return old.labels.convention is not None and old.labels.convention.source in sources
+
     videos = []
     for old, video in zip(stored, located, strict=True):
-        if video.url in listed_urls and (old.url != video.url or old.former_urls):
-            is_renamed = get_file_name(old.url) != get_file_name(video.url)
-            is_left = video.url not in labelled_urls and (labelled_urls or is_renamed)
-            video = replace(video, labels=Labels() if is_left else video.labels, former_urls=())
+        if video.url in has_masks and video.former_urls:
+            video = replace(video, former_urls=())
+        if has_masks.get(video.url) is False and has_left_masks(old, video):
+            video = replace(video, labels=Labels())
         videos.append(video)
     return videos
 

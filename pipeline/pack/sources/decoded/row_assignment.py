@@ -204,6 +204,10 @@ class RowAssigner:
         """An absent recording cannot show that its folder has moved, so its file name suffices."""
         places = list(self._places.values())
         found = {"": Owner(places)} | owners.find_owners(file, cells, places)
+        for cell, owner in found.items():  # a namesake may have a table of its own
+            if len(owner.videos) > 1 and cell:
+                free = [v for v in owner.videos if v.url in own_urls or not self._has_table(v)]
+                found[cell] = owner._replace(videos=free or owner.videos)
         with_rows = {video.url for cell in cells if cell for video in found[cell].videos}
         absent = defaultdict(list)
         for url in sorted(own_urls - with_rows - self.videos.keys()):
@@ -212,6 +216,9 @@ class RowAssigner:
             cell: owner if owner.videos else Owner(absent[owners.get_stem(cell)])
             for cell, owner in found.items()
         }
+
+    def _has_table(self, recording: VideoPlace) -> bool:
+        return redact(recording.url) in self.table_by_url
 
     def _suggest_cell(self, cell: str) -> str:
         """Return a sentence with what to write instead of a cell that has no recording."""

@@ -300,7 +300,8 @@ class SegmentedSource(WatchedSource):
                 for url, videos in stored.items()
                 if url not in described_urls and not (url in self._by_url and rows[url])
             ]
-            for source in listing.to_found_videos(others):
+            for unlabelled in listing.to_found_videos(others):
+                source = self._by_url.get(unlabelled.url, unlabelled)
                 if not (rows[source.url] or recordings.is_available(source)):
                     continue  # its segments are set aside
                 videos = stored[source.url]
