@@ -32,7 +32,7 @@ def import_(
     map: str | Path | Iterable[str | Path] | None = None,
     stride: int | None = None,
     damaged: bool = False,
-    masks_as: Literal["white", "black", "objects", "alpha"] | None = None,
+    masks_as: Literal["white", "black", "objects", "alpha", "auto"] | None = None,
     data: str | Path | None = None,
     force: bool = False,
     remove: str | Path | Iterable[str | Path] | None = None,
@@ -58,7 +58,7 @@ def import_(
             only with own.
         stride: Import every Nth frame (default: as the card says).
         damaged: With own: accept video files with corrupt frames.
-        masks_as: What counts as foreground in the masks (default: detected).
+        masks_as: What counts as foreground in the masks (default: as before, else auto).
         data: Data root (default: $VSODPIPE_DATA or ./datasets).
         force: Replace existing results.
         remove: With own: remove a video, which needs no SOURCE; or a list, * is any text.
@@ -162,7 +162,7 @@ def manifest(
     quick: bool = False,
     root: str | Path | None = None,
     layout: Literal["dpa", "tmo", "ianet", "a2s", "smcf", "davsod"] | None = None,
-    masks_as: Literal["white", "black", "objects", "alpha"] | None = None,
+    masks_as: Literal["white", "black", "objects", "alpha", "auto"] | None = None,
     preview: int | None = None,
     out: str | Path = "manifests",
     data: str | Path | None = None,
@@ -190,7 +190,7 @@ def manifest(
         quick: With check: read only the headers of some images.
         root: Folder that the paths in a .txt are relative to.
         layout: Read a folder in the layout of this published code.
-        masks_as: What counts as foreground in the masks (default: detected).
+        masks_as: What counts as foreground in the masks (default: as before, else auto).
         preview: Also write a contact sheet with N frames per dataset.
         out: Output folder.
         data: Data root (default: $VSODPIPE_DATA or ./datasets).
@@ -315,7 +315,7 @@ def eval(
     resize: bool = False,
     skip_void: bool = False,
     partial: bool = False,
-    masks_as: Literal["white", "black", "objects", "alpha"] | None = None,
+    masks_as: Literal["white", "black", "objects", "alpha", "auto"] | None = None,
     workers: int | None = None,
     metric: str | Path | Iterable[str | Path] | None = None,
     curves: str | Path | None = None,
@@ -342,7 +342,7 @@ def eval(
         resize: Resize saliency maps to the size of the ground truth.
         skip_void: Leave void pixels out, even if the protocol counts them.
         partial: Evaluate even if some saliency maps are missing.
-        masks_as: What counts as foreground in the masks (default: detected).
+        masks_as: What counts as foreground in the masks (default: as before, else auto).
         workers: Number of processes (default: one per core).
         metric: Metric to show, such as max_f; or a list (default: as the protocol says).
         curves: Plot precision-recall and F-measure curves: .png, .svg or .pdf.
@@ -439,7 +439,7 @@ def pack(
     direction: Literal["forward", "both"] | None = None,
     occlusion: bool = False,
     masks: str | Path | None = None,
-    masks_as: Literal["white", "black", "objects", "alpha"] | None = None,
+    masks_as: Literal["white", "black", "objects", "alpha", "auto"] | None = None,
     map: str | Path | Iterable[str | Path] | None = None,
     segments: str | Path | None = None,
     attributes: str | Path | None = None,
@@ -498,7 +498,7 @@ def pack(
         occlusion: Also store occlusion masks (forward-backward consistency).
         masks: Folder, archive or URL with a folder of masks for each video, the export of a
             labelling tool, a pattern such as 'gt/{video}_{frame+1}.png', or none.
-        masks_as: What counts as foreground in the masks (default: detected).
+        masks_as: What counts as foreground in the masks (default: as before, else auto).
         map: Add maps of your own as the key NAME; or a list. NAME:ROLE sets the role: image, mask,
             labels, scalar, float or float3 (default: detected). FOLDER may be a pattern. The names
             flow, flow_backward and occlusion take flow that you already have. An import takes maps
@@ -733,7 +733,7 @@ def stats(
     reverse: bool = False,
     csv: str | Path | None = None,
     preview: str | Path | None = None,
-    masks_as: Literal["white", "black", "objects", "alpha"] | None = None,
+    masks_as: Literal["white", "black", "objects", "alpha", "auto"] | None = None,
     cluster: str | Path | None = None,
     data: str | Path | None = None,
     force: bool = False,
@@ -755,7 +755,7 @@ def stats(
         reverse: Sort the other way round.
         csv: Write a row for each frame to this .csv file.
         preview: Write the worst frames, or else the findings, as a sheet: .jpg or .png.
-        masks_as: What counts as foreground in the masks (default: detected).
+        masks_as: What counts as foreground in the masks (default: as before, else auto).
         cluster: Dask cluster: local:N for N processes, or the tcp:// address of a scheduler.
         data: Data root (default: $VSODPIPE_DATA or ./datasets).
         force: Measure all videos again.
