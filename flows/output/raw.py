@@ -7,18 +7,18 @@ An *entry* is the flow of one frame, and one chunk of a shard. `RawFlowWriter` w
 `open_raw_flow` and `read_entry` read it.
 """
 
+from __future__ import annotations
+
 import json
 import math
 import threading
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 import numpy as np
-import zarr
 from numpy.typing import NDArray
-from zarr.codecs import BloscCodec
 
 from vsodpipe.errors import DataError
 from vsodpipe.flows.files import STEPS, quantise_flow
@@ -27,6 +27,9 @@ from vsodpipe.flows.records.journal import Journal
 from vsodpipe.io import numpy_files
 from vsodpipe.io.images import MAX_PIXELS
 from vsodpipe.runtime.background import Submit
+
+if TYPE_CHECKING:  # most commands need no zarr, which would be a sixth of their start
+    import zarr
 
 STORE = "flow.zarr"
 INDEX_FILES = (f"{STORE}/flow/zarr.json", f"{STORE}/frame_name/c/0/0")
@@ -113,6 +116,8 @@ class RawFlowWriter(FlowWriter):
         self._open_shards.clear()
         self._array.resize((len(self._names), *self._array.shape[1:]))
         name_bytes = encode_names([self._names[n] for n in sorted(self._names)])
+        import zarr
+
         zarr.create_array(
             self._path / "frame_name",
             data=name_bytes,
@@ -175,6 +180,8 @@ class RawFlowWriter(FlowWriter):
         return self._open_shards[number]
 
     def _create_array(self, height: int, width: int, overwrite: bool = True) -> None:
+        import zarr.codecs
+
         # a power of two of frames, near 64 MB, as in packed stores
         self._frames_per_shard = 2 ** max(0, round(math.log2(SHARD_BYTES / (4 * height * width))))
         zarr.create_group(self._path, zarr_format=3, overwrite=overwrite)
@@ -185,7 +192,7 @@ class RawFlowWriter(FlowWriter):
             chunks=(1, 2, height, width),
             shards=(self._frames_per_shard, 2, height, width),
             dtype="int16",
-            compressors=BloscCodec(cname="lz4", shuffle="shuffle", typesize=2),
+            compressors=zarr.codecs.BloscCodec(cname="lz4", shuffle="shuffle", typesize=2),
             dimension_names=("frame", "component", "y", "x"),
             attributes=self._attributes,
             config={"write_empty_chunks": True},
@@ -209,6 +216,8 @@ def _corruption_error(folder: Path, problem: str) -> DataError:
 
 
 def _is_array(node: object, dtype: str, ndim: int) -> bool:
+    import zarr
+
     return isinstance(node, zarr.Array) and (node.dtype, node.ndim) == (dtype, ndim)
 
 
@@ -217,6 +226,8 @@ def open_raw_flow(folder: Path) -> tuple[list[str], zarr.Array[Any]]:
 
     Raises DataError if it is missing or lacks shards, which would read as zeros.
     """
+    import zarr
+
     try:
         # only format 3: arrays of format 2 may contain pickles
         group = zarr.open_group(folder / STORE, mode="r", zarr_format=3)

@@ -2,6 +2,7 @@
 
 import copy
 import functools
+import gc
 import inspect
 import json
 import os
@@ -43,6 +44,8 @@ outcome_receiver: ContextVar[Callable[[Outcome, Reporter], None] | None] = Conte
     "outcome_receiver", default=None
 )
 """If set, it gets the outcome of a command, which is then not printed."""
+owns_process: ContextVar[bool] = ContextVar("owns_process", default=False)
+"""Whether the process ends with the command, as it does in a shell."""
 
 _HOME = re.compile(r"(?:^|(?<==))~[\w.-]*(?=[/\\]|$)")
 """`~` or `~user` at the start of an argument, or after its `=`."""
@@ -344,6 +347,8 @@ def _load_job(
     module, _, name = job.partition(":")
     with pause_garbage_collection():  # it would take a sixth of the time of these imports
         run = getattr(import_module(f"vsodpipe.{module}"), name)  # imports torch, unlike --help
+        if owns_process.get():  # later collections, and those at the exit, would take a second
+            gc.freeze()
     options_class = get_type_hints(run)["options"]
     values = {key: value for key, value in options.items() if value is not None}
     if hasattr(options_class, "left_out"):  # the job tells a default from the same value as given

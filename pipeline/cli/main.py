@@ -1,5 +1,6 @@
 """Run the command line and turn errors into one line on stderr."""
 
+import gc
 import io
 import logging
 import signal
@@ -11,7 +12,7 @@ import typer
 
 from vsodpipe import environment, errors
 from vsodpipe.cli import data, download, predict, run, score, stats, store, train  # noqa: F401  (register commands)
-from vsodpipe.cli.app import app
+from vsodpipe.cli.app import app, owns_process
 from vsodpipe.errors import VsodpipeError, format_notes, unwritable
 from vsodpipe.runtime import allocator, own_code
 from vsodpipe.runtime.progress import escape_unprintable
@@ -43,6 +44,7 @@ INTERRUPTED = (130, "interrupted. Run the same command again to continue.")
 
 def program() -> NoReturn:
     """Like `main`, as the entry point of a process: repeated Ctrl-C still gives one error line."""
+    owns_process.set(True)
     _configure_output()
     if logging.lastResort is not None:
         logging.lastResort.setFormatter(TerminalFormatter())
@@ -55,6 +57,8 @@ def program() -> NoReturn:
     except KeyboardInterrupt:  # while an error or an earlier Ctrl-C was being handled
         code, message = INTERRUPTED
         ctrl_c.mark_finished(code)
+    if "triton" in sys.modules:  # it would report frozen objects as leaks
+        gc.unfreeze()
     _exit(code, message)
 
 

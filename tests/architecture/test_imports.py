@@ -248,10 +248,10 @@ def test_a_missing_manifest_is_reported_without_torch(tmp_path) -> None:
 
 
 @pytest.mark.slow
-def test_the_status_of_a_project_needs_no_torch() -> None:
-    code = "import sys, vsodpipe.report.status; print('torch' in sys.modules)"
+def test_the_status_of_a_project_needs_neither_torch_nor_zarr() -> None:
+    code = "import sys, vsodpipe.report.status; print({'torch', 'zarr'} & {*sys.modules})"
     done = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True)
-    assert done.stdout == "False\n"
+    assert done.stdout == "set()\n"
 
 
 @pytest.mark.slow
