@@ -4,6 +4,7 @@ import os
 from collections.abc import Mapping, Sequence
 from typing import Any, NamedTuple
 
+from vsodpipe.datasets.discovery.patterns import is_pattern
 from vsodpipe.datasets.importing.source_record import has_match, list_files
 from vsodpipe.provenance.records import mask_choices, older_records, source_arguments
 from vsodpipe.provenance.records.mask_choices import MaskChoice, contains
@@ -76,11 +77,14 @@ def _list_arguments(
 
     # A command that names only removed videos would bring them back.
     removed = [Relocator(url).locate(video.url) for video in read_removed(metadata) if video.url]
-    return {
-        name: own_videos
-        for name, own_videos in arguments.items()
-        if own_videos or (_has_files(name) and not any(contains(name, path) for path in removed))
-    }
+    stored = {video.url for video in videos}
+
+    def may_add_videos(name: str) -> bool:
+        is_local_pattern = is_pattern(name) and "://" not in name
+        is_replaced = is_local_pattern and not stored.isdisjoint(list_files(name))  # by another
+        return _has_files(name) and not (is_replaced or any(contains(name, p) for p in removed))
+
+    return {name: own for name, own in arguments.items() if own or may_add_videos(name)}
 
 
 def _keep_existing(masks: str | None) -> str | None:

@@ -59,6 +59,7 @@ def test_a_corrected_pattern_gives_what_a_new_store_gives(run, masks, offsets):
     )
     run(first)
     run(corrected)
+    assert "up to date" in run("pack s.zarr")
     Path("s.zarr").rename("updated.zarr")
     run(corrected)
     assert Store("updated.zarr").fingerprint == Store("s.zarr").fingerprint
