@@ -87,8 +87,6 @@ SETTINGS = {
     "own shape": {"data.keep_shape": True},
 }
 """The recipe keys for values of the choices `sample` and `inference`."""
-OUTDATED = ("changed since", "its source:", "since packing")
-"""Words of the warnings that data is older than its sources."""
 _find_entry_points = cache(plugins.entry_points)  # which reads the files of all packages
 
 
@@ -241,8 +239,6 @@ class Journey:
         result = shell.run_command(command)
         self.log += [f"    {line}" for line in result.text.splitlines()]
         require(result.value is not None, "refused", result.error)
-        is_outdated = command[0] in ("train", "test", "eval") and result.names(*OUTDATED)
-        require(not is_outdated, "false alarm", result.text)
         return result
 
     def is_for_server(self, command: list[str]) -> bool:

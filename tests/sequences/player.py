@@ -36,6 +36,7 @@ class Player:
         self.model = Model()
         self.log: list[str] = []
         self._evaluated = Dataset("", None, {})
+        self._trained_manifest = ""
 
     def play(self, *words: object) -> None:
         """Type a command, and then each `Next:` command."""
@@ -166,6 +167,7 @@ class Player:
             require(videos <= wanted, "advice forgets options", detail)
 
     def _check_train(self, command: Words, options: dict[str, Any], result: Result) -> None:
+        self._trained_manifest = options["manifest"]
         stages = json.loads(Path(RUN, "run.json").read_text())["trained_on"]
         videos = {(name, video) for name, own in stages["train"].items() for video in own}
         wanted = _name_training_videos(self._resolve(options["manifest"]))
@@ -346,7 +348,7 @@ class Player:
 
     def _check_eval(self, command: Words, options: dict[str, Any], result: Result) -> None:
         (method,) = result.value["methods"].values()
-        (place,) = options["manifest"]
+        (place,) = options["manifest"] or [self._trained_manifest]
         is_run = command[1] != "maps"
         # a remedy may have written a manifest again
         known = self._resolve(place) if is_run or place in self.model.manifests else ()

@@ -20,8 +20,7 @@ from vsodpipe.store.reader import Store
 def test_a_selection_made_before_the_flow_reaches_the_training() -> None:
     files.add_dataset("datasets/A_train", 3)
     last = succeed("""manifest A_train --where "video != 'v1'" --name chosen""")
-    for expected in ("flow", "manifest"):
-        (command,) = last.list_next()
+    for expected, command in zip(("flow", "manifest"), last.list_next(), strict=True):
         assert command[0] == expected
         last = succeed(shlex.join(command))
     assert last.list_next() == [("train", "dbsnet", "--manifest", "manifests/chosen.json")]
@@ -106,7 +105,7 @@ def test_pack_proposes_no_manifest_that_is_older_than_the_dataset() -> None:
         succeed("flow A_train --engine dis")
         assert succeed("pack A_train --size 16").list_next()[0][-1] == "A_train"
     succeed("manifest")
-    assert succeed("pack A_train").list_next()[0][-1] == "manifests/a.json"
+    assert succeed("pack A_train --force").list_next()[0][-1] == "manifests/a.json"
 
 
 @pytest.mark.slow

@@ -116,14 +116,18 @@ def _propose_missing_flow(datasets: Sequence[DatasetProgress], manifest: str | N
     first = datasets[0]
     if first.root is None:  # `vsodpipe flow` cannot find this dataset by its name
         return _propose_viewing(first)
+    is_selection = manifest and "made_by" in manifest_commands.read_head(Path(manifest))
     if first.flow == "vectors":
-        if manifest and "made_by" in manifest_commands.read_head(Path(manifest)):  # a selection
+        if is_selection:
             return shell("vsodpipe", "pack", manifest, "--flow", "vectors")
         return shell("vsodpipe", "pack", first.name, "--flow", "vectors", *_list_data_option(first))
     folders = {d.name: d.root / d.name for d in datasets if d.root is not None}
     if read_only := {name: [str(path)] for name, path in folders.items() if is_read_only(path)}:
         return propose_import(read_only)
-    return _propose_flow(datasets, first.root)
+    flow_command = _propose_flow(datasets, first.root)
+    if manifest and is_selection:  # `flow` itself would lead on to the whole datasets
+        return f"{flow_command} && {manifest_commands.format_command(Path(manifest))}"
+    return flow_command
 
 
 def propose_import(sources_by_name: Mapping[str, Sequence[str]]) -> str:

@@ -160,6 +160,7 @@ def _plan_copy(command: PackCommand, dataset: Dataset, unreadable: dict[str, Bad
         notes=notes,
         warnings=warnings,
         manifest=_choose_manifest_argument(command, dataset, target, has_images),
+        weight=dataset.split.weight,
         root=Path(dataset.root) if dataset.has_local_files else None,
         is_disposable=stage is not None and options.out is None,
     )
