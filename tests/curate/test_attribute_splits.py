@@ -11,6 +11,7 @@ from sequences.shell import refuse, succeed
 
 import vsodpipe as vp
 from helpers.videos import render_shot
+from vsodpipe.errors import DataError
 from vsodpipe.store.reader import Store
 
 NAMES = [f"{first}{second}" for first in "abcd" for second in "wxyz"]
@@ -122,13 +123,14 @@ def test_only_a_manifest_that_used_a_corrected_attribute_is_outdated(caplog):
 
     assert list_warnings("folds") == []
     for name in ("part", "second"):
-        (warning,) = list_warnings(name)
-        assert "was selected by patient, which has new values" in warning
+        with pytest.raises(DataError, match="was selected by patient, which has new values"):
+            list_warnings(name)
     assert f"has the patient 00{in_val % 8}" in refuse("manifest --check part --quick").text
     succeed("manifest lab.zarr --name part --hold-out 0.4 --by patient")
     assert list_warnings("part") == []
     write_store(numbers=[1], describe=lambda n: describe(n) | {"fold": 2})
-    assert "was selected by fold" in list_warnings("folds")[0]
+    with pytest.raises(DataError, match="was selected by fold"):
+        list_warnings("folds")
 
 
 def test_eval_gives_the_metrics_of_each_value():

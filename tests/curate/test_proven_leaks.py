@@ -143,7 +143,8 @@ def remember_training(manifest):
     dataset = list_datasets(open_source(manifest))[0]
     trained_on = {"train": {dataset.name: dataset.hash_images_per_video()}}
     provenance = {"manifest": manifest, "trained_on": trained_on, "segments": {}}
-    return SimpleNamespace(provenance=provenance, stage=SimpleNamespace(name="train"))
+    stage = SimpleNamespace(name="train")
+    return SimpleNamespace(file=Path("last.pt"), provenance=provenance, stage=stage)
 
 
 def test_a_part_of_a_training_video_is_found_through_the_manifest_of_the_training():
