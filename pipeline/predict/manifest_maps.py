@@ -228,11 +228,7 @@ def _suggest_flow_commands(
     update = shell("vsodpipe", "manifest", *data)
     if source.local_file is not None:
         update = manifest_commands.format_command(source.local_file) or update
-    for (
-        option,
-        _,
-        wanted,
-    ) in conflicts:  # `flow` would keep the existing value in place of a default
+    for option, _, wanted in conflicts:  # `flow` would keep the old value in place of a default
         if f"--{option} " not in options:
             options += f" {shell(f'--{option}', wanted)}"
     return f"Run: {flow}{options}{' --force' if conflicts else ''}, then {update}"

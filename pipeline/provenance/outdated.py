@@ -88,10 +88,7 @@ def _walk_changes(
             yield from _walk_changes(source, result.trace_usage(usage), warn, (*visited, result))
         for change in result.changes:
             yield result, change, usage
-    except (
-        DataError,
-        UsageError,
-    ) as error:  # frames are readable without a record of their sources
+    except (DataError, UsageError) as error:  # frames are readable without such records
         warn(f"{result.location}: cannot be compared with its sources: {error}")
 
 

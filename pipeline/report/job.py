@@ -86,6 +86,7 @@ def run(options: ReportOptions, reporter: Reporter) -> Outcome:
         datasets[escape_unprintable(name)]["quoted"] = rows
     warnings = _warn_of_older_data(runs, reporter)
 
+    scoring = replace(options, allow_outdated=False).words  # the commands first update the data
     title_names = list(evaluation["methods"]) if folders else [str(run) for run in runs]
     # `report.js` renders these keys. "less" means that lower values of a metric are better.
     page_data: dict[str, Any] = {
@@ -104,9 +105,7 @@ def run(options: ReportOptions, reporter: Reporter) -> Outcome:
         "notes": [*notes, *warnings],
         "runs": [report_runs.read_run_description(run) for run in runs],
         "fingerprints": report_runs.list_fingerprints(folders, evaluated_sources or sources, runs),
-        "commands": reproduce.list_commands(
-            folders, evaluated_sources or sources, runs, options.words
-        ),
+        "commands": reproduce.list_commands(folders, evaluated_sources or sources, runs, scoring),
     }
     content = page.render_page(page_data, thumbnails)
     write_bytes(out, content)

@@ -97,6 +97,7 @@ def test_an_interrupted_comparison_continues_to_the_same_result(vsodpipe: Run) -
     )
     page = re.search('id="data">(.*)</script>', Path("runs/tiny/report.html").read_text())
     assert page and json.loads(page[1])["methods"] == ["First", "Second", *BASELINES]
+    assert "--allow-outdated" not in page[1]
 
     straight = run_json(vsodpipe, "run", "tiny", "--network", "second.py", *SMALL, "--out", "once")
     assert straight["rows"][0]["scores"] == second["scores"]
