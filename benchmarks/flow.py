@@ -6,7 +6,7 @@ All variants use the same random weights, clip and number of updates. The script
 the flow is equal (1e-3 px + 1e-5 of the largest motion). The variants then take turns in random
 order. Ratios are per flow field, relative to `plain`; above 1 is faster. A clip of N frames has
 N - 1 flow fields per direction. One thread is measured by its CPU time; several by the clock, which
-needs a quiet machine.
+needs a quiet machine, since OpenVINO pins its threads and so waits for other processes.
 
 --openvino adds torchvision's network in OpenVINO, in float32 and as it comes, which is bf16 on a
 CPU with instructions for it. It needs `pip install onnx openvino`. On such a CPU, the engine also
