@@ -66,7 +66,7 @@ class ImportPlan:
             if name in other_rows and after.path not in self.found:
                 is_absent = after.is_absent and not is_correction
                 after = replace(after, is_absent=is_absent or dataset_record.is_overwritten(after))
-            recorded.append(replace(before, values=hash_rows(old, [name])))
+            recorded.append(replace(before, values=before.values or hash_rows(old, [name])))
             entries.append(replace(after, values=hash_rows(new, [name])))
         known_keys = {*old.kinds, *(key for video in recorded for key in video.labels)}
         return replace(compare_videos(recorded, entries, known_keys), added=self.plan.added)

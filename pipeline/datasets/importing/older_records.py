@@ -11,6 +11,7 @@ from pathlib import Path
 
 from vsodpipe import record_files
 from vsodpipe.arrays import get_file_array
+from vsodpipe.datasets import given_flow
 from vsodpipe.datasets.discovery.patterns import is_pattern
 from vsodpipe.datasets.importing import import_record, source_record
 from vsodpipe.datasets.importing.label_folders import MAP_INPUT
@@ -139,11 +140,16 @@ def unlink_changed_labels(video_dir: Path) -> int:
 
 def _list_label_records(video_dir: Path) -> Iterator[tuple[str, dict[str, str]]]:
     """Yield the key of each imported label, with file name -> fingerprint of its source."""
-    for kind, folder in (("gt", video_dir / "GT"), *folders.list_map_folders(video_dir)):
+    label_folders = {
+        MASKS: video_dir / "GT",
+        **{key: video_dir / f"FLOW{suffix}" for key, suffix in given_flow.FOLDER_SUFFIXES.items()},
+        **{get_file_array(kind).key: path for kind, path in folders.list_map_folders(video_dir)},
+    }
+    for key, folder in label_folders.items():
         inputs = _read_inputs(folder / record_files.CONVERTED_MASKS)
-        if inputs and (kind == MASKS or MAP_INPUT in inputs):
+        if inputs and (key == MASKS or MAP_INPUT in inputs):
             settings = (import_record.MASK_RULE, MAP_INPUT)
-            yield get_file_array(kind).key, {k: v for k, v in inputs.items() if k not in settings}
+            yield key, {k: v for k, v in inputs.items() if k not in settings}
 
 
 def _read_inputs(record_file: Path) -> Mapping[str, str]:

@@ -5,6 +5,7 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 
 from vsodpipe import record_files
+from vsodpipe.datasets.attributes.matching import hash_rows
 from vsodpipe.datasets.discovery.found import (
     FoundVideo,
     check_void_applies,
@@ -119,9 +120,7 @@ def write_update(
         note_returning_files(dataset_dir, sorted(sources.keys() - replaced), reporter) as returning,
         data_folder.mark_unfinished(dataset_dir, force),
     ):
-        recorded = own_update.import_plan.recorded
-        if recorded and not (dataset_dir / record_files.IMPORTED_VIDEOS).exists():
-            dataset_record.write_entries(dataset_dir, recorded)  # derived from what is to change
+        _record_old_state(dataset_dir, own_update)
         lost_keys = _list_lost_keys(own_update)
         importers = [_write_videos(batch, replaced, lost_keys, labels) for batch in batches]
         update.remove_videos(dataset_dir, own_update.removed, reporter)
@@ -134,9 +133,23 @@ def write_update(
 
     for importer in importers:
         importer.report(dataset_dir.name)
-    pairs = zip(recorded, plan.entries, strict=True)
+    pairs = zip(own_update.import_plan.recorded, plan.entries, strict=True)
     note_moved_videos([old.name for old, new in pairs if is_renamed(old, new)], reporter)
     return absent
+
+
+def _record_old_state(dataset_dir: Path, own_update: OwnUpdate) -> None:
+    """Record what the update overwrites, so that it gets the same plan after an interruption."""
+    recorded, replaced = own_update.import_plan.recorded, {*own_update.import_plan.plan.replaced}
+    if replaced or (recorded and not (dataset_dir / record_files.IMPORTED_VIDEOS).exists()):
+        old_values = own_update.attributes.old
+        entries = (
+            replace(entry, values=entry.values or hash_rows(old_values, [entry.name]))
+            if entry.name in replaced
+            else entry
+            for entry in recorded
+        )
+        dataset_record.write_entries(dataset_dir, entries)
 
 
 def _list_lost_keys(own_update: OwnUpdate) -> dict[str, set[str]]:
@@ -181,11 +194,12 @@ def _record_call(dataset_dir: Path, batch: Batch) -> None:
 
 
 def _drop_keys(entries: Sequence[VideoEntry], batches: Sequence[Batch]) -> Iterator[VideoEntry]:
-    """Yield `entries` without the labels that `none` has taken out."""
+    """Yield `entries` without values, and without the labels that `none` has taken out."""
     keys = {v.name: batch.settings.dropped_keys for batch in batches for v in batch.videos}
     for entry in entries:
         dropped = keys.get(entry.name, ())
-        yield replace(entry, labels={k: v for k, v in entry.labels.items() if k not in dropped})
+        labels = {key: files for key, files in entry.labels.items() if key not in dropped}
+        yield replace(entry, labels=labels, values={})
 
 
 def _settle_absent(dataset_dir: Path, own_update: OwnUpdate, reporter: Reporter) -> list[str]:

@@ -29,8 +29,7 @@ from vsodpipe.provenance.records.store_record import DecodeSettings
 from vsodpipe.redaction import redact
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.updates.confirmation import describe_absent
-
-"""Notes on the matching of masks that are shown."""
+from vsodpipe.updates.record import is_vacated
 
 
 def check_masks(
@@ -46,7 +45,7 @@ def check_masks(
         if "gt" not in labels.arrays:
             _check_no_masks_lost(video, stored_by_name.get(video.name), is_forced)
             continue
-        if not has_new_masks:
+        if not has_new_masks or is_vacated(video.url):  # its masks are no longer read
             continue
         first_mask = str(next(filter(None, labels.list_files()["gt"])))
         owner = video_by_first_mask.setdefault(first_mask, video)
