@@ -202,17 +202,21 @@ def test_a_new_video_does_not_inherit_masks_with_a_name(vsodpipe, store):
     assert after["b"] == before["b"] and not any(after["clips-b"]["gt"])
 
 
-def test_a_replaced_video_gets_masks_only_if_they_are_named(vsodpipe, store):
+def test_a_replaced_video_keeps_its_masks_only_if_that_is_confirmed(vsodpipe, store):
+    before = read_store(store)
     write_file("clips/b.mp4", render_shot(7, 3))
-    assert "the frames of b have changed, but not the masks" in vsodpipe(*MASKED)[2]
-    write_file("clips/b.mp4", render_shot(8, 3))
-    code, _, err = vsodpipe(*PACK)
-    assert code == 0 and "--masks" in err and not any(read_store(store)["b"].get("gt", ()))
+    for command in (MASKED, PACK):
+        code, _, err = vsodpipe(*command)
+        assert code == 2 and "b has other frames, but the same masks" in err
+    assert read_store(store) == before
+    assert vsodpipe(*PACK, "--confirm", "b")[0] == 0
+    after = read_store(store)["b"]
+    assert after["gt"] == before["b"]["gt"] and after["img"] != before["b"]["img"]
 
 
 def test_videos_that_swap_names_do_not_swap_masks(vsodpipe, store):
     before = read_store(store)
     for old, new in ("ac", "ba", "cb"):
         os.rename(f"clips/{old}.mp4", f"clips/{new}.mp4")
-    assert vsodpipe(*MASKED)[0] == 2
-    assert vsodpipe(*PACK)[0] == 0 and read_store(store) == before
+    assert vsodpipe(*MASKED)[0] == vsodpipe(*PACK)[0] == 2
+    assert read_store(store) == before

@@ -161,7 +161,7 @@ def test_pictures_of_60000_pixels(kind: str, tmp_path: Path) -> None:
         lambda: mask_survey.survey_masks([file]),
         lambda: images.read_map(file),
         lambda: mask_survey.survey_masks([file], maps=True),
-        lambda: mask_rules.can_link(WHITE_ON_BLACK, (file,)),
+        lambda: mask_rules.can_copy(WHITE_ON_BLACK, (file,)),
         lambda: mask_rules.read_mask_of_size("half", (file,), (9, 9)),
     ]
     for read in readers:

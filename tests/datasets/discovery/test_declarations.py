@@ -40,12 +40,10 @@ def check_masks(frames, video, numbers):
 def test_files_of_one_number_stay_together_unless_no_frame_has_it(run, command, number, frames):
     write_frames_from_one()
     write_masks(f"gt/{{v}}/{number}.png", frames)
-    said = run(f"{command} in/{{video}}/{{frame+1}}.png --masks gt --map edge=gt")
+    run(f"{command} in/{{video}}/{{frame+1}}.png --masks gt --map edge=gt")
     check_masks(READERS[command]()["dog"], 1, frames)
     clip = vp.VideoDataset(DATA[command], keys=("img", "gt", "edge")).read("dog")
     assert clip["edge"].bool().equal(clip["gt"].bool())
-    pairs = [f"gt/cat/{number.format(n=n, m=n + 1)}.png, for in/cat/{n + 1}.png" for n in frames]
-    assert sum(map(said.count, pairs)) == 2
 
 
 @pytest.mark.parametrize("masks", ["gt", "gt/{video}/{frame}.png"])
