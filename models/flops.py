@@ -137,7 +137,7 @@ def count_flops(network: nn.Module, inputs: Sequence[Tensor]) -> FlopCount:
     """Return the FLOPs of `network(*inputs)`. The network is left frozen, and in eval mode."""
     from torch.utils.flop_counter import FlopCounterMode  # slow to import
 
-    formulas = {
+    formulas: dict[Any, Callable[..., int]] = {
         torch.ops.aten._scaled_dot_product_flash_attention_for_cpu: _count_attention,
     }
     if products.HAS_ONEDNN:

@@ -25,8 +25,8 @@ SourceArgument = Annotated[
     str,
     Argument(
         metavar="SOURCE",
-        help="Dataset or manifest; videos: a file, folder, glob, pattern, archive, URL or list; or "
-        "a store, which reads its sources again.",
+        help="Dataset, manifest, store to update, or videos: a file, folder, glob, pattern, "
+        "archive, URL or list.",
         autocompletion=completion.suggest_datasets,
     ),
 ]

@@ -125,8 +125,8 @@ def check_manifests(
                     fault_kinds.add(fault.kind)
             # missing and corrupt files are already reported
             if not fault_kinds & {"missing", "damaged", "size", "flow"}:
-                if fault := freshness.find_fault(source, [split.dataset]):
-                    verdict.add(Fault("outdated", split.dataset, str(fault).removesuffix(".")))
+                if outdated := freshness.find_fault(source, [split.dataset]):
+                    verdict.add(Fault("outdated", split.dataset, str(outdated).removesuffix(".")))
     return verdict
 
 

@@ -195,7 +195,7 @@ def _compare_attributes(
     changed: dict[str, tuple[str, ...]] = {}
     recordings = inheritance.read_part(store.metadata, store.url).recordings
     for video in store.videos:
-        owner = video if video in videos else recordings.get(video)
+        owner = video if video in videos else recordings.get(video, video)
         if owner in videos and (
             names := tuple(
                 name

@@ -49,7 +49,7 @@ def find_faults(datasets: Sequence[Dataset]) -> list[Change]:
                 lists = (Path(frame_list.file) for frame_list in source_files.open_lists(source))
                 rewrite[:0] = (c for path in lists for c in stale_flow.list_flow_commands(path))
         return [Change(fault.reason.removeprefix(f"{file}: "), rewrite)]
-    if local_datasets and next(compact.describe_grown_stores(source.manifest, file), None):
+    if local_datasets and any(compact.describe_grown_stores(source.manifest, file)):
         return [Change("it is still valid, but its store has videos that it lacks", rewrite)]
     return []
 

@@ -24,7 +24,8 @@ from vsodpipe.updates.record import FRAMES
 def add_changed_rows(store: Store, videos: Sequence[ScannedVideo], plan: UpdatePlan) -> None:
     """Enter the changes into `plan`. `videos` are those of a store that has decoded them."""
     sources = attribute_sources.read_sources(store.url, store.metadata)
-    tables = (*sources.tables, *segment_tables.read_tables(store.url, store.metadata))
+    tables: list[KeptTable | SegmentTable] = list(sources.tables)
+    tables += segment_tables.read_tables(store.url, store.metadata)
     if not (edited := [table for table in tables if table.is_edited()]):
         return
     places = video_places.trace_store(store)

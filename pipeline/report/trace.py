@@ -72,7 +72,7 @@ def trace_provenance(path: Path) -> Status:
     """
     graph = results.ResultGraph()
     steps = []
-    updates = {}
+    updates: dict[results.Result, Change] = {}
     for finding in _trace_path(path):
         if isinstance(finding, Step):
             steps.append(finding)

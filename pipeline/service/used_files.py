@@ -101,7 +101,7 @@ class _Job:
             yield from self._list_download()
         else:
             yield from self._list_copied_dataset() or self._list_videos()
-        yield Kind.TABLE, filter(_is_local, self.inputs.attributes)
+        yield Kind.TABLE, [table for table in self.inputs.attributes if _is_local(table)]
         if self.command == "pack":  # which takes over the attributes of a dataset
             datasets = filter(catalogue.is_dataset, map(Path, self.names))
             yield Kind.TABLE, [folder / record_files.ATTRIBUTES for folder in datasets]
@@ -164,7 +164,7 @@ class _Job:
                     with suppress(DataError):
                         yield from self._list_masks(discovery, str(source), unused_urls)
         yield from self._list_maps(discovery, unused_urls)
-        yield Kind.TABLE, filter(_is_local, self.inputs.segments)
+        yield Kind.TABLE, [table for table in self.inputs.segments if _is_local(table)]
 
     def _find_removed(self, videos: Sequence[FoundVideo]) -> set[str]:
         """Return the URLs of the videos that this command or an earlier one removes."""

@@ -57,7 +57,7 @@ def test_choices_equal_those_in_the_code() -> None:
         (choices.StoredFlow, (*pack_settings.FLOW_WORDS.values(), "picture", "raw")),
         (choices.Layout, layouts_table.LAYOUTS),
         (choices.Crf, crf.PARAMETERS),
-        (choices.MasksAs, mask_survey.CHOICES),
+        (choices.MasksAs, (*mask_survey.CHOICES, mask_survey.DETECTED)),
         (choices.Protocol, protocols.PROTOCOLS),
         (choices.Frames, get_args(protocols.Frames)),
     ):

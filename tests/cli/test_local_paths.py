@@ -33,7 +33,7 @@ ARE_NO_PATHS = {
     ),
     *("--size", "--sort", "--split", "--stage", "--task", "--video", "--weight", "--where"),
     *("--with", "--write", "datasets name", "download names", "import name", "synthetic name"),
-    *("import --remove", "--hold-out", "--by"),
+    *("import --remove", "--hold-out", "--by", "--confirm"),
 }
 LOOKED_UP = {"flow names": ("--engine", "dis"), "predict names": ("--checkpoint", "motion")}
 """Names of datasets or files, whose lookup refuses a URL; with the options to get there."""

@@ -118,7 +118,7 @@ def hash_rows(table: AttributeTable, videos: Sequence[str]) -> dict[str, str]:
 
 def list_other_rows(old: AttributeTable, new: AttributeTable) -> set[str]:
     """Return the videos whose values differ between two tables."""
-    videos = set()
+    videos: set[str] = set()
     for name in {*old.kinds, *new.kinds}:
         before, after = old.columns.get(name, {}), new.columns.get(name, {})
         videos.update(v for v in {*before, *after} if before.get(v) != after.get(v))

@@ -13,6 +13,7 @@ from vsodpipe.provenance.records import mask_choices, store_record
 from vsodpipe.provenance.records.recorded_sources import list_sources
 from vsodpipe.provenance.store_plan import plan_store
 from vsodpipe.store.reader import Store
+from vsodpipe.store.settings import Container
 from vsodpipe.updates.confirmation import require_confirmation
 
 
@@ -31,7 +32,8 @@ def recall_commands(options: PackOptions) -> list[PackOptions]:
     if store is None or options.container not in ("zarr", store.container):
         return [options]
     skip_bad = options.skip_bad or bool(store.metadata.get("skipped"))
-    update = replace(options, out=store.url, container=store.container, skip_bad=skip_bad)
+    container: Container = "hdf5" if store.container == "hdf5" else "zarr"
+    update = replace(options, out=store.url, container=container, skip_bad=skip_bad)
     store = Store(store.url)  # with the name of its dataset, not of its file
     first, *others = _name_sources(update, store) or [options]
     if others:

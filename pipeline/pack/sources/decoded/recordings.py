@@ -87,7 +87,8 @@ def locate_recordings(
     removed: Collection[RemovedVideo] = (),
 ) -> Located:
     """Return where the `stored` and `removed` videos are among the `listed` ones."""
-    stamps = {redact(video.url): video.stamp for video in (*removed, *stored)}
+    known: list[RemovedVideo | ScannedVideo] = [*removed, *stored]
+    stamps = {redact(video.url): video.stamp for video in known}
     sources = {redact(v.url): v for v in listed if not _has_stamp(v, stamps.get(redact(v.url)))}
     in_place = {redact(video.url) for video in listed} - sources.keys()
     displaced = [video for video in stored if redact(video.url) not in in_place]
