@@ -463,8 +463,8 @@ def pack(
     """Pack videos or a dataset, with masks and flow, into a zarr store.
 
     Args:
-        name: Dataset or manifest; videos: a file, folder, glob, pattern, archive, URL or list; or a
-            store, which reads its sources again.
+        name: Dataset, manifest, store to update, or videos: a file, folder, glob, pattern, archive,
+            URL or list.
         more: More videos.
         format: Store format; hdf5 is only for a dataset or manifest.
         size: Stored size in pixels: N, HEIGHTxWIDTH, 480p (always 480x854), native, or short:N for
