@@ -293,7 +293,7 @@ def read_tables(folder: Path) -> list[ImportedTable]:
 def replace_tables(folder: Path, tables: Sequence[ImportedTable]) -> None:
     if is_imported(folder) and list(tables) != read_tables(folder):
         record = read_json(folder / record_files.IMPORT, "Import the dataset again.")
-        record.pop(_TABLES_KEY, None)
+        record = {key: record[key] for key in record if key not in (_TABLES_KEY, "calls")}
         _write_calls(folder, record | _dump_tables(folder, tables), read_calls(folder))
 
 
@@ -359,7 +359,7 @@ def write_record(
     contents = read_removed_contents(folder)
     if still_removed := {name: asdict(contents[name]) for name in contents if name not in videos}:
         record[_REMOVED_KEY] = still_removed
-    record |= _dump_tables(folder, read_tables(folder)) | _dump_conventions(folder, conventions)
+    record |= _dump_conventions(folder, conventions) | _dump_tables(folder, read_tables(folder))
     _write_calls(folder, record, [*calls, replace(call, videos=videos or None)])
 
 
