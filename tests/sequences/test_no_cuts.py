@@ -214,10 +214,8 @@ def test_the_setting_of_one_video_hides_no_cut_of_another():
     assert list_cuts()["b"] == [3]
 
 
-def test_the_advice_for_the_setting_of_a_store_works():
+def test_a_store_takes_the_setting_without_its_sources_named():
     write_file("clips/long.mp4", JUMP)
     succeed(f"{PACK} --engine dis --size native")
-    advice = refuse("pack lab.zarr --cuts none").text.rpartition("run: ")[2]
-    for command in advice.split(" && "):
-        result = succeed(command.strip().removeprefix("vsodpipe "))
+    result = succeed("pack lab.zarr --cuts none")
     assert list_cuts(result.value["path"]) == {"long": []}
