@@ -56,7 +56,7 @@ def test_the_tolerance_of_occlusion_is_in_pixels_of_the_frame():
 
 def test_the_direct_convolution_of_raft_keeps_the_size():
     convolve = stream._make_direct_convolution(torch.ones(1, 2, 1, 5), None)
-    assert convolve(*torch.ones(2, 1, 1, 1, 4)).flatten().tolist() == [6, 8, 8, 6]
+    assert convolve(torch.ones(1, 2, 1, 4)).flatten().tolist() == [6, 8, 8, 6]
 
 
 def test_times_with_one_and_two_decimals_are_in_order():
