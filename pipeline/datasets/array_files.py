@@ -54,14 +54,12 @@ MAX_LABELS = 256
 """A map with more distinct values than this is not taken for labels."""
 
 
-def read_array(
-    array: Array, path: str | Path, encoding: MaskEncoding = WHITE_ON_BLACK
-) -> NDArray[Any]:
+def read_array(array: Array, path: str | Path) -> NDArray[Any]:
     """Return the file of an `array` with the type and the dimensions of its role.
 
-    `encoding` is that of the ground truth. Raises DataError if the file does not fit the role.
+    Raises DataError if the file does not fit the role.
     """
-    return decode_array(array, path, read_bytes(path), encoding)
+    return decode_array(array, path, read_bytes(path))
 
 
 def decode_array(

@@ -78,22 +78,6 @@ def trace_store(store: Store, depth: int = 0) -> dict[str, VideoPlace]:
     return {}
 
 
-def find_first_origin(result: Dataset | Store) -> Store | Path | None:
-    """Return the store or the imported dataset that has read the videos from the user's files."""
-    with suppress(DataError, UsageError):
-        for _ in range(MAX_COPIES + 1):
-            if isinstance(result, Dataset):
-                if not result.is_stored:
-                    return _find_import(result)
-                result = result.store
-            if source_list.is_from_videos(result):
-                return result
-            if (origin := _open_origin(result)) is None:
-                return _find_import(result)
-            result = origin
-    return None
-
-
 def locate_decoded(store: Store) -> list[ScannedVideo]:
     """Return the videos of a store that has decoded them, at their present paths."""
     return Relocator(store.url).locate_videos(source_list.load_videos(store.url))

@@ -16,7 +16,7 @@ from vsodpipe.io import contact_sheet
 from vsodpipe.io.files import lock_path, replace_atomically
 from vsodpipe.io.text import escape_csv
 from vsodpipe.manifest import preview
-from vsodpipe.runtime.progress import Reporter, escape_unprintable
+from vsodpipe.runtime.progress import escape_unprintable
 from vsodpipe.runtime.tables import make_table
 from vsodpipe.stats.columns import COLUMNS, DECIMALS, FLAGS, MEASURES, TEXTS
 from vsodpipe.stats.distributions import BINS, QUANTILES, HistogramCell
@@ -94,7 +94,7 @@ def format_findings(findings: Sequence[Summary], *, with_dataset: bool) -> Itera
             yield f"  and {len(members) - MAX_LISTED_FINDINGS} more, which --json lists"
 
 
-def write_csv(file: Path, table: FrameTable, reporter: Reporter) -> None:
+def write_csv(file: Path, table: FrameTable) -> None:
     """Write all rows. Names are quoted, flags are 0 or 1, and what is undefined is empty.
 
     The attributes of each frame's video follow the columns of the table.

@@ -152,10 +152,6 @@ class StoreTables:
             fingerprints.append(hashlib.sha256(b"/".join(parts)).hexdigest()[:16])
         return fingerprints
 
-    def hash_shard(self, array: str, group: int, shard: int) -> str:
-        """Return a hash of the content of a shard."""
-        return self._describe_shard(array, group, shard).hash_frames()
-
     def _describe_shard(self, array: str, group: int, shard: int) -> shards.ShardContent:
         capacity = self.groups[group].shard
         rows = slice(shard * capacity, (shard + 1) * capacity)

@@ -74,7 +74,7 @@ def _note_unused_void(job: Job, data: Sequence[StageData], reporter: Reporter) -
 def report_finished_run(
     job: Job, data: Sequence[StageData], provenance: TrainingProvenance, reporter: Reporter
 ) -> None:
-    if changed := find_changed_data(job, data, provenance):
+    if changed := find_changed_data(data, provenance):
         reporter.warn(f"frames or masks of {few(changed)} have changed since this run.")
     reporter.say(f"{job.run} is finished. To train again, choose another run folder.")
 

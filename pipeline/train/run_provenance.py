@@ -256,7 +256,7 @@ def check_unchanged(
     provenance: TrainingProvenance,
 ) -> None:
     """Raise DataError if frames, masks or stores have changed since the run started."""
-    if changed := find_changed_data(job, data_by_stage, provenance):
+    if changed := find_changed_data(data_by_stage, provenance):
         raise DataError(
             f"{job.run}: frames or masks of {few(changed)} have changed since the run started. "
             f"Start a new run; to keep the weights, add --init {shell(job.run)}."
@@ -277,7 +277,7 @@ def check_unchanged(
 
 
 def find_changed_data(
-    job: Job, data_by_stage: Sequence[StageData], provenance: TrainingProvenance
+    data_by_stage: Sequence[StageData], provenance: TrainingProvenance
 ) -> list[str]:
     """Return the datasets whose frames or masks have changed since the run started."""
     datasets = {dataset.name: dataset for data in data_by_stage for dataset in data.whole_training}

@@ -149,7 +149,6 @@ class MappedSource:
         stored = {} if context.is_rebuilt else {video.name: video for video in context.stored}
         by_name = {_name_owner(video): video for video in listing.videos}
         video_names = index_names(by_name)
-        aliases = video_names.aliases
         given_paths = set(map(str, self._given_maps.values()))
 
         maps_by_video: dict[str, dict[str, VideoMap]] = {v.name: {} for v in listing.videos}
@@ -184,12 +183,10 @@ class MappedSource:
                 if video_map is not None:
                     maps_by_video[video.name] |= dict.fromkeys(names, video_map)
                     hashes[video.name] = video_map.content_hash
-            owners = [_name_owner(video) for video, video_map in pairs if video_map]
             entry = StoredMap(
                 folders=paths,
                 videos=hashes,
                 files=self._fingerprint_map(array, paths, folders),
-                aliases={video: aliases[video] for video in owners if aliases[video] != [video]},
                 names=self._recall(name.key, lambda entry: entry.names)
                 | {str(f.root): n for f, n in names_of.items() if n},
                 forms=forms | {str(f.root): f.folders for f in folders if f.folders},
@@ -400,7 +397,7 @@ class MappedSource:
         if self._new_record:
             details[RECORD_KEY] = {
                 name: entry.model_dump(
-                    exclude={k for k in ("aliases", "names", "forms") if not getattr(entry, k)}
+                    exclude={k for k in ("names", "forms") if not getattr(entry, k)}
                 )
                 for name, entry in self._new_record.items()
             }

@@ -56,8 +56,6 @@ class PackResult:
     """Whether the store was up to date."""
     still_frames: StillFrames
     """Those among the frames whose flow images the writer has computed."""
-    written_arrays: Collection[str]
-    """The arrays of which it has written a shard."""
     added: Sequence[str]
     """The names of the videos that the store did not have."""
     changed: Sequence[str]

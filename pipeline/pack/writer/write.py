@@ -190,7 +190,6 @@ def _update_store(
         removed,
         is_up_to_date,
         update.still_frames,
-        {array for change in changes for array in change.arrays},
         added=[video for video in new if video not in old],
         changed=[video for video in new if old.get(video, new[video]) != new[video]],
     )

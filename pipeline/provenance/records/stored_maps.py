@@ -36,8 +36,6 @@ class StoredMap(BaseModel):
 
     It also covers map files that were paired with no frame.
     """
-    aliases: dict[str, list[str]] = {}
-    """Video name -> the names that its files may use, as `a` for the renamed video `cat-a`."""
     names: dict[str, str] = {}
     """Each of the `folders` that is no pattern -> the pattern of its file names."""
     forms: dict[str, str] = {}
