@@ -58,8 +58,11 @@ STATS_CHANGES = {
     "cuts": ((), ("--cuts", "none")),
 }
 NO_CHANGE_OF_RESULT = {
-    "eval": {"folders", "truth", "format", "json", "quiet", "workers"},
-    "stats": {"names", "csv", "preview", "json", "quiet", "cluster", "data", "force"},
+    "eval": {"folders", "truth", "format", "json", "quiet", "workers", "allow_outdated"},
+    "stats": {
+        *("names", "csv", "preview", "json", "quiet"),
+        *("cluster", "data", "force", "allow_outdated"),
+    },
 }
 """The arguments that choose the input or the format, or only how the result is computed."""
 
