@@ -48,7 +48,7 @@ def write_mixture(source: Source, weight, split="train"):
     return file
 
 
-@pytest.mark.parametrize("change", ["replaced frame", "added video", "removed mask"])
+@pytest.mark.parametrize("change", ["replaced frame", "removed mask"])
 def test_an_outdated_manifest_is_refused(source, change):
     folder = Path(source.root, "TINY_train")
     if change == "replaced frame":
@@ -56,14 +56,18 @@ def test_an_outdated_manifest_is_refused(source, change):
         assert len(train(source, keys=("img", "gt"))) == 9, "old flow matters only if it is read"
         with pytest.raises(DataError, match="made from other frames"):
             VideoDataset(folder)
-    elif change == "added video":
-        shutil.copytree(folder / "cube", folder / "new")
     else:
         (folder / "ball/GT/00001.png").unlink()
     for make in (train, lambda source: VideoDataset.from_recipe("ianet", source.file, "train")):
         with pytest.raises(DataError, match="Run: vsodpipe"):
             make(source)
     assert len(VideoDataset(source.file, "test")) == 5
+
+
+def test_a_manifest_that_lacks_an_added_video_is_read_with_a_warning(source, caplog):
+    shutil.copytree(Path(source.root, "TINY_train/cube"), Path(source.root, "TINY_train/new"))
+    assert len(train(source)) == 9
+    assert "vsodpipe manifest" in caplog.text
 
 
 def test_a_weight_gives_the_samples_of_its_dataset_more_indices(source):

@@ -113,7 +113,7 @@ def test_a_store_of_other_files_is_refused(source: Source, tmp_path: Path, quiet
     split = source.split("TINY_train")
     other = split.model_copy(update={"flow": {**(split.flow or {}), "fingerprint": "other"}})
     pack_job.pack(Dataset(source, other), target, PackSettings((48, 64)), quiet)
-    with pytest.raises(DataError, match="Run: vsodpipe pack TINY_train --data"):
+    with pytest.raises(DataError, match=r"another flow\. Run: vsodpipe pack .*tiny\.json"):
         open_reader(source, "TINY_train", "store")
     fewer = split.model_copy(update={"videos": split.videos[:1]})
     pack_job.pack(Dataset(source, fewer), target, PackSettings((48, 64)), quiet, force=True)
