@@ -1,7 +1,8 @@
 """The *origin* of a store: the dataset folder, list, manifest or store that it was packed from.
 
 `pack` records the path of a list, a selection or a store. A dataset folder is found by its name,
-beside the store or in the data root. A store of the user's own videos has no origin.
+beside the store or in the data root; its path is recorded only if another folder of that name lies
+beside the store. A store of the user's own videos has no origin.
 """
 
 import os
@@ -9,6 +10,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from vsodpipe.datasets import catalogue
+from vsodpipe.datasets.importing.import_record import is_imported
 from vsodpipe.errors import DataError, UsageError
 from vsodpipe.io.files import shorten_path
 from vsodpipe.manifest import inheritance
@@ -25,23 +27,31 @@ from vsodpipe.store.reader import Store
 def compute_origin_path(dataset: Dataset, url: str) -> str | None:
     """Return the path of a dataset's origin, relative to the parent of the store at `url`.
 
-    Returns None for a whole dataset folder, and for a remote store or origin.
+    Returns None for a whole dataset folder that its name finds, and for a remote store or origin.
     """
     source = dataset.source
     if "://" in url or dataset.is_remote or not os.path.exists(source.file):
         return None
+    origin = Path(source.file)
+    parent = Path(os.path.realpath(url)).parent
     if source.store is None:
-        is_folder = catalogue.is_dataset(Path(source.root, dataset.split.original_name))
-        if os.path.isdir(source.file) or (is_folder and not dataset.is_part()):
-            return None
+        folder = Path(source.root, dataset.split.original_name)
+        if origin.is_dir() or (catalogue.is_dataset(folder) and not dataset.is_part()):
+            beside = parent / folder.name
+            if not (beside.is_dir() and folder.is_dir()) or beside.samefile(folder):
+                return None
+            origin = folder
     with suppress(ValueError):  # Windows has no relative path to another drive
-        folder = os.path.dirname(os.path.realpath(url))
-        return Path(os.path.relpath(os.path.realpath(source.file), folder)).as_posix()
+        return Path(os.path.relpath(os.path.realpath(origin), parent)).as_posix()
     return None
 
 
 def locate_origin(store: Store) -> Path | None:
-    """Return the recorded origin of a local store; None if it has none, or if that was deleted."""
+    """Return the list, manifest or store that a local store has recorded, if that still exists."""
+    return None if _has_recorded_folder(store) else _locate_recorded(store)
+
+
+def _locate_recorded(store: Store) -> Path | None:
     relative_origin = store.record.read_detail(ORIGIN, str)
     if "://" in store.url or relative_origin is None:
         return None
@@ -62,13 +72,25 @@ def locate_folder(store: Store) -> Path | None:
     """Return the dataset folder that has the files of a store."""
     if is_copy(store) or not store.record.has_files("img"):
         return None
+    if _has_recorded_folder(store) and (recorded := _locate_recorded(store)):
+        return recorded
     # A hold-out split has a name of its own; its `origin` is the dataset that has the folder.
     name = inheritance.read_part(store.metadata, store.url).origin or store.metadata["dataset"]
-    if "://" not in store.url and (beside := Path(store.url).with_name(name)).is_dir():
-        return beside
     folder = catalogue.data_root(None) / name
+    beside = Path(store.url).with_name(name)
+    is_beside = "://" not in store.url and beside.is_dir() and not _has_recorded_folder(store)
+    # A folder that was not imported may be the source of the import in the data root.
+    if is_beside and (is_imported(beside) or not is_imported(folder)):
+        return beside
     # The data root may have another dataset of this name.
-    return folder if folder.is_dir() and copy_changes.shares_frames(store, folder) else None
+    if folder.is_dir() and copy_changes.shares_frames(store, folder):
+        return folder
+    return beside if is_beside else None
+
+
+def _has_recorded_folder(store: Store) -> bool:
+    origin = store.record.read_detail(ORIGIN, str) or ""
+    return not is_copy(store) and Path(origin).name == store.metadata["dataset"]
 
 
 def mirrors_folder(store: Store) -> bool:

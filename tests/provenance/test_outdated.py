@@ -7,6 +7,7 @@ from pathlib import Path
 import pytest
 from sequences import files, footage
 from sequences.journey import SHORT
+from sequences.numbered import paint, record
 from sequences.shell import refuse, run_command, succeed
 
 import vsodpipe as vp
@@ -151,3 +152,14 @@ def test_commands_stop_unless_the_stored_state_is_meant(made):
     )[: 7 if made == "import" else 6]:
         assert "--allow-outdated" in refuse(command).error
         succeed(f"{command} --allow-outdated")
+
+
+@pytest.mark.parametrize("data", ["datasets", "elsewhere"])
+def test_the_source_of_an_import_is_not_taken_for_the_dataset_of_its_name(data):
+    record("cat", 1, is_folder=True)
+    Path("lab").mkdir(), Path("clips").rename("lab/frames"), Path("masks").rename("lab/masks")
+    command = f"import --own lab lab/frames --masks lab/masks --data {data}"
+    succeed(command), succeed(f"pack lab --data {data} --size native --out a.zarr")
+    succeed("stats a.zarr")
+    paint("cat", 1, 9), Path("masks/cat/00001.png").replace("lab/masks/cat/00001.png")
+    assert f"{data}/lab" in refuse("stats a.zarr").error
