@@ -86,7 +86,7 @@ def test_ranks_train_on_the_flow_of_local_workers(run, forks, tmp_path):
     train, test = read_commands("Multi-GPU training with DDP", changes)
     ranks = forks.ranks(2, *read_training(train), cwd=tmp_path)
     assert [rank.code for rank in ranks] == [0, 0], ranks
-    run(test)
+    run(test, "--network", "my_network.py")
     assert len(list(Path("runs/first/maps/DAVIS_test/dog").glob("*.png"))) == 3
 
 
