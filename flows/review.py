@@ -64,7 +64,7 @@ def summarise_job(
     earlier_entries = sum(task.entry_count for task in tasks if not task.pending_outputs)
     computed_here = [video for video in written_flows if not video.was_up_to_date]
     computed_frames = sum(video.entry_count - video.resumed_count for video in computed_here)
-    still_frames = sum(video.still_count for video in computed_here)
+    still_frames = sum(count for video in computed_here for count in video.still_counts.values())
     cuts = dict(sorted(item for video in written_flows for item in video.cuts.items()))
     tallies = [video.iterations for video in written_flows]
     flow_fields = sum(field_count for field_count, _ in tallies)
@@ -207,8 +207,9 @@ def warn_of_results(
             reporter.warn(written_flow.damage)
     has_images = any(FLOW_FORMATS[form].is_flow_image for form in options.formats)
     if summary.still and options.colour == "frame" and has_images:
-        remedy = "Run again with --force and --colour video, or --colour radius:N."
-        reporter.warn(StillFrames(summary.still, summary.computed).format_warning(remedy))
+        # No remedy fits one dataset alone: a network needs the same --colour on all its data.
+        names = {name for flow in written_flows for name, n in flow.still_counts.items() if n}
+        reporter.warn(StillFrames(summary.still, summary.computed, names).format_warning())
     if cuts := summary.cuts:
         descriptions = [f"{video} (at frame {few(frames)})" for video, frames in cuts.items()]
         reporter.warn(

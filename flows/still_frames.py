@@ -24,17 +24,16 @@ class StillFrames:
     still: int = 0
     computed: int = 0
     videos: set[str] = field(default_factory=set)
-    """The videos that have still frames, as far as they are known."""
+    """The videos that have still frames."""
 
     def add(self, other: "StillFrames") -> None:
         self.still += other.still
         self.computed += other.computed
         self.videos |= other.videos
 
-    def format_warning(self, remedy: str) -> str:
-        videos = f" (in {few(sorted(self.videos))})" if self.videos else ""
+    def format_warning(self) -> str:
         return (
-            f"{self.still} of {self.computed} frames have less than {MIN_MOTION:g} px of motion"
-            f"{videos}. Flow images of still or repeated frames mostly show noise. "
-            f"{remedy}"
+            f"{self.still} of {self.computed} frames have less than {MIN_MOTION:g} px of motion "
+            f"(in {few(sorted(self.videos))}). Flow images of still or repeated frames mostly show "
+            "noise."
         )

@@ -88,8 +88,8 @@ class WrittenFlow:
     """Entries per folder."""
     largest_motion: float
     """The largest motion of any frame, in pixels."""
-    still_count: int
-    """Frames with less than 1 px of motion, which colour rule `frame` turns into noise."""
+    still_counts: Mapping[str, int] = field(default_factory=dict)
+    """The name of the video -> its frames with less than 1 px of motion."""
     damage: str = ""
     """Description of corrupt parts of the video file."""
     was_up_to_date: bool = False
@@ -194,7 +194,7 @@ def explain_lost_draft(error: DraftLostError) -> str:
 
 def keep_video_flow(task: FlowTask) -> WrittenFlow:
     """Return the result for a video that another process has finished."""
-    return WrittenFlow(task.entry_count, largest_motion=0.0, still_count=0, was_up_to_date=True)
+    return WrittenFlow(task.entry_count, largest_motion=0.0, was_up_to_date=True)
 
 
 def launch_video_flow(
@@ -321,7 +321,6 @@ def _summarise_finished_draft(video: VideoFiles, checkpoint: Checkpoint) -> Writ
     return WrittenFlow(
         count,
         largest_motion=0.0,
-        still_count=0,
         damage=checkpoint.damage,
         resumed_count=count,
         cuts=cuts,
@@ -464,7 +463,7 @@ class _VideoWork:
         return WrittenFlow(
             entry_count,
             largest_motion=max(motions, default=0.0),
-            still_count=sum(motion < MIN_MOTION for motion in motions),
+            still_counts={video.name: sum(motion < MIN_MOTION for motion in motions)},
             damage=damage,
             resumed_count=entry_count - len(writer.motions),
             cuts={video.name: cuts} if cuts else {},

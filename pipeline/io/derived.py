@@ -273,7 +273,6 @@ def can_reuse_record(
                 f"{folder}: holds results for other inputs. Choose another folder, or use "
                 f"{spell_options(force=True)} to replace them."
             )
-        say(f"note: {folder}: recreating, because the input has changed.")
         return False
     if not is_whole(found):
         say(f"note: {folder}: recreating missing or damaged files.")

@@ -59,8 +59,23 @@ def test_an_update_names_its_changes_and_a_repetition_takes_one_line(
     shutil.copy(last, first)
     lines = say(*words).splitlines()
     assert "; new: cube; changed: ball" in lines[0] and lines[-1].startswith("Next: ")
+    assert not any("recreating" in line for line in lines)
     (line,) = say(*words).splitlines()
     assert "up to date" in line
+
+
+def test_flow_leads_on_to_the_split_that_the_user_has_made(say, data_root):
+    for name in ("TINY_train", "TINY_test"):
+        say("flow", name, "--engine", "dis")
+    say("manifest", "TINY_train", "--hold-out", "0.5", "--name", "split")
+    say("manifest")
+    proposals = {}
+    for name in ("TINY_train", "TINY_test"):
+        proposals[name] = say("flow", name, "--engine", "dis", "--gap", "2", "--force")
+    assert proposals["TINY_test"].endswith("Next: vsodpipe manifest\n")
+    command = proposals["TINY_train"].partition("Next: vsodpipe ")[2]
+    assert command.startswith("manifest TINY_train ") and "--hold-out 0.5" in command
+    assert say(*command.split()).endswith("--manifest manifests/split.json\n")
 
 
 def test_a_repeated_flow_or_manifest_takes_one_line(say, data_root):

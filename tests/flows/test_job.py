@@ -123,11 +123,7 @@ def test_flow_belongs_to_its_frames(
     frames = copy / "S/a/RGB"
     names = sorted(file.name for file in frames.iterdir())
     (frames / names[1]).write_bytes((frames / names[0]).read_bytes())
-    capsys.readouterr()
     assert kept(copy) == 1 and kept(copy) == 2
-    said = capsys.readouterr().err
-    reason = "recreating, because the input has changed."
-    assert f"{Path('S/a/FLOW')}: {reason}" in said
     next((copy / "S/b/FLOW").glob("*.jpg")).unlink()
     assert kept(copy) == 1
     assert f"{Path('S/b/FLOW')}: recreating missing or damaged files" in capsys.readouterr().err
@@ -309,7 +305,9 @@ def test_the_summary_and_the_warning_of_still_frames(root: Path, quiet: Reporter
     for options in (FlowOptions(), FlowOptions(colour="radius:4"), FlowOptions(formats=("flo",))):
         out = flow_video.redirect_flow(dataset, root / f"out {options.colour} {options.formats[0]}")
         assert flow_job.compute_dataset_flow(out, flows.create("dis"), options, quiet).still == 3
-    assert len(warned) == 1 and warned[0].startswith("3 of 3 frames have less than 1 px of motion")
+    (warning,) = warned
+    assert warning.startswith("3 of 3 frames have less than 1 px of motion (in still).")
+    assert "--colour" not in warning, "test would refuse such flow"
 
 
 def test_an_estimate_writes_nothing_and_is_about_right(root: Path, quiet: Reporter) -> None:

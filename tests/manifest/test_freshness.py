@@ -96,7 +96,7 @@ def test_flow_follows_its_frames(source: Source, vsodpipe: Run) -> None:
         "the command lacks the settings of the flow"
     )
     code, _, err = vsodpipe(*command)
-    assert code == 0 and "recreating, because the input has changed" in err
+    assert code == 0 and "5 frames of 1 video, flow from" in err
     freshness.check_up_to_date(source)
 
 

@@ -87,8 +87,7 @@ def test_corrected_frames_or_flow_get_new_maps(
     flow(source)
     after = stamps()
     assert after["ball"] == before["ball"] and after["cube"] != before["cube"]
-    assert len(HEARD) == 2 and "reusing the maps of 1 of 2 videos" in HEARD[1]
-    assert "TINY_train/cube: recreating, because the input has" in HEARD[0]
+    assert len(HEARD) == 1 and "reusing the maps of 1 of 2 videos" in HEARD[0]
 
     file = Path(source.path(source.split("TINY_train").videos[0].frames[1].flow))
     file.write_bytes(images.encode_jpeg(255 - images.read_image(file)))

@@ -10,7 +10,7 @@ import json
 import os
 import re
 import shlex
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from contextlib import suppress
 from itertools import groupby, takewhile
 from pathlib import Path
@@ -109,6 +109,25 @@ def list_commands(file: Path) -> list[str]:
 def format_command(file: Path) -> str:
     """Return these commands as one shell line; empty if `file` is no manifest."""
     return " && ".join(list_commands(file))
+
+
+def find_selection(datasets: Collection[str], root: Path) -> Path | None:
+    """Return the newest selection in the default folder that has files of these `datasets`."""
+    selections = [file for file in MANIFESTS.glob("*.json") if "made_by" in read_head(file)]
+    selections.sort(key=lambda file: file.stat().st_mtime_ns, reverse=True)
+    return next((file for file in selections if _has_any_dataset(file, datasets, root)), None)
+
+
+def _has_any_dataset(file: Path, datasets: Collection[str], root: Path) -> bool:
+    """Return whether a manifest lists the folder of any of `datasets` in the data root `root`."""
+    head = read_head(file)
+    if "store" in head or not root.resolve().is_relative_to((file.parent / head["root"]).resolve()):
+        return False
+    with suppress(OSError, ValueError, RecursionError, KeyError, TypeError, AttributeError):
+        splits = json.loads(file.read_bytes())["datasets"]
+        # A split that is held out has its own name, and its `origin` has the files.
+        return any((split.get("origin") or split["dataset"]) in datasets for split in splits)
+    return False
 
 
 def format_conversion(lists: Sequence[Path]) -> str:

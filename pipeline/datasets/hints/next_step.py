@@ -96,7 +96,7 @@ def propose_command(
     if not network and any(dataset.lacks_flow for dataset in datasets):
         return _propose_missing_flow([d for d in datasets if d.lacks_flow], manifest)
     if manifest is None:
-        return shell("vsodpipe", "manifest", *_list_data_option(datasets[0]))
+        return _propose_manifest(datasets)
     network = network or _choose_train_arguments(datasets)
     if network:
         return shell("vsodpipe", "train", *network, "--manifest", manifest)
@@ -104,6 +104,14 @@ def propose_command(
         if command := _propose_viewing(dataset):
             return command
     return ""
+
+
+def _propose_manifest(datasets: Sequence[DatasetProgress]) -> str:
+    """Renew a selection if there is one, as the whole datasets include its held-out videos."""
+    root = datasets[0].root or catalogue.data_root(None)
+    selection = manifest_commands.find_selection([dataset.name for dataset in datasets], root)
+    renewal = selection and manifest_commands.format_command(selection)
+    return renewal or shell("vsodpipe", "manifest", *_list_data_option(datasets[0]))
 
 
 def _list_data_option(dataset: DatasetProgress) -> tuple[str, ...]:
@@ -125,7 +133,7 @@ def _propose_missing_flow(datasets: Sequence[DatasetProgress], manifest: str | N
     if read_only := {name: [str(path)] for name, path in folders.items() if is_read_only(path)}:
         return propose_import(read_only)
     flow_command = _propose_flow(datasets, first.root)
-    if manifest and is_selection:  # `flow` itself would lead on to the whole datasets
+    if manifest and is_selection:  # `flow` itself leads on to the newest selection only
         return f"{flow_command} && {manifest_commands.format_command(Path(manifest))}"
     return flow_command
 

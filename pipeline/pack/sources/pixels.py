@@ -69,7 +69,7 @@ def warn_of_still_frames(
         # With force, `write_store` keeps only the videos of that call.
         again = "Write all videos again" if isinstance(source, MemorySource) else "Run again"
         remedy = f"{again} with --force, and with {fewer_frames} to skip frames{vectors}."
-        reporter.warn(still_frames.format_warning(remedy))
+        reporter.warn(f"{still_frames.format_warning()} {remedy}")
 
 
 def _open_video(store: Store, split: Split, number: int) -> pixel_measures.CheckedVideo:

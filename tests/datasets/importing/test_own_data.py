@@ -128,9 +128,9 @@ def test_corrected_masks_are_imported(
     own(root, tmp_path / "in")
     assert (root / "mine/a/GT").stat().st_mtime_ns == stamp, "a copy is not a change"
     write(flipped=True)
-    import_own("mine", [str(tmp_path / "in")], root, Reporter())
+    done = import_own("mine", [str(tmp_path / "in")], root, Reporter())
     assert (here() == before[:, ::-1]).all() and (here() != before).any()
-    assert "GT: recreating, because the input has changed" in capsys.readouterr().err
+    assert done.changes["changed"] == ["a"] and "recreating" not in capsys.readouterr().err
 
 
 def test_a_changed_video_file_is_imported_again(tmp_path: Path) -> None:

@@ -178,7 +178,7 @@ def test_only_missing_flow_is_written(tmp_path: Path) -> None:
     write(video, engine, options, todo, nothing)
     assert {p.name for p in (tmp_path / "S/a").iterdir()} == {"RGB", "FLOW_BACKWARD_FLO"}
     assert engine.calls == 5
-    assert write(video, engine, options, (), nothing) == WrittenFlow(5, 0, 0, was_up_to_date=True)
+    assert write(video, engine, options, (), nothing) == WrittenFlow(5, 0, was_up_to_date=True)
 
 
 def test_the_default_record_is_unchanged() -> None:
@@ -192,7 +192,7 @@ def test_the_default_record_is_unchanged() -> None:
     assert output.metadata == flow_record.add_fingerprint(record) and list(output.metadata)[
         :-1
     ] == list(record)
-    for thing in (output, FlowOptions(), WrittenFlow(1, 2.0, 3)):
+    for thing in (output, FlowOptions(), WrittenFlow(1, 2.0, {"a": 3})):
         assert pickle.loads(pickle.dumps(thing)) == thing
 
 
@@ -292,12 +292,13 @@ def test_frames_without_motion_are_counted(tmp_path: Path) -> None:
     for colour in ("frame", "video", "radius:2"):
         remove(tmp_path / "S/a/FLOW")
         done = run(video, FlowOptions("zero", colour), Given(given))
-        assert done == WrittenFlow(5, pytest.approx(3 * 2**0.5), 2), (
+        assert done == WrittenFlow(5, pytest.approx(3 * 2**0.5), {"a": 2}), (
             "the zero flow of the tail was counted"
         )
     remove(tmp_path / "S/a/FLOW")
     still = [np.zeros((16, 24, 2), np.float32)] * 4
-    assert run(video, FlowOptions("repeat", "video"), Given(still)).still_count == 5
+    written = run(video, FlowOptions("repeat", "video"), Given(still))
+    assert written.still_counts == {video.name: 5}
     assert images.read_image(tmp_path / "S/a/FLOW/f003.jpg").min() == 255
 
 
@@ -414,5 +415,5 @@ def test_a_folder_that_only_lacks_its_name_is_not_computed_again(tmp_path, monke
         patch.setattr(derived, "check_unchanged", interrupt)
         run(video, FlowOptions())
     written = run(video, FlowOptions(), engine)
-    assert written == WrittenFlow(5, 0, 0, resumed_count=5, cuts={"a": ["f005"]})
+    assert written == WrittenFlow(5, 0, resumed_count=5, cuts={"a": ["f005"]})
     assert engine.calls == 0
