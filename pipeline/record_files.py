@@ -144,6 +144,14 @@ If deleted: **results change**, since clips span the gaps of a selection, and `e
     the whole dataset. The times are unknown until the next `import` or `unpack`.
 """
 
+EXPORT = ".export.json"
+"""In the folder of an export: its layout, its datasets, and the files that it has written.
+
+Writer: `curate.export_folder`.
+Reader: the same module.
+If deleted: once the datasets have changed, `export` refuses the folder.
+"""
+
 PSEUDO_LABELS = "provenance.json"
 """In a folder of pseudo labels: the checkpoint and the data that they came from.
 

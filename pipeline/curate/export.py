@@ -2,35 +2,22 @@
 
 `run` plans every file, checks the plan against the output folder, and only then writes. Names and
 files that the published data loader could not read are changed, with a note that says why.
-`export_plan` makes the plan, and `manifest.layouts.table` describes the layouts.
+`export_plan` makes the plan, `export_folder` compares it with an earlier export, and
+`manifest.layouts.table` describes the layouts.
 """
 
-import filecmp
-import io
 import os
-import shutil
 from collections import Counter
 from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-import numpy as np
-from numpy.typing import NDArray
-from PIL import Image
-
-from vsodpipe.curate.export_plan import (
-    ExportedFiles,
-    ExportPlan,
-    PlannedFile,
-    StoredImage,
-    plan_export,
-)
-from vsodpipe.datasets.masks import mask_decoding
-from vsodpipe.datasets.naming import file_tree
+from vsodpipe import record_files
+from vsodpipe.curate import export_files, export_folder
+from vsodpipe.curate.export_plan import ExportedFiles, ExportPlan, plan_export
 from vsodpipe.errors import DataError, UsageError, counted
-from vsodpipe.io import images, sync
-from vsodpipe.io.files import get_partial_path, read_bytes, replace_atomically, write_bytes
-from vsodpipe.manifest.layouts.table import MaskReading
+from vsodpipe.io import sync
+from vsodpipe.io.files import write_bytes
 from vsodpipe.runtime.progress import Reporter
 
 
@@ -40,13 +27,19 @@ class ExportSummary:
 
     sets: dict[str, ExportedFiles]
     linked: int
-    """Hard links, or copies where these are impossible."""
+    """Hard links and plain copies."""
     converted: int
     """Masks converted to the form that the loader reads, and the images of stores."""
     lists: int
     kept: int
     """Files that already existed; not counted elsewhere."""
+    removed: int
+    """Files of an earlier export that the datasets no longer have."""
     notes: tuple[str, ...]
+
+    @property
+    def has_changes(self) -> bool:
+        return bool(self.linked or self.converted or self.lists or self.removed)
 
 
 def run(
@@ -58,7 +51,7 @@ def run(
     *,
     allow_outdated: bool = False,
 ) -> ExportSummary:
-    """Write datasets into a folder in a published layout. Files of an equal export are kept.
+    """Write datasets into a folder in a published layout. An earlier export there is updated.
 
     The folder has no symbolic links, so it can be archived or moved.
     Masks that the published loader would misread are converted: to PNG with the grey levels 0 and
@@ -80,14 +73,17 @@ def run(
         raise UsageError(f"{out} is inside the data root. Choose another folder.")
     plan = plan_export(names, layout, root, reporter, allow_outdated)
     _require_sources(plan)
-    existing = _list_reusable_files(out, plan)
+    existing = export_folder.review_folder(out, layout, plan)
+    export_folder.delete_files(out, existing.obsolete)
     # The records are written first, so that no frame is ever without its record.
     for path, text in plan.folder_records.items():
         if text:
             write_bytes(out / path, text.encode())
         else:
             (out / path).unlink(missing_ok=True)
-    counts = _write_files(out, plan, existing, reporter)
+    counts = _write_files(out, plan, existing.current, reporter)
+    if counts or existing.obsolete or not (out / record_files.EXPORT).is_file():
+        export_folder.write_record(out, layout, plan)
     if counts["converted"]:
         plan.notes.append(f"{counted(counts['converted'], 'mask', 'are')} converted to 0/255 PNG")
     if counts["indexed"]:
@@ -105,7 +101,8 @@ def run(
         linked=counts["linked"],
         converted=counts["converted"] + counts["indexed"] + counts["stored"],
         lists=counts["lists"],
-        kept=len(existing),
+        kept=len(existing.current),
+        removed=len(existing.obsolete),
         notes=tuple(plan.notes),
     )
 
@@ -117,115 +114,26 @@ def _require_sources(plan: ExportPlan) -> None:
             raise DataError(f"{source}: no such file. Write its manifest again.")
 
 
-def _list_reusable_files(out: Path, plan: ExportPlan) -> set[str]:
-    """Return the files in `out` that can stay. Raises DataError for one of another export."""
-    if out.exists() and not out.is_dir():
-        raise DataError(f"{out}: is a file. Choose another folder with --out.")
-    tree = file_tree.scan_folder(out) if out.exists() else {}
-    existing = {folder + file for folder, files in tree.items() for file in files}
-    existing -= plan.folder_records.keys()
-    for path in sorted(existing):
-        planned = plan.files.get(path)
-        is_equal = planned and _matches_planned_file(out / path, planned)
-        if not (is_equal or (planned and _is_misread_mask(out / path, planned))):
-            raise DataError(
-                f"{out} has other files: {path}. Choose a new folder with --out, and export "
-                "all its datasets in one command."
-            )
-        if not is_equal or (out / path).is_symlink():
-            existing.remove(path)
-    return existing
-
-
 def _write_files(
-    out: Path, plan: ExportPlan, existing: set[str], reporter: Reporter
+    out: Path, plan: ExportPlan, current: set[str], reporter: Reporter
 ) -> Counter[str]:
-    """Write the files that do not exist yet; return their number by kind."""
-    todo = [path for path in plan.files if path not in existing]
+    """Write the files that are not `current`; return their number by kind."""
+    todo = [path for path in plan.files if path not in current]
     counts = Counter[str]()
     with reporter.task(f"export to {out}", len(todo), "file") as counter:
         for path in todo:
-            planned = plan.files[path]
-            data = _render_content(planned, Path(path).suffix)
-            (out / path).unlink(missing_ok=True)  # it may be a link to the user's own file
-            if data is None:
-                _link_or_copy(os.path.realpath(str(planned.source)), out / path)
-            else:
-                write_bytes(out / path, data)
-            counts["linked" if data is None else _name_rendering(planned)] += 1
+            counts[export_files.write_file(out / path, plan.files[path])] += 1
             counter.advance()
     sync.sync_paths((out / path).parent for path in todo)
     return counts
 
 
-def _link_or_copy(source: str, target: Path) -> None:
-    """Make a hard link, which is whole at once and so waits for no disk, or else a copy."""
-    try:
-        sync.make_folders(target.parent)
-        os.link(source, target)
-        get_partial_path(target).unlink(missing_ok=True)  # of an interrupted copy
-    except OSError:
-        with replace_atomically(target) as partial:
-            shutil.copy2(source, partial)
-
-
-def _name_rendering(planned: PlannedFile) -> str:
-    """Return the kind under which a file that is no link is counted."""
-    if isinstance(planned.source, Path):
-        return "indexed" if planned.reading == "indices" else "converted"
-    return "lists" if isinstance(planned.source, str) else "stored"
-
-
 def format_summary(summary: ExportSummary, out: Path) -> tuple[str, ...]:
     """Return a line for each dataset, or a single one if nothing had to be written."""
-    if not (summary.linked or summary.converted or summary.lists):
+    if not summary.has_changes:
         return (f"{out} is up to date",)
     return tuple(
         f"{dataset}: {counted(files.videos, 'video')}, {counted(files.frames, 'frame')} in "
         f"{out / files.folder}"
         for dataset, files in summary.sets.items()
     )
-
-
-def _is_misread_mask(target: Path, planned: PlannedFile) -> bool:
-    """Return whether `target` is the planned mask, but unconverted or with grey levels."""
-    forms = (planned._replace(encoding=None), planned._replace(reading="grey"))
-    return any(_matches_planned_file(target, form) for form in forms)
-
-
-def _matches_planned_file(target: Path, planned: PlannedFile) -> bool:
-    """Return whether a file of an earlier export is what this one would write."""
-    source = planned.source
-    if isinstance(source, Path) and not (target.exists() and source.exists()):
-        return False
-    data = _render_content(planned, target.suffix)
-    if data is not None:
-        return read_bytes(target) == data
-    return target.samefile(str(source)) or filecmp.cmp(target, str(source), shallow=False)
-
-
-def _render_content(planned: PlannedFile, suffix: str) -> bytes | None:
-    """Return the content of a file with this `suffix`; None if its source can be linked."""
-    source, encoding, reading = planned
-    if isinstance(source, str):
-        return source.encode()
-    if isinstance(source, StoredImage):
-        if source.kind == "gt":
-            return _encode_mask(source.dataset.read_mask(source.frame), reading)
-        image = source.dataset.read_image(source.frame, source.kind)
-        return images.encode_jpeg(image) if suffix == ".jpg" else images.encode_png(image)
-    expects_same_levels = reading == "grey" and encoding == mask_decoding.WHITE_ON_BLACK
-    if encoding is None or (expects_same_levels and mask_decoding.is_grey_png(source)):
-        return None
-    return _encode_mask(mask_decoding.read_mask(source, encoding), reading)
-
-
-def _encode_mask(foreground: NDArray[np.bool_], reading: MaskReading) -> bytes:
-    mask = foreground.astype(np.uint8)
-    if reading == "grey":
-        return images.encode_png(mask * 255)
-    image = Image.fromarray(mask)
-    image.putpalette([0, 0, 0, 255, 255, 255])  # so that a reader of grey levels sees it too
-    content = io.BytesIO()
-    image.save(content, "PNG", bits=8)
-    return content.getvalue()

@@ -61,6 +61,10 @@ class PlannedFile(NamedTuple):
     reading: MaskReading = "grey"
     """How the loader reads that mask."""
 
+    @property
+    def is_mask(self) -> bool:
+        return self.encoding is not None
+
 
 @dataclass
 class ExportPlan:
@@ -261,9 +265,10 @@ class _DatasetPlanner:
             record = inheritance.make_folder_record(self.dataset.split, stems)
             file = f"{folder}/{record_files.INHERITED}"
             self.plan.folder_records[file] = record.dump()
-        if self.dataset.split.selections:
+        if self.dataset.split.selections and not _is_for_training(self.dataset.split):
             self.plan.notes.append(
-                f"{self.dataset.name}: is a selection, which the loader takes for the whole"
+                f"{self.dataset.name}: has only selected videos or frames, so its scores do not "
+                "compare with those of the whole dataset"
             )
         videos = self.dataset.videos
         if with_cuts := [video.name for video in videos if video.cuts]:

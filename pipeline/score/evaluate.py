@@ -302,9 +302,10 @@ def _select_masks_with_maps(
     if partial and present:
         reporter.warn(f"{folder.path}: {lacking}. They are not included in the scores.")
         return present
-    if matched.extra and patterns.is_pattern(folder.path):
+    has_other_names = matched.extra and (_expects_no_extra(folder) or not present)
+    if has_other_names and patterns.is_pattern(folder.path):
         remedy = f"{matched.extra[0]} is of no frame. Correct the pattern, or use --partial."
-    elif matched.extra:
+    elif has_other_names:
         usual = "/".join(next(iter(masks)))
         remedy = f"Found {matched.extra[0]}, expected names such as {usual}.png."
         remedy += match_maps.propose_pattern(folder.path, [folder.dataset.split])
@@ -313,6 +314,13 @@ def _select_masks_with_maps(
     else:
         remedy = "Create them."
     raise DataError(f"{folder.path}: {lacking}. {remedy}")
+
+
+def _expects_no_extra(folder: Folder) -> bool:
+    """Return False if the dataset leaves out frames: a selection, or masks of videos alone."""
+    video = folder.dataset.videos[0]
+    lists_all_frames = video.frames[0].has_image or video.list_names() == [video.name]
+    return lists_all_frames and not folder.dataset.split.selections
 
 
 def _report_matching(folder: Folder, reporter: Reporter) -> None:
@@ -325,9 +333,7 @@ def _report_matching(folder: Folder, reporter: Reporter) -> None:
             f"{folder.path}: {few(late)}: only the first frame has no map. If the maps "
             "are numbered from 1 and the frames from 0, these scores are wrong."
         )
-    split = folder.dataset.split
-    lists_all_frames = split.videos[0].frames[0].has_image and not split.selections
-    if matched.extra and lists_all_frames:
+    if matched.extra and _expects_no_extra(folder):
         names = few(matched.extra)
         reporter.warn(
             f"{folder.path}: {counted(len(matched.extra), 'map', 'have')} no frame: {names}."

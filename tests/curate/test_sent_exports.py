@@ -63,6 +63,7 @@ def send(folder):
     [
         ("dpa", "mine_train", loaders.load_dpa_training),
         ("dpa", "mine_test", loaders.load_dpa_test),
+        ("tmo", "mine_train", loaders.load_tmo_training),
         ("tmo", "mine_test", loaders.load_tmo),
         ("tmo", "DAVIS_test", loaders.load_tmo_davis),
         ("ianet", "mine_train", loaders.load_ianet),
@@ -102,6 +103,48 @@ def test_a_store_of_vectors_gives_flow_images_at_its_size(vsodpipe):
         assert np.array_equal(np.array(Image.open(file)), store.read("a", 1, key) * scale)
     assert vsodpipe(*export)[2] == "out is up to date\n"
     assert "at least 4 masks" in refuse("export s_train.zarr --layout dpa --out dpa").error
+
+
+@pytest.mark.parametrize(
+    ("layout", "load"), [("ianet", loaders.load_ianet), ("a2s", loaders.load_a2s)]
+)
+def test_a_repeated_export_follows_its_dataset(vsodpipe, layout, load):
+    def read_files(folder):
+        paths = Path(folder).rglob("*")
+        return {p.relative_to(folder): p.is_file() and p.read_bytes() for p in paths}
+
+    write_dataset("mine_train")
+    shutil.move("datasets/mine_train/my_dog v.2", "later")
+    export = f"export mine_train --layout {layout} --out"
+    succeed(f"{export} out")
+    before = read_files("out")
+    save_image(Path("datasets/mine_train/cat/GT/3.png"), np.tri(32, dtype=np.uint8) * 255)
+    assert read_files("out") == before, "painting in the dataset has changed the export"
+
+    shutil.move("later", "datasets/mine_train/dog")
+    Path("out/train.py").write_text("mine")
+    succeed(f"{export} out")
+    succeed(f"{export} fresh")
+    assert read_files("out") == read_files("fresh") | {Path("train.py"): b"mine"}
+    shutil.rmtree("datasets/mine_train/cat")
+    succeed(f"{export} out")
+    assert len(list(map(read_level, load(Path("out"), "mine_train")))) == 5
+    assert not list(Path("out").rglob("cat"))
+
+
+def test_a_repeated_export_destroys_neither_edits_nor_other_datasets(vsodpipe):
+    for name in ("mine_train", "other_train"):
+        write_dataset(name)
+    export = "export mine_train --layout ianet --out out"
+    succeed(export)
+    assert "has an export of mine_train" in refuse(export.replace("mine", "other")).error
+    painted = Path("out/dataset/train/mine_train/cat/gt/3.png")
+    painted.write_bytes(b"painted")
+    assert Path("datasets/mine_train/cat/GT/3.png").read_bytes() != b"painted"
+    assert "cat/gt/3.png" in refuse(export).error
+    shutil.rmtree("datasets/mine_train/cat")
+    assert "cat/gt/3.png" in refuse(export).error
+    assert len(list(painted.parent.iterdir())) == 3 and painted.read_bytes() == b"painted"
 
 
 def test_the_symbolic_links_of_an_earlier_export_are_replaced(vsodpipe):

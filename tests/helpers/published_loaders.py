@@ -35,6 +35,12 @@ def load_tmo(root, name):
         yield from pair_by_position(*(root / name / kind / video for kind in kinds))
 
 
+def load_tmo_training(root, name):
+    kinds = ("JPEGImages", "Annotations", "JPEGFlows")
+    for video in (root / name / "ImageSets/2016/train.txt").read_text().splitlines():
+        yield from pair_by_position(*(root / name / kind / "480p" / video for kind in kinds))
+
+
 def load_tmo_davis(root, name):
     for video in (root / "DAVIS/ImageSets/2016/val.txt").read_text().splitlines():
         for file in os.listdir(root / "DAVIS/JPEGImages/480p" / video):

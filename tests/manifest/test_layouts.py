@@ -510,13 +510,13 @@ def test_an_export_continues_and_refuses_other_things(
     again = layouts_export.run(ODD, "ianet", out, awkward, quiet)
     assert (again.linked, again.lists, again.kept) == (1, 1, done.linked + done.lists - 2)
     assert not list(out.rglob("*.partial")) and all(file.is_file() for file in lost)
-    (out / "notes.txt").write_text("mine")
-    with pytest.raises(DataError, match=r"has other files: notes\.txt"):
+    (out / "dataset/notes.txt").write_text("mine")
+    with pytest.raises(DataError, match=r"did not write: dataset/notes\.txt"):
         layouts_export.run(ODD, "ianet", out, awkward, quiet)
-    (out / "notes.txt").unlink()
+    (out / "dataset/notes.txt").unlink()
     lost[1].unlink()
     picture(lost[1], 3)
-    with pytest.raises(DataError, match="has other files: .*0745.jpg"):
+    with pytest.raises(DataError, match="edited there.*0745.jpg"):
         layouts_export.run(ODD, "ianet", out, awkward, quiet)
 
 

@@ -145,7 +145,7 @@ def flow(shell, name):
 
 def export(shell, name):
     shell.run_on_files("export {name} --layout tmo --out new", name)
-    files = sorted(Path("new").rglob("Annotations/*/*"))
+    files = sorted(Path("new").rglob("Annotations/**/*.png"))
     return [images.read_image(file).tobytes() for file in files]
 
 

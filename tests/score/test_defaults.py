@@ -205,4 +205,6 @@ def test_a_video_of_a_training_subject_is_refused(run):
     run(f"{TRAIN} --manifest split")
     Path("table.csv").write_text("video,patient\na,P1\nb,P2\nc,P1\nd,P4\n")
     run("import --own lab --attributes table.csv")
-    assert "subject of c," in run("test net.py --checkpoint run --manifest split", code=2)
+    assert "subject of c," in run(
+        "test net.py --checkpoint run --manifest split --allow-outdated", code=2
+    )

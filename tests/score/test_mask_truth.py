@@ -1,7 +1,10 @@
 """`vsodpipe eval MAPS --truth MASKS`: two folders, and no frames."""
 
+import re
+import shutil
 from pathlib import Path
 
+import cv2
 import numpy as np
 import pytest
 from sequences.shell import refuse
@@ -15,8 +18,8 @@ MAPS = {"camel": [1, 4, 4, 2], "goat": [3, 4, 1]}
 """The columns of each map; the masks have five."""
 
 
-def evaluate(**options):
-    (method,) = vp.commands.eval("maps", truth="masks", **options)["methods"].values()
+def evaluate(maps="maps", **options):
+    (method,) = vp.commands.eval(maps, truth="masks", **options)["methods"].values()
     (scores,) = method["datasets"].values()
     return scores
 
@@ -36,6 +39,44 @@ def test_maps_without_a_mask_are_no_fault(videos, vsodpipe):
     Path("masks/camel/00001.png").unlink()
     code, _, said = vsodpipe("eval", "maps", "--truth", "masks")
     assert code == 0 and "warning" not in said
+
+
+def test_a_video_without_masks_is_named(videos, vsodpipe):
+    shutil.rmtree("masks/goat")
+    assert "not in the scores: goat" in vsodpipe("eval", "maps", "--truth", "masks")[2]
+
+
+def test_a_missing_map_is_not_blamed_on_maps_without_a_mask(videos):
+    Path("masks/camel/00000.png").unlink()
+    Path("maps/camel/00002.png").unlink()
+    assert "camel/00002. Create them" in refuse("eval maps --truth masks").error
+
+
+def test_maps_from_1_need_a_pattern_unless_a_mask_proves_the_count(vsodpipe):
+    for video in MAPS:
+        for number in range(1, 6):
+            write(Path(f"maps/{video}/{number:05d}.png"), columns(number))
+        write(Path(f"masks/{video}/00002.png"), columns(5))
+    shifted, same = re.findall("'(.*?)'", refuse("eval maps --truth masks").error)
+    for pattern, expected in ((shifted, 0.6), (same, 0.4)):
+        assert evaluate(pattern)["total"]["j_mean"] == pytest.approx(expected)
+    write(Path("masks/goat/00005.png"), columns(6))
+    assert evaluate()["videos"]["camel"]["j_mean"] == pytest.approx(0.4)
+
+
+def test_maps_may_omit_the_first_frame_of_a_benchmark(videos):
+    for video in MAPS:
+        Path(f"maps/{video}/00000.png").unlink()
+    assert evaluate(protocol="davis16")["total"]["j_mean"] == pytest.approx(0.8)
+
+
+@pytest.mark.parametrize(("blur", "is_swapped"), [(0.5, False), (6, True)])
+def test_soft_masks_with_binary_maps_may_be_swapped(vsodpipe, blur, is_swapped):
+    disc = cv2.circle(np.zeros((100, 100), np.uint8), (50, 50), 30, 255, -1)
+    write(Path("maps/a.png"), np.roll(disc, 3))
+    write(Path("masks/a.png"), cv2.GaussianBlur(disc, (0, 0), blur))
+    code, _, said = vsodpipe("eval", "maps", "--truth", "masks")
+    assert code == 0 and ("swapped" in said) == is_swapped
 
 
 def test_a_flat_folder_has_still_images_in_any_encoding(vsodpipe):
