@@ -163,3 +163,21 @@ def test_the_source_of_an_import_is_not_taken_for_the_dataset_of_its_name(data):
     succeed("stats a.zarr")
     paint("cat", 1, 9), Path("masks/cat/00001.png").replace("lab/masks/cat/00001.png")
     assert f"{data}/lab" in refuse("stats a.zarr").error
+
+
+def test_segments_are_compared_and_updated_after_their_table_has_moved():
+    record("cat", 1)
+    Path("p.csv").write_text("video,start_frame,end_frame,name\ncat,1,3,part\n")
+    succeed("pack clips --masks masks --segments p.csv --size native --out s.zarr")
+    Path("p.csv").rename("parts.csv")
+    succeed("pack s.zarr"), succeed("stats s.zarr")
+    paint("cat", 1, 9)
+    assert "changed: part (gt)" in refuse("stats s.zarr").error
+    assert "Name the table with --segments" in refuse("pack s.zarr").error
+    succeed("pack s.zarr --segments parts.csv")
+    assert vp.Store("s.zarr").read("part", 0, "gt").sum() == 18
+    paint("cat", 1, 7)
+    succeed("pack s.zarr")
+    assert vp.Store("s.zarr").read("part", 0, "gt").sum() == 14
+    Path("parts.csv").unlink(), record("cat", 2)
+    refuse("stats s.zarr"), refuse("pack s.zarr")

@@ -5,16 +5,17 @@ from dataclasses import replace
 from pathlib import Path
 
 from vsodpipe.errors import DataError, use_slashes
-from vsodpipe.io.files import shorten_path
+from vsodpipe.io.files import shorten_location, shorten_path
 from vsodpipe.pack.options import PackOptions
 from vsodpipe.pack.planner.command import find_named_store
 from vsodpipe.provenance import store_origin
 from vsodpipe.provenance.records import mask_choices, store_record
-from vsodpipe.provenance.records.recorded_sources import list_sources
+from vsodpipe.provenance.records.recorded_sources import RecordedSource, list_sources
 from vsodpipe.provenance.store_plan import plan_store
 from vsodpipe.store.reader import Store
 from vsodpipe.store.settings import Container
 from vsodpipe.updates.confirmation import require_confirmation
+from vsodpipe.updates.record import MASKS
 
 
 def recall_commands(options: PackOptions) -> list[PackOptions]:
@@ -89,5 +90,26 @@ def _name_sources(update: PackOptions, store: Store) -> list[PackOptions]:
             masks=update.masks or source.masks,
             segments=update.segments or source.segments,
         )
-        for source in sources
+        for source in _choose_readable(update, store, sources)
     ]
+
+
+def _choose_readable(
+    update: PackOptions, store: Store, sources: list[RecordedSource]
+) -> list[RecordedSource]:
+    """Return the sources that have a table of segments if they need one.
+
+    Raises DataError if a table is gone whose segments would have to be decoded again.
+    """
+    if not (lacking := [source for source in sources if source.lacks_table]):
+        return sources
+    if update.segments:  # unless the store knows that table, it takes the place of the lost one
+        file = os.path.abspath(update.segments)
+        return [source for source in sources if source.segments == file] or lacking
+    plan = plan_store(store)
+    if update.force or plan.moved or plan.files or plan.list_outdated(keys=(MASKS,)):
+        raise DataError(
+            f"{shorten_location(str(lacking[0].segments))}: is gone, but lists the segments of the "
+            "store. Name the table with --segments."
+        )
+    return [source for source in sources if not source.lacks_table]

@@ -24,6 +24,11 @@ class RecordedSource(NamedTuple):
     masks: str | None = None
     segments: str | None = None
 
+    @property
+    def lacks_table(self) -> bool:
+        """Whether its table of segments is gone: it can then be compared, but not packed."""
+        return self.segments is not None and not _exists(self.segments)
+
 
 def list_sources(
     url: str, metadata: Mapping[str, Any], videos: Sequence[ScannedVideo] | None = None
@@ -38,7 +43,7 @@ def list_sources(
         sources = (
             RecordedSource(tuple(filter(_exists, t.sources)), _keep_existing(t.masks), t.file)
             for t in tables
-            if _exists(t.file)
+            if _exists(t.file) or t.recordings != []
         )
         return [source for source in sources if source.names]
 
