@@ -210,6 +210,8 @@ def test_given_flow_is_scaled_corrected_and_remembered(source, capsys):
     for file, key in (("fw-2-a.flo", "flow"), ("bw-2-a.npy", "flow_backward")):
         save(f"of/{file}", move(3, 0))
         assert not is_current("s.zarr")
+        if source == "own":
+            commands.import_("own", own=True)
         pack(source)
         assert read_u("s.zarr", key=key)[1] == 18
 
