@@ -10,7 +10,7 @@ The option also takes flow; see `given_flow`.
 import os
 import re
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
 
 from vsodpipe import arrays
@@ -40,6 +40,8 @@ class MapName:
 
     key: str
     role: str | None = None
+    is_inherited: bool = field(default=False, compare=False)
+    """Whether the role is that of the existing map, and not one that the command names."""
 
     @classmethod
     def parse(cls, text: str) -> "MapName":
@@ -59,7 +61,8 @@ class MapName:
         """
         user_arrays = (array for array in map(arrays.get_array, names) if array.is_own)
         roles = (array.role.name for array in user_arrays if array.key == self.key)
-        return MapName(self.key, self.role or next(roles, None))
+        role = None if self.role else next(roles, None)
+        return MapName(self.key, role, is_inherited=True) if role else self
 
     def choose_array(self, files: Sequence[Path]) -> Array:
         """Return the array definition for this map. An omitted role is detected from its `files`.

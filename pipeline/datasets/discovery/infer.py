@@ -14,7 +14,7 @@ from collections import Counter
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
-from functools import partial
+from functools import cache, partial
 from pathlib import Path
 from typing import NamedTuple
 
@@ -58,6 +58,26 @@ class StoredMasks(NamedTuple):
     encoding: str = ""
 
 
+class EarlierSource(NamedTuple):
+    """How some videos were read from another path, whose files may have been moved or copied."""
+
+    names: str = ""
+    encoding: str = ""
+    is_gone: bool = False
+
+    @classmethod
+    def inspect(cls, source: str, names: str, encoding: str = "") -> "EarlierSource":
+        """Return the reading of a path or pattern. A URL is not asked whether it is gone."""
+        if "://" in source:
+            return cls(names, encoding)
+        is_pattern = patterns.is_pattern(source)
+        exists = patterns.PathPattern(source).files if is_pattern else os.path.exists(source)
+        return cls(names, encoding, not exists)
+
+
+NO_EARLIER_SOURCE = EarlierSource()
+
+
 @dataclass(frozen=True)
 class MaskRecords:
     """What a dataset or store knows of its masks from earlier commands."""
@@ -90,15 +110,22 @@ def settle_masks(
     recorded: dict[str, Counter[Convention]] = {}
     for convention in records.by_video.values():
         recorded.setdefault(convention.source, Counter())[convention] += 1
-    parts: dict[Convention, list[FoundVideo]] = {}
-    for video in videos:
-        if source := find_source(video):
-            wanted = Convention(source, options=get_options(video))
-            parts.setdefault(_recall(wanted, video, records, recorded), []).append(video)
+    sources = {video.url: source for video in videos if (source := find_source(video))}
+    inspect = cache(EarlierSource.inspect)
+    left = {url: c for url, c in records.by_video.items() if c.source != sources.get(url, c.source)}
+    left_for = {sources[url]: c for url, c in left.items() if sources[url] not in recorded}
+    parts: dict[tuple[Convention, EarlierSource], list[FoundVideo]] = {}
+    for video in (video for video in videos if video.url in sources):
+        wanted = Convention(sources[video.url], options=get_options(video))
+        earlier = NO_EARLIER_SOURCE
+        if old := left.get(video.url) or left_for.get(wanted.source):  # also for a new video there
+            encoding = old.encoding if old.options == wanted.options else ""
+            earlier = inspect(old.source, old.names, encoding)
+        parts.setdefault((_recall(wanted, video, records, recorded), earlier), []).append(video)
     settled: dict[str, Convention] = {}
     new_parts = []
-    for known, members in parts.items():
-        convention = _settle_part(known, members, records, is_official)
+    for (known, earlier), members in parts.items():
+        convention = _settle_part(known, earlier, members, records, is_official)
         if convention != known:
             new_parts.append((members, convention))
         for video in members:
@@ -162,7 +189,11 @@ def _recall(
 
 
 def _settle_part(
-    known: Convention, videos: Sequence[FoundVideo], records: MaskRecords, is_official: bool
+    known: Convention,
+    earlier: EarlierSource,
+    videos: Sequence[FoundVideo],
+    records: MaskRecords,
+    is_official: bool,
 ) -> Convention:
     """Return the convention of some videos of one source, of which `known` is on record."""
     unrecorded = (
@@ -174,6 +205,7 @@ def _settle_part(
         known.names,
         {file: frame for masks in stored.values() for file, frame in masks.frames.items()},
         is_forced=records.is_forced,
+        earlier=earlier,
     )
     samples = [
         source_encoding.VideoMasks(
@@ -182,7 +214,8 @@ def _settle_part(
         for video in videos
         if not (video.masks and video.masks.is_drawn)
     ]
-    recorded = "" if records.is_forced else known.encoding
+    is_moved = earlier.is_gone and names == earlier.names and len(samples) == len(videos)
+    recorded = "" if records.is_forced else (earlier.encoding if is_moved else "") or known.encoding
     encoding = source_encoding.settle_encoding(samples, recorded, known.options, is_official)
     return replace(known, names=names, encoding=encoding)
 
@@ -226,6 +259,7 @@ def settle_names(
     stored_frames: Mapping[str, str] = {},
     *,
     is_forced: bool = False,
+    earlier: EarlierSource = NO_EARLIER_SOURCE,
 ) -> str:
     """Return the pattern of the file names of one source; empty if no video needs one.
 
@@ -236,17 +270,24 @@ def settle_names(
         recorded: The pattern that an earlier command has settled, if any.
         stored_frames: Some files -> the frames that have them in a result without a record.
         is_forced: Whether to replace the `recorded` pattern if it does not fit.
+        earlier: The source that the videos had before. If that is gone, and its pattern fits, it
+            has moved here. Otherwise its pattern is a further way to read the files.
 
     Raises DataError if the files can be read in two ways, or if a stored one would move.
     """
-    if recorded and not is_forced and not stored_frames:
+    if recorded and not (is_forced or stored_frames or earlier.names):
         return recorded
     videos = [video for video in videos if video.needs_names]
-    names = recorded
-    if videos and (is_forced or not recorded):
+    if is_forced or earlier.names or not recorded:
         videos = measure_videos(videos)
-        if not (recorded and all(_try_names(video, recorded) for video in videos)):
-            names = _infer_names(videos, stored_frames)
+    as_before = _read_videos(videos if earlier.names else (), earlier.names)
+    names = earlier.names if earlier.is_gone and as_before.files else recorded
+    if videos and (not names or (is_forced and not all(_try_names(v, names) for v in videos))):
+        names = _infer_names(videos, stored_frames)
+    if videos and len(as_before.files) == len(videos):
+        reading = _read_videos(videos, names)
+        if len(reading.files) == len(videos) and reading.files != as_before.files:
+            raise _make_choice_error(videos, [as_before, reading])
     for video in videos if stored_frames else ():
         if file := _find_moved(_try_names(video, names), stored_frames):
             options = _format_options([video], _list_fitting(video)) or "a pattern"
@@ -277,6 +318,11 @@ class _Reading(NamedTuple):
     """The position of each of these videos -> the files of its frames."""
 
 
+def _read_videos(videos: Sequence[Matcher], names: str) -> _Reading:
+    matches = enumerate(_try_names(video, names) for video in videos)
+    return _Reading(names, {position: files for position, files in matches if files})
+
+
 def _try_names(video: Matcher, names: str) -> dict[str, tuple[str, ...]]:
     """Return the files of each frame; nothing if the video does not fit."""
     with suppress(DataError):
@@ -301,12 +347,9 @@ def _list_numberings(
     """Return the reading of one form of names that fits the most videos; two if it is in doubt."""
 
     def read(offset: int) -> _Reading:
-        names = patterns.set_offset(form, offset)
-        matches = enumerate(_try_names(video, names) for video in videos)
-        return _Reading(
-            names,
-            {n: files for n, files in matches if files and not _find_moved(files, stored_frames)},
-        )
+        names, files = _read_videos(videos, patterns.set_offset(form, offset))
+        unmoved = {n: files[n] for n in files if not _find_moved(files[n], stored_frames)}
+        return _Reading(names, unmoved)
 
     plain = read(0)
     if any(_may_count_from_one(videos[n], files) for n, files in plain.files.items()):

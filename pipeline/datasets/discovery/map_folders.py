@@ -14,14 +14,19 @@ from vsodpipe.datasets.discovery import advice, matching, patterns
 from vsodpipe.datasets.discovery.folder_forms import SourceTree
 from vsodpipe.datasets.discovery.found import FileSet
 from vsodpipe.datasets.discovery.video_names import VideoNames
+from vsodpipe.datasets.masks.mask_survey import SAMPLE_SIZE
+from vsodpipe.datasets.masks.source_encoding import FEW_MASKS
 from vsodpipe.datasets.naming import file_tree
-from vsodpipe.datasets.user_maps import MapName, make_key
+from vsodpipe.datasets.user_maps import ROLE_WORDS, MapName, make_key
 from vsodpipe.errors import DataError, UsageError, few
 from vsodpipe.io import images
+from vsodpipe.io.files import shorten_location
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.runtime.python_call import name_option, spell_options
 
 SUFFIXES = images.IMAGE_SUFFIXES | {array_files.NUMPY_SUFFIX}
+_ROLES_BY_RANGE = ("mask", "labels", "scalar", "image", "float", "float3")
+"""Each role keeps the values of those before it."""
 
 
 class MapFolder:
@@ -145,6 +150,25 @@ class MapFolder:
         if not pattern:
             return ""
         return f" A pattern can name other files: {name_option('map')} {self.name.key}={pattern}"
+
+    def check_role(self, videos: Iterable[str]) -> None:
+        """Raise DataError if the role of the existing map would lose values of these `videos`."""
+        key, role = self.name.key, self.name.role
+        if not (role and self.name.is_inherited):
+            return
+        others = images.sample_evenly(self.list_files(), FEW_MASKS)
+        for files in (self.files[video].list_files() for video in videos if video in self.files):
+            sample = images.sample_evenly(files, SAMPLE_SIZE - FEW_MASKS)
+            detected = array_files.detect_role([*sample, *others])
+            if _ROLES_BY_RANGE.index(detected) > _ROLES_BY_RANGE.index(role):
+                source = advice.quote_pattern(
+                    self._pattern.text if self._pattern else str(self.root)
+                )
+                raise DataError(
+                    f"{shorten_location(files[0])}: with these files, the map {key} looks like the "
+                    f"role {detected}, but it has the role {role} ({ROLE_WORDS[role]}). Say which, "
+                    f"with --map {key}:{detected}={source} or --map {key}:{role}={source}"
+                )
 
     def list_files(self) -> list[Path]:
         """Return the files of all videos."""

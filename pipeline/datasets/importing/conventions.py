@@ -104,14 +104,18 @@ def settle_map(
     """Return the convention of a `--map`, and print it if it is new. Raises DataError."""
     key = folder.name.key
     source = os.path.realpath(folder.root)
-    recorded = import_record.read_conventions(dataset_dir).get(key, {}).values()
-    known = next((c.names for c in recorded if c.source == source and c.names), "")
+    recorded = import_record.read_conventions(dataset_dir).get(key, {})
+    known = next((c.names for c in recorded.values() if c.source == source and c.names), "")
+    own = (recorded[video] for video in folder.files if video in recorded)
+    others = (infer.EarlierSource.inspect(c.source, c.names) for c in own if c.source != source)
     matchers = [
         infer.make_matcher(video, folder.files[video.name], f"--map {key}=")
         for video in videos
         if video.name in folder.files
     ]
-    names = infer.settle_names(matchers, known, is_forced=is_forced)
+    names = infer.settle_names(
+        matchers, known, is_forced=is_forced, earlier=next(others, infer.NO_EARLIER_SOURCE)
+    )
     if names != known:
         reporter.say(infer.describe_map(matchers, names))
     _check_names(matchers, [names] * len(matchers))

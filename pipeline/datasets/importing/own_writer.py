@@ -81,6 +81,11 @@ def prepare_batch(
         is_update = any(call.reads_like(settings) for call in import_record.read_calls(dataset_dir))
         warn = reporter.warn if is_update else None
         class_values.require_values(settings, list_masks_with_values(videos), warn=warn)
+    old_labels = {entry.name: entry.labels for entry in own_update.import_plan.recorded}
+    for folder in finding.maps:
+        key = folder.name.key
+        hashes = {entry.name: found[entry.path].entry.labels.get(key) for entry, _ in own}
+        folder.check_role(v for v in hashes if hashes[v] != old_labels.get(v, {}).get(key))
     videos = conventions.settle_masks(videos, dataset_dir, settings, reporter)
     map_conventions = {
         folder: conventions.settle_map(folder, videos, dataset_dir, settings.force, reporter)

@@ -165,7 +165,7 @@ class MappedSource:
                 for path in paths
                 if path in given_paths or source_record.has_match(path)
             ]
-            names_of = {folder: self._settle_names(folder, by_name, context) for folder in folders}
+            names_of = {f: self._settle_names(f, folders, by_name, context) for f in folders}
             array, video_maps = self._match_all_videos(name, names_of, listing.videos, stored)
             pairs = list(zip(listing.videos, video_maps, strict=True))
             if name.key in given_flow.KEYS:
@@ -184,6 +184,7 @@ class MappedSource:
                     maps_by_video[video.name] |= dict.fromkeys(names, video_map)
                     hashes[video.name] = video_map.content_hash
             entry = StoredMap(
+                has_named_role=self._has_named_role(name, array),
                 folders=paths,
                 videos=hashes,
                 files=self._fingerprint_map(array, paths, folders),
@@ -191,25 +192,57 @@ class MappedSource:
                 | {str(f.root): n for f, n in names_of.items() if n},
                 forms=forms | {str(f.root): f.folders for f in folders if f.folders},
             )
+            if not entry.has_named_role:
+                old = self._stored_maps.get(array.name, entry).videos
+                changed = {
+                    _name_owner(v) for v, _ in pairs if hashes.get(v.name) != old.get(v.name)
+                }
+                for folder in folders:
+                    folder.check_role(sorted(changed))
             self._new_record |= dict.fromkeys(names, entry)
         keys = {name.key for name in self._paths_by_map}
         videos = [MappedVideo(video, maps_by_video[video.name], keys) for video in listing.videos]
         is_stored = listing.is_stored and self._new_record == self._stored_maps
         return replace(listing, videos=videos, is_stored=is_stored)
 
+    def _has_named_role(self, name: MapName, array: Array) -> bool:
+        """Return whether this command, or an earlier one, has named the role of a map."""
+        if name.is_inherited:
+            return array.name in self._stored_maps and self._stored_maps[array.name].has_named_role
+        return name.role is not None
+
     def _settle_names(
-        self, folder: MapFolder, videos: Mapping[str, PackVideo], context: ListContext[MappedVideo]
+        self,
+        folder: MapFolder,
+        folders: Sequence[MapFolder],
+        videos: Mapping[str, PackVideo],
+        context: ListContext[MappedVideo],
     ) -> str:
-        """Return the pattern of the file names in a `folder`, and print it if it is new."""
+        """Return the pattern of the file names in one of a map's `folders`; print a new one."""
         key = folder.name.key
         known = self._recall(key, lambda entry: entry.names).get(str(folder.root), "")
         matchers = [self._make_matcher(key, videos[v], files) for v, files in folder.files.items()]
         if not any(matcher.needs_names for matcher in matchers):
             return ""
-        names = infer.settle_names(matchers, known, is_forced=context.is_rebuilt)
+        earlier = infer.NO_EARLIER_SOURCE if known else self._find_earlier(folder, folders, videos)
+        names = infer.settle_names(matchers, known, is_forced=context.is_rebuilt, earlier=earlier)
         if names != known and folder.name in self._given_maps:
             self._reporter.say(infer.describe_map(matchers, names))
         return names
+
+    def _find_earlier(
+        self, folder: MapFolder, folders: Sequence[MapFolder], videos: Mapping[str, PackVideo]
+    ) -> infer.EarlierSource:
+        """Return where the videos of a new `folder` had this map: in another, or in a lost one."""
+        key = folder.name.key
+        recorded = self._recall(key, lambda entry: entry.names)
+        for other in folders:
+            if other is not folder and not other.files.keys().isdisjoint(folder.files):
+                return infer.EarlierSource(recorded.get(str(other.root), ""))
+        entries = (entry for name, entry in self._stored_maps.items() if get_array(name).key == key)
+        is_stored = any(videos[v].name in entry.videos for entry in entries for v in folder.files)
+        sources = (infer.EarlierSource.inspect(*item) for item in reversed(recorded.items()))
+        return next((s for s in sources if is_stored and s.is_gone), infer.NO_EARLIER_SOURCE)
 
     def _recall(
         self, key: str, get_patterns: Callable[[StoredMap], dict[str, str]]
@@ -397,7 +430,9 @@ class MappedSource:
         if self._new_record:
             details[RECORD_KEY] = {
                 name: entry.model_dump(
-                    exclude={k for k in ("names", "forms") if not getattr(entry, k)}
+                    exclude={
+                        k for k in ("names", "forms", "has_named_role") if not getattr(entry, k)
+                    }
                 )
                 for name, entry in self._new_record.items()
             }

@@ -40,6 +40,8 @@ class StoredMap(BaseModel):
     """Each of the `folders` that is no pattern -> the pattern of its file names."""
     forms: dict[str, str] = {}
     """The same for the pattern of its subfolders."""
+    has_named_role: bool = False
+    """Whether the user has named the role, which then holds for any files."""
 
 
 def read_stored_maps(metadata: Mapping[str, Any]) -> dict[str, StoredMap]:

@@ -4,6 +4,7 @@ import json
 import random
 import re
 import shlex
+import shutil
 from pathlib import Path
 
 import numpy as np
@@ -229,6 +230,50 @@ def test_namesakes_get_the_masks_and_maps_in_their_own_folders(run, source):
     run(f"{PACK} clips --masks {source} --map edge={source}")
     assert read_edges(PACK) == list_labelled(PACK) == [[], [0]]
     assert "outdated" not in run("trace s.zarr")
+
+
+@COMMANDS
+def test_a_moved_source_keeps_its_record_and_a_copy_is_asked_about(run, command):
+    def format_line(folder, masks):
+        return f"{command} {folder}/clips --masks {folder}/{masks} --map edge={folder}/{masks}"
+
+    write_videos(f"old/{FILES}")
+    write_masks("old/sam/{v}/{m}.png", [1, 3])
+    run(format_line("old", "sam"))
+    for file in Path("old/sam").glob("*/4.png"):
+        file.unlink()
+    run(format_line("old", "sam"))
+    for old, new, place in ("old/sam", "old/gt2", "old"), ("old", "new", "new"):
+        Path(old).rename(new)
+        run(format_line(place, "gt2"))
+        assert read_edges(command) == list_labelled(command) == [[1], [1]]
+    shutil.copytree("new/gt2", "new/copy")
+    masks, _ = list_options(run(format_line("new", "copy"), code=2))
+    said = run(f"{command} new/clips {masks} --map edge=new/copy", code=2)
+    maps, _ = list_options(said)
+    run(f"{command} new/clips {masks} {maps}")
+    assert read_edges(command) == list_labelled(command) == [[1], [1]]
+
+
+@COMMANDS
+@pytest.mark.parametrize(("choice", "values"), [(0, [0, 3]), (1, [0, 1])])
+def test_a_map_that_does_not_fit_its_role_stops_the_update(run, command, choice, values):
+    def add_video(name, label):
+        write_videos(FILES, [name])
+        Path(f"parts/{name}").mkdir(parents=True)
+        Image.fromarray(np.uint8(render_mask(0, 0) * label)).save(f"parts/{name}/0.png")
+
+    add_video("cat", 1)
+    run(f"{command} clips --map part=parts")
+    add_video("dog", 3)
+    options = re.findall(r"--map part:\S+", run(f"{command} clips", code=2))
+    assert options == ["--map part:labels=parts", "--map part:mask=parts"]
+    run(f"{command} clips {options[choice]}")
+    add_video("eel", 3)
+    run(f"{command} clips")
+    dataset = VideoDataset("s.zarr" if command == PACK else "mine", keys=["part"])
+    for video in "dog", "eel":
+        assert dataset.read(video)["part"].unique().tolist() == values
 
 
 def test_the_folders_of_namesakes_are_not_compared_in_pairs(run, monkeypatch):
