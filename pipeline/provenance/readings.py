@@ -28,7 +28,7 @@ from vsodpipe.store import pack_record
 def require_recorded_reading(dataset: Dataset, updated: str | Path = "") -> None:
     """Raise DataError if masks are read without the options that a manifest or store has for them.
 
-    The `updated` result does not count. A manifest that the user has named is its own record.
+    A manifest that the user has named is its own record, and so is an `updated` result that exists.
     """
     names = str(dataset.source.file).split(" and ")  # as `join_sources` writes them
     if not dataset.has_local_files or any(name.endswith(".json") for name in names):
@@ -39,11 +39,11 @@ def require_recorded_reading(dataset: Dataset, updated: str | Path = "") -> None
 
 def check_mask_file(mask: Path, reading: MaskReading, updated: str | Path) -> None:
     """Do the same for the dataset that has the file `mask`, and is read with `reading`."""
-    if reading.reading_arguments:
+    if reading.reading_arguments or os.path.exists(updated):
         return
     mask_folder = mask.parent.resolve()
     for path, name, other in (*_list_manifests(mask_folder), *_list_stores(mask_folder)):
-        if os.path.realpath(path) != os.path.realpath(updated) and not other.reads_like(reading):
+        if not other.reads_like(reading):
             raise DataError(
                 f"{name}: its masks are read {other.describe()} in {shorten_path(path)}, but the "
                 f"folder records no options. Name {shorten_path(path)} instead, or give the "

@@ -69,7 +69,9 @@ def check_lost_arrays(
         except DataError:
             # The user has given `--force` for the new settings, and has not agreed to the loss.
             options = ("--size", format_size(settings.size), "--compression", settings.compression)
-            copy_command = shell("vsodpipe", "pack", store, *options, "--out", "NEW.zarr")
+            copy_command = shell(
+                "vsodpipe", "pack", store, *options, "--allow-outdated", "--out", "NEW.zarr"
+            )
             raise DataError(
                 f"{store}: would lose {lost_content}. Restore them, or give the new settings to a "
                 f"copy of the store: {copy_command}"
