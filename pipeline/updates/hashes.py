@@ -3,12 +3,15 @@
 import hashlib
 import os
 import re
+from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path
 
 from vsodpipe.errors import DataError
 from vsodpipe.io.fingerprints import combine_digests, compute_digests
 
+MARKS = 32
+"""The files of a label by which it is recognised after others have changed."""
 _LAST_NUMBER = re.compile(r"([0-9]+)[^0-9]*$")
 
 
@@ -35,11 +38,19 @@ def hash_digests(digests: Mapping[str, str]) -> tuple[str, dict[str, str]]:
 def hash_labels(groups: Sequence[Sequence[str]]) -> list[str]:
     """Return a hash of each group of local masks or maps; "" for an empty one. Raises DataError.
 
-    It covers the content and the number of each file, and so outlasts the renaming of a video.
+    Its first word covers the content and the number of each file, and so outlasts the renaming of a
+    video. The other words stand for single files.
     """
     digests = iter(compute_digests(file for files in groups for file in files))
-    texts = ([f"{_read_number(file)}/{next(digests)}" for file in files] for files in groups)
-    return [hash_texts(group) if group else "" for group in texts]
+    return [_hash_label(files, [next(digests) for _ in files]) if files else "" for files in groups]
+
+
+def _hash_label(files: Sequence[str], digests: Sequence[str]) -> str:
+    whole = hash_texts(f"{_read_number(f)}/{d}" for f, d in zip(files, digests, strict=True))
+    # A file that is repeated, such as a blank mask, is also found in other videos.
+    telling = (d for d, count in Counter(digests).items() if count == 1 or 2 * count >= len(files))
+    marks = sorted(digest[-6:] for digest in telling)
+    return " ".join([whole, *marks[:MARKS]])
 
 
 def _read_number(file: str) -> str:

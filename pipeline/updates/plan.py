@@ -158,11 +158,16 @@ def _compare_video(
 
     if old.content != new.content and not has_same_frames(old, new):
         plan.replaced.append(name)
-        kept = [key for key, files in old.labels.items() if files and key not in differing]
+        kept = [
+            key
+            for key, files in old.labels.items()
+            if not {*files.split()}.isdisjoint(new.labels.get(key, "").split())
+        ]
         if old.values and old.values.keys().isdisjoint(differing):  # a row counts as one label
             kept += old.values
         if kept:
-            plan.parted[name] = f"has other frames, but the same {_name_labels(kept, old, new)}"
+            same = "some of the same" if {*kept} & {*differing} else "the same"
+            plan.parted[name] = f"has other frames, but {same} {_name_labels(kept, old, new)}"
     elif has_left:
         if other := [key for key in differing if key in known_keys]:
             plan.parted[name] = (

@@ -25,8 +25,8 @@ class VideoEntry:
     labels: Mapping[str, str] = field(default_factory=dict)
     """`gt` or the key of a map -> a hash of its files.
 
-    The hash is empty if the source has no files for this video. The key is missing if the command
-    reads no such source.
+    Two hashes have a word in common if they share files. The hash is empty if the source has no
+    files for this video. The key is missing if the command reads no such source.
     """
     values: Mapping[str, str] = field(default_factory=dict)
     """Attribute -> a hash of its value."""

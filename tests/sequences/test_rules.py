@@ -80,6 +80,29 @@ def test_a_shorter_video_with_the_same_masks_stops_the_update(command):
 
 
 @ROADS
+def test_other_frames_with_some_old_masks_stop_the_update(command):
+    record("a", 1, length=4)
+    succeed(command)
+    write_file("clips/a.mp4", [np.full((32, 48, 3), 99, np.uint8)] * 4)
+    Path("masks/a/00000.png").unlink(), paint("a", 1, 9), paint("a", 2, 9)
+    assert "a has other frames, but some of the same masks" in refuse(command).error
+    paint("a", 3, 9)
+    succeed(command)
+
+
+@pytest.mark.parametrize(
+    ("command", "options"), [(PACK, "--stride 2 --force"), (SEGMENTS, "")], ids=["stride", "rows"]
+)
+def test_other_frames_stop_the_update_whichever_of_them_are_stored(command, options):
+    record("a", 1, length=4)
+    write_table("a,0,2", header="video,start_frame,end_frame")
+    succeed(command)
+    write_file("clips/a.mp4", [np.full((32, 48, 3), 99, np.uint8)] * 4)
+    write_table("a,2,4", header="video,start_frame,end_frame")
+    assert "a has other frames, but the same masks" in refuse(f"pack lab.zarr {options}").error
+
+
+@ROADS
 def test_a_folder_that_moves_and_loses_an_image_is_the_same_video(command):
     start(command, is_folder=True)
     Path("masks/a/00001.png").unlink()

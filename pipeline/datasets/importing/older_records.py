@@ -122,6 +122,8 @@ def recall_labels(
             is_strided = not is_whole or (import_record.read_stride(dataset) or 1) > 1
             if imported == present or (is_strided and imported <= present):
                 labels[key] = new.labels[key]
+            elif imported & present:  # another hash that shares files
+                labels[key] = f"{UNKNOWN} {new.labels[key]}"
     return replace(old, labels=labels)
 
 

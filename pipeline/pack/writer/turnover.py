@@ -166,9 +166,13 @@ class Turnover:
             return old, new
 
         old_files, new_files = self._list_label_files(before), self._list_label_files(after)
+        old_hashes, new_hashes = _get_hashes(before), _get_hashes(after)
         old_labels, new_labels = {}, {}
         for array in {**old_files, **new_files}:
             key = get_array(array).key
+            if key in old_hashes and key in new_hashes:
+                old_labels[key], new_labels[key] = old_hashes[key], new_hashes[key]
+                continue
             stored = label_checksums.read_checksums(self._store, _list_names(before), array)
             checksums = stored
             if self._hash_array(before, array) != self._hash_array(after, array):
@@ -215,6 +219,13 @@ def _group_videos(videos: Sequence[PackVideo]) -> dict[str, list[PackVideo]]:
     for group in groups.values():
         group.sort(key=_format_bounds)
     return groups
+
+
+def _get_hashes(videos: Group) -> dict[str, str]:
+    """Return the hashes of a recording's labels, which also cover the frames that are left out."""
+    scans = filter(None, map(get_scan, videos))
+    maps = {get_array(a).key for v in videos if isinstance(v, MappedVideo) for a in v.maps}
+    return {key: files for scan in scans for key, files in scan.labels.hashes if key not in maps}
 
 
 def _format_bounds(video: PackVideo) -> str:
