@@ -33,11 +33,16 @@ class Change:
 
     def outdates(self, usage: Usage) -> bool:
         """Return whether the update would alter the data of `usage`."""
-        return self.plan is None or bool(self.plan.list_outdated(usage.keys, usage.videos))
+        if self.plan is None:
+            return True
+        return not self.plan.still_fitting.issuperset(
+            self.plan.list_outdated(usage.keys, usage.videos)
+        )
 
     @property
-    def adds_videos(self) -> bool:
-        return self.plan is not None and bool(self.plan.added)
+    def has_new_videos(self) -> bool:
+        """Whether videos were added, or may have taken the place of stored ones."""
+        return self.plan is not None and bool(self.plan.added or self.plan.still_fitting)
 
 
 def format_remedy(commands: Sequence[str]) -> str:

@@ -73,7 +73,7 @@ def _check_sources(
             remedy = format_remedy(list_updates(result))
             raise DataError(f"{changed.location}: {change.reason}. {offer}{remedy}")
     for changed, change, _ in changes:
-        if change.adds_videos:
+        if change.has_new_videos:
             warn(f"{changed.location}: {change.reason}. {format_remedy(change.commands)}")
 
 

@@ -197,4 +197,5 @@ def _name_segments(plan: UpdatePlan, groups: Sequence[Sequence[ScannedVideo]]) -
         replaced=[name for key in plan.replaced for name in names[key]],
         changed={name: keys for key, keys in plan.changed.items() for name in names[key]},
         absent=[name for key in plan.absent for name in names[key]],
+        still_fitting={name for key in plan.still_fitting for name in names[key]},
     )

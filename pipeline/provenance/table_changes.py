@@ -82,12 +82,18 @@ def _compare_segments(
     cells = (row.segment.recording for row in rows)
     found = {"": owners.Owner(recordings)} | owners.find_owners(table.file, cells, recordings)
 
-    names = {(places[v.name], v.segment.format_bounds()): v.name for v in own if v.segment}
+    stored_by_bounds: dict[tuple[VideoPlace, str], list[ScannedVideo]] = {}
+    for video in own:
+        if video.segment:
+            key = (places[video.name], video.segment.format_bounds())
+            stored_by_bounds.setdefault(key, []).append(video)
     without_row = {video.name for video in own if not places[video.name].is_gone}
     removed = set(removed_videos.list_removed_names(store.metadata))
     for row in rows:
         place = next(iter(found[row.segment.recording].videos), VideoPlace(row.segment.recording))
-        if name := names.get((place, row.segment.format_bounds())):
+        if name := _find_stored(
+            row, stored_by_bounds.get((place, row.segment.format_bounds()), ())
+        ):
             without_row.discard(name)
             for title, column in further.columns.items():
                 _compare_value(
@@ -100,6 +106,16 @@ def _compare_segments(
             plan.added.append(row.place)
     for name in sorted(without_row):
         plan.add_change(name, FRAMES)
+
+
+def _find_stored(row: segments.SegmentRow, candidates: Sequence[ScannedVideo]) -> str | None:
+    """Return the name that `pack` gives a row, if one of the stored `candidates` has it."""
+    for video in candidates:
+        assert video.segment is not None
+        name = clean_name(row.name or video.segment.default_name)
+        if video.name in (name, clean_name(f"{video.segment.recording}_{name}")):
+            return video.name
+    return None
 
 
 def _compare_value(

@@ -24,6 +24,7 @@ from vsodpipe.report.training_data import inspect_run_data
 from vsodpipe.resolve.names import open_source
 from vsodpipe.score import saved
 from vsodpipe.score.run_inputs import read_run_record
+from vsodpipe.store.reader import Store
 from vsodpipe.store.updates import refuse_unfinished
 
 RUNS = Path("runs")
@@ -38,6 +39,7 @@ def trace_project() -> Status:
         datasets = [graph.open(root / name) for name in catalogue.list_datasets(root)]
         entries = sorted(folders.list_entries(root))
         stores = [graph.open_store(str(p)) for p in entries if p.suffix in folders.STORE_SUFFIXES]
+        stores += _open_stores_here(graph)
         parts = results.sort_inputs_first([*datasets, *manifests, *stores])
         updates = results.find_updates(parts)
     listed = {*datasets, *manifests}
@@ -57,6 +59,13 @@ def trace_project() -> Status:
     steps += map(_describe_run, sorted(file.parent for file in RUNS.glob(f"*/{record_files.RUN}")))
     steps += _describe_earlier_versions([root, *(Path(part.location).parent for part in parts)])
     return Status(steps, results.join_commands([*updates.values(), *unreadable.values()]))
+
+
+def _open_stores_here(graph: results.ResultGraph) -> Iterator[Result]:
+    """Yield the stores in the working directory, where other programs have zarr arrays too."""
+    for path in sorted(Path().glob("[!.]*.zarr")):
+        with suppress(VsodpipeError):
+            yield graph.open(Store(str(path)))
 
 
 def _open_manifests(graph: results.ResultGraph) -> tuple[list[Result], dict[Path, Change]]:

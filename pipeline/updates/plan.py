@@ -6,7 +6,7 @@ from dataclasses import dataclass, field, replace
 
 from vsodpipe.errors import few
 from vsodpipe.io.files import shorten_location
-from vsodpipe.io.images import IMAGE_SUFFIXES
+from vsodpipe.io.images import IMAGE_SUFFIXES, VIDEO_SUFFIXES
 from vsodpipe.updates.recognition import has_same_frames, recognise_videos
 from vsodpipe.updates.record import FRAMES, MASKS, VideoEntry, get_file_name, vacate_path
 
@@ -29,6 +29,9 @@ class UpdatePlan:
     """The videos whose files are gone. They stay as they are."""
     parted: dict[str, str] = field(default_factory=dict)
     """Name -> why its frames and labels may have parted, so that it needs `--confirm`."""
+    still_fitting: set[str] = field(default_factory=set)
+    """The parted video files of which only the frames differ. Until they are confirmed, they may be
+    other recordings, so the stored frames and labels still hold."""
     files: list[str] = field(default_factory=list)
     """Changed sources that are only compared as a whole, such as archives."""
 
@@ -38,6 +41,7 @@ class UpdatePlan:
 
     def add_change(self, name: str, key: str) -> None:
         self.changed[name] = tuple(dict.fromkeys((*self.changed.get(name, ()), key)))
+        self.still_fitting.discard(name)
 
     def list_unsettled(self, recorded: Sequence[VideoEntry]) -> set[str]:
         """Return the videos that keep no value which their present path does not give them."""
@@ -168,6 +172,8 @@ def _compare_video(
         if kept:
             same = "some of the same" if {*kept} & {*differing} else "the same"
             plan.parted[name] = f"has other frames, but {same} {_name_labels(kept, old, new)}"
+            if not (differing or new.images) and new.path.lower().endswith(tuple(VIDEO_SUFFIXES)):
+                plan.still_fitting.add(name)
     elif has_left:
         if other := [key for key in differing if key in known_keys]:
             plan.parted[name] = (

@@ -181,3 +181,37 @@ def test_segments_are_compared_and_updated_after_their_table_has_moved():
     assert vp.Store("s.zarr").read("part", 0, "gt").sum() == 14
     Path("parts.csv").unlink(), record("cat", 2)
     refuse("stats s.zarr"), refuse("pack s.zarr")
+
+
+@pytest.mark.parametrize("is_folder", [False, True])
+@pytest.mark.parametrize("command", ["import --own lab", "pack --size native --out lab.zarr"])
+def test_a_video_file_that_awaits_confirmation_only_warns(command, is_folder):
+    record("cat", 1, is_folder=is_folder)
+    succeed(f"{command} clips --masks masks")
+    stats = f"stats {command.split()[-1]}"
+    Path("masks").rename("old")
+    record("cat", 2, is_folder=is_folder)
+    shutil.rmtree("masks"), Path("old").rename("masks")
+    assert "to confirm: cat" in (refuse if is_folder else succeed)(stats).text
+    assert "to confirm: cat" in str(succeed("trace").value)
+    paint("cat", 1, 9)
+    refuse(stats)
+
+
+def test_names_that_are_swapped_in_a_table_of_segments_are_a_change():
+    record("cat", 1)
+    rows = "video,start_frame,end_frame,name\ncat,0,2,{}\ncat,1,3,{}\ncat,0,3,\n"
+    Path("p.csv").write_text(rows.format("a", "b"))
+    succeed("pack clips --segments p.csv --size native --out s.zarr")
+    Path("p.csv").write_text(rows.format("a", "b") + "\n")
+    assert succeed("trace").value["fits"]
+    Path("p.csv").write_text(rows.format("b", "a"))
+    assert "changed: a (img), b (img)" in refuse("stats s.zarr").error
+
+
+def test_trace_updates_a_store_that_no_manifest_lists():
+    record("cat", 1)
+    succeed("import --own lab clips --masks masks"), succeed("pack lab --size native --out s.zarr")
+    Path("other.zarr").mkdir(), paint("cat", 1, 9)
+    assert succeed("trace").value["commands"][-1] == "vsodpipe pack s.zarr"
+    assert "other.zarr" not in str(succeed("trace").value)

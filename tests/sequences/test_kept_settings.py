@@ -446,7 +446,7 @@ def test_given_vectors_reach_every_command(lab, command, name):
         assert "test again" not in "".join(lab.vsodpipe("trace", "run/maps")[1:])
         give_flow(lab, moving=moving - 1)
         if name == "s.zarr":
-            assert "given" in "".join(lab.vsodpipe("store", name, "--check")[1:])
+            assert "a: its maps have changed" in "".join(lab.vsodpipe("store", name, "--check")[1:])
         lab.run(command)
         assert "test again" in "".join(lab.vsodpipe("trace", "run/maps")[1:])
     lab.run(f"report run --manifest {name}")
