@@ -1,10 +1,11 @@
 """Match the names of videos against the patterns of `--remove` and `--confirm`."""
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from fnmatch import fnmatchcase
 
-from vsodpipe.errors import UsageError, few, similar
+from vsodpipe.errors import UsageError, few, shell, similar
 from vsodpipe.io.text import make_name_key
+from vsodpipe.updates.record import get_file_name, is_vacated
 
 
 class NamePatterns:
@@ -38,4 +39,23 @@ class NamePatterns:
             raise UsageError(
                 f"--remove {pattern}: {holder} has no such video.{similar(pattern, names)} It has "
                 f"{few(names) or 'none'}."
+            )
+
+
+def check_removal(is_removed: Callable[[str], bool], paths: Mapping[str, str]) -> None:
+    """Raise UsageError if `--remove` has the stored name of one video and the file name of another.
+
+    `paths` has the path of each stored name. A video that has no other name is removed.
+    """
+    file_names = {name: get_file_name(p) for name, p in paths.items() if p and not is_vacated(p)}
+    by_file_name = {file: name for name, file in file_names.items() if file != name}
+    for name, file_name in file_names.items():
+        other = by_file_name.get(name)
+        if other is None or file_name in paths or not is_removed(name):
+            continue
+        if not (is_removed(file_name) or is_removed(other)):
+            raise UsageError(
+                f"--remove {name}: may mean two videos. For the one that was stored as {name} and "
+                f"is now {file_name}, write {shell('--remove', file_name)}. For the one whose file "
+                f"is now called {name}, write {shell('--remove', other)}."
             )

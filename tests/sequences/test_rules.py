@@ -103,6 +103,18 @@ def test_other_frames_stop_the_update_whichever_of_them_are_stored(command, opti
 
 
 @ROADS
+def test_a_name_of_two_videos_removes_neither(command):
+    record("a", 1), record("b", 2)
+    succeed(command)
+    move("a", "c"), record("a", 3)
+    succeed(command)
+    error = refuse(f"{command} --remove a").error
+    assert "--remove c." in error and "--remove clips-a" in error
+    succeed(f"{command} --remove c")
+    assert read_widths(command).keys() == {2, 3}
+
+
+@ROADS
 def test_a_folder_that_moves_and_loses_an_image_is_the_same_video(command):
     start(command, is_folder=True)
     Path("masks/a/00001.png").unlink()

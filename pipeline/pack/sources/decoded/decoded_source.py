@@ -75,6 +75,7 @@ from vsodpipe.runtime.cores import choose_threads
 from vsodpipe.runtime.option_fields import NONE
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.store.settings import Size, check_frame_count, check_video_count
+from vsodpipe.updates.name_patterns import check_removal
 from vsodpipe.updates.record import vacate_path
 
 MAX_VIDEOS_PER_TASK = 64
@@ -170,6 +171,8 @@ class DecodedSource:
         self._check_headers(context)
         located, moves = self._follow_moves(context)
         videos, skipped, removed = self._collect_videos(located, moves)
+        whole_videos = (video for video in (*located.stored, *videos) if not video.segment)
+        check_removal(context.is_removed, {video.name: video.url for video in whole_videos})
         check_video_count(len(videos))
         failed = context.failed
         skipped += [BadVideo(v.url, failed[v.name]) for v in videos if v.name in failed]
