@@ -1,8 +1,10 @@
 """Recognise the recorded videos among those that a command has found: by content, else by path."""
 
+import os
 from collections import defaultdict
 from collections.abc import Callable, Container, Hashable, Iterable, Sequence
 
+from vsodpipe.io.images import VIDEO_SUFFIXES
 from vsodpipe.updates.record import VideoEntry, get_file_name
 
 
@@ -23,7 +25,14 @@ def recognise_videos(
         lambda old, new: old.path not in unread and has_same_frames(old, new),
     )
     pairing.match(lambda video: [video.path], lambda old, new: True)
+    # A file of another format finds the same labels, and so is at the same path.
+    pairing.match(_list_bare_paths, lambda old, new: old.path not in unread)
     return pairing.matches
+
+
+def _list_bare_paths(video: VideoEntry) -> list[str]:
+    path, suffix = os.path.splitext(video.path)
+    return [path] if suffix.lower() in VIDEO_SUFFIXES else []
 
 
 def has_same_frames(old: VideoEntry, new: VideoEntry) -> bool:

@@ -115,6 +115,16 @@ def test_a_name_of_two_videos_removes_neither(command):
 
 
 @ROADS
+def test_a_file_of_another_format_replaces_its_namesake(command):
+    record("a", 1), record("b", 2)
+    succeed(command)
+    Path("clips/a.mp4").unlink()
+    write_file("clips/a.mkv", [np.full((32, 48, 3), 60, np.uint8)] * 3)
+    succeed(stop(command))
+    assert read_widths(command) == {2: [4] * 3, 3: [2] * 3}
+
+
+@ROADS
 def test_a_folder_that_moves_and_loses_an_image_is_the_same_video(command):
     start(command, is_folder=True)
     Path("masks/a/00001.png").unlink()

@@ -176,8 +176,8 @@ def _move_video(video: ScannedVideo, entry: VideoEntry, source: FoundVideo | Non
             frames = replace(frames, files=compress(files))
         return replace(video, url=entry.path, frames=frames)
     moved = replace(video, url=source.url, pattern=source.pattern)
-    if not source.frames:
-        return replace(moved, stamp=entry.stamp)
+    if not source.frames:  # the old stamp makes the scan read another recording
+        return replace(moved, stamp=entry.stamp) if entry.content == frames.content else moved
     file_by_name = {frame.name: str(frame.img) for frame in source.frames}
     files = [(name, file_by_name.get(name, "")) for name in video.list_names()]
     return replace(moved, frames=replace(frames, files=compress(files)))
