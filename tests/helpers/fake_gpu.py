@@ -210,6 +210,8 @@ def _on_apple(func, args, kwargs):
     with torch._C.DisableTorchFunction():
         if func is torch.device or not (is_there or "mps" in targets):
             return func(*args, **kwargs)
+        if name == "__get__" and func.__self__ is Tensor.is_cpu:
+            return False
         if name == "__get__":
             return APPLE if func.__self__ is Tensor.device else _placed(func(*args), True)
         if name in ("to", "cpu"):
