@@ -223,9 +223,12 @@ class SourceTree:
     def _format_option(self, key: str, group: FileGroup) -> str:
         """Return an option with a pattern for folders like that of a group; empty without one."""
         parts = group.folder.split("/")[:-1]
-        if self.source != self.root or "://" in self.root or group.level == len(parts):
+        is_flat = group.level == len(parts)
+        if self.source != self.root or "://" in self.root or (is_flat and not _is_series(group)):
             return ""
-        if group.name:
+        if is_flat:
+            parts.append(group.form.rpartition("/")[2].replace("*", "{frame}.*"))
+        elif group.name:
             parents = self.videos.paths[key].parts if key in self.videos.paths else ()
             parts[: group.level] = ["*" if p in parents else p for p in parts[: group.level]]
             parts[group.level] = make_name_key(parts[group.level]).replace(group.name, VIDEO, 1)
@@ -237,6 +240,8 @@ class SourceTree:
         remedy = "Move the wrong ones away."
         if all(options) and len(set(options)) == len(options):
             remedy = f"Say which, with {' or '.join(options)}"
+        elif any(options) and len({group.folder for group in groups}) == 1:
+            remedy += f" If each is of one frame, name them with {max(options)}"
         places = few(list(map(self._locate, groups)))
         return DataError(f"{self.videos.aliases[key][0]}: has {noun} in {places}. {remedy}")
 
@@ -248,6 +253,11 @@ class SourceTree:
             f"{self._locate(group)}: does not fit its source, in which the files of a video are "
             f"{pattern}. {remedy}"
         )
+
+
+def _is_series(group: FileGroup) -> bool:
+    """Return whether files that share a folder are numbered after their video, as `cat_7.png`."""
+    return bool(group.name) and not group.form.endswith(".*")
 
 
 def _join(parts: Sequence[str]) -> str:

@@ -120,7 +120,8 @@ def settle_masks(
         earlier = NO_EARLIER_SOURCE
         if old := left.get(video.url) or left_for.get(wanted.source):  # also for a new video there
             encoding = old.encoding if old.options == wanted.options else ""
-            earlier = inspect(old.source, old.names, encoding)
+            names = old.names or name_forms.extract_names(old.source, video.pattern)
+            earlier = inspect(old.source, names, encoding)
         parts.setdefault((_recall(wanted, video, records, recorded), earlier), []).append(video)
     settled: dict[str, Convention] = {}
     new_parts = []

@@ -21,6 +21,7 @@ from vsodpipe.datasets.discovery.folder_videos import (
     report_reserved_names,
     select_and_report_masks,
 )
+from vsodpipe.datasets.discovery.recognition import choose_name
 from vsodpipe.datasets.file_model import DatasetFolder, VideoFiles
 from vsodpipe.datasets.lists import videos as list_videos
 from vsodpipe.datasets.naming import folders, frame_names
@@ -137,26 +138,26 @@ def find_for_import(
 ) -> DatasetFolder:
     """Return the videos at `paths` with the names that `import` gives them; see `find_at_paths`.
 
-    `cat/video.mp4` and `dog/video.mp4` are called cat and dog. Raises UsageError for other videos
-    with the same name, and DataError for a single still image.
+    `cat/video.mp4` and `dog/video.mp4` are called cat and dog, and `a/cat.mp4` and `b/cat.mp4`
+    a-cat and b-cat. Raises DataError for a single still image.
     """
     datasets = find_at_paths(paths, reporter, locate_unpacked, force=force)
     videos_by_file = {v.file or v.frames[0].img: v for dataset in datasets for v in dataset.videos}
     name_counts = Counter(video.name for video in videos_by_file.values())
-    videos: dict[str, tuple[Path, VideoFiles]] = {}
+    used_names = set(name_counts)
+    videos = []
     for video in videos_by_file.values():
         if video.file is not None and is_still_image(video.file):
             raise DataError(f"{video.file}: is a single image. Choose the folder with frames.")
-        path = video.file or video.frames[0].img.parent
-        if name_counts[video.name] > 1 and video.name == path.stem and folders.is_inner_name(path):
-            video = replace(video, name=path.parent.name)
-        if video.name in videos:
-            raise UsageError(
-                f"two videos are called {video.name}: {videos[video.name][0]} and {path}. Rename "
-                "one, or import them as two datasets."
-            )
-        videos[video.name] = path, video
-    return replace(datasets[0], videos=tuple(video for _, video in videos.values()))
+        if name_counts[video.name] > 1:
+            path = video.file or video.frames[0].img.parent
+            is_inner = folders.is_inner_name(path)
+            name = path.parent.name if is_inner and video.name == path.stem else video.name
+            outer_path = path.parent if is_inner and name == path.parent.name else path
+            video = replace(video, name=choose_name(name, str(outer_path), used_names))
+            used_names.add(video.name)
+        videos.append(video)
+    return replace(datasets[0], videos=tuple(videos))
 
 
 def _expand_group(name: str, root: Path) -> list[str]:

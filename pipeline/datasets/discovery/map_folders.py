@@ -50,6 +50,7 @@ class MapFolder:
     ) -> None:
         self.name = name
         self.root = Path(patterns.locate_base(str(source)))
+        self.source = str(source)
         self._videos = videos
         self._list_frames = list_frames
         self._suffixes = SUFFIXES.union(
@@ -161,9 +162,7 @@ class MapFolder:
             sample = images.sample_evenly(files, SAMPLE_SIZE - FEW_MASKS)
             detected = array_files.detect_role([*sample, *others])
             if _ROLES_BY_RANGE.index(detected) > _ROLES_BY_RANGE.index(role):
-                source = advice.quote_pattern(
-                    self._pattern.text if self._pattern else str(self.root)
-                )
+                source = advice.quote_pattern(self.source)
                 raise DataError(
                     f"{shorten_location(files[0])}: with these files, the map {key} looks like the "
                     f"role {detected}, but it has the role {role} ({ROLE_WORDS[role]}). Say which, "

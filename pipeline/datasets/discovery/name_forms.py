@@ -13,6 +13,7 @@ from itertools import chain, combinations
 
 from vsodpipe.datasets.discovery import found, locations, patterns
 from vsodpipe.datasets.discovery.matching import Matcher
+from vsodpipe.datasets.naming import file_tree
 from vsodpipe.datasets.naming.frame_names import DIGITS
 from vsodpipe.errors import use_slashes
 from vsodpipe.io.text import make_name_key
@@ -116,6 +117,15 @@ def insert_video_in_path(path: str, name: str, location: str) -> str:
         if (part := insert_video(parts[position], name, location)) != parts[position]:
             return "/".join([*parts[:position], part, *parts[position + 1 :]])
     return "/".join(parts)
+
+
+def extract_names(pattern: str, frame_pattern: str = "") -> str:
+    """Return the `names` for which `format_pattern` gives a user's `pattern`; empty for a path."""
+    names = file_tree.split_extension(use_slashes(pattern).rpartition("/")[2])[0]
+    if not patterns.is_pattern(pattern) or "{frame" not in names:
+        return ""
+    offset = patterns.read_offset(names) - patterns.read_offset(frame_pattern)
+    return patterns.set_offset(names, offset)
 
 
 def format_pattern(videos: Sequence[Matcher], names: str) -> str:

@@ -47,7 +47,7 @@ from vsodpipe.runtime.progress import Reporter
 
 @dataclass(frozen=True)
 class ImportRules:
-    """For `import`: every name is a path, and videos with the same name get no prefix."""
+    """For `import`: every name is a path."""
 
     work: Path
     """The folder into which archives are unpacked."""

@@ -10,7 +10,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from vsodpipe import record_files
-from vsodpipe.datasets.discovery import infer
+from vsodpipe.datasets.discovery import infer, name_forms
 from vsodpipe.datasets.discovery.found import Convention, FoundVideo
 from vsodpipe.datasets.discovery.map_folders import MapFolder
 from vsodpipe.datasets.discovery.matching import Matcher
@@ -119,7 +119,8 @@ def settle_map(
     if names != known:
         reporter.say(infer.describe_map(matchers, names))
     _check_names(matchers, [names] * len(matchers))
-    return Convention(source, names, folders=folder.folders)
+    typed = name_forms.extract_names(folder.source, videos[0].pattern if videos else "")
+    return Convention(source, typed or names, folders=folder.folders)
 
 
 def collect_conventions(

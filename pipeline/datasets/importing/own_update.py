@@ -5,6 +5,7 @@ from collections.abc import Collection, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
 
+from vsodpipe.datasets.discovery.locations import is_video_file
 from vsodpipe.datasets.discovery.recognition import choose_name
 from vsodpipe.datasets.importing import import_record, update
 from vsodpipe.datasets.importing.attribute_import import AttributeImport, AttributeUpdate
@@ -12,8 +13,8 @@ from vsodpipe.datasets.importing.dataset_plan import ImportPlan
 from vsodpipe.datasets.importing.import_types import ImportSettings
 from vsodpipe.io.text import make_name_key
 from vsodpipe.runtime.progress import Reporter
-from vsodpipe.updates.confirmation import require_confirmation
-from vsodpipe.updates.record import VideoEntry, vacate_path
+from vsodpipe.updates.confirmation import make_successor_error, require_confirmation
+from vsodpipe.updates.record import MASKS, VideoEntry, vacate_path
 
 
 @dataclass(frozen=True)
@@ -52,6 +53,7 @@ def decide_update(
         returning = left_out
     update.report_left_out(dataset, import_plan, left_out - returning, reporter)
     entries = [_apply_removal(entry, removed, returning) for entry in entries]
+    _check_successors(entries, plan.added)
 
     values = attributes.plan_update(dataset, entries, import_plan.recorded, plan)
     attributes.check_updates([values])
@@ -85,6 +87,16 @@ def _add_new_videos(import_plan: ImportPlan) -> list[VideoEntry]:
         used_names.add(make_name_key(entry.name))
         entries.append(entry)
     return entries
+
+
+def _check_successors(entries: Sequence[VideoEntry], added: Sequence[str]) -> None:
+    """Raise DataError if a new video with masks differs from an absent one only by its suffix."""
+    labelled = [entry for entry in entries if entry.labels.get(MASKS) and not entry.is_removed]
+    absent = {os.path.splitext(entry.path)[0]: entry.name for entry in labelled if entry.is_absent}
+    new_paths = set(added)
+    for path in (entry.path for entry in labelled if entry.path in new_paths):
+        if is_video_file(path) and (name := absent.get(os.path.splitext(path)[0])):
+            raise make_successor_error(name, path)
 
 
 def _names_anew(dataset: Path, sources: Sequence[str]) -> bool:

@@ -239,7 +239,8 @@ def _compare(
             or difference > MAX_DIFFERENCE * sum(map(max, shares))
         )
     if differs:
-        raise _make_mixture_error(painted[0].file, own, settled, values)
+        missed = (mask for mask in painted if not mask.measure_foreground(settled))
+        raise _make_mixture_error(next(missed, painted[0]).file, own, settled, values)
 
 
 def _make_mixture_error(

@@ -15,7 +15,7 @@ from typing import Any
 
 from vsodpipe.arrays import VECTOR_ARRAYS, Array, get_array
 from vsodpipe.datasets import array_files, given_flow, user_maps
-from vsodpipe.datasets.discovery import infer, matching, patterns
+from vsodpipe.datasets.discovery import infer, matching, name_forms, patterns
 from vsodpipe.datasets.discovery.found import FileSet
 from vsodpipe.datasets.discovery.map_folders import MapFolder
 from vsodpipe.datasets.importing import source_record
@@ -223,7 +223,8 @@ class MappedSource:
         known = self._recall(key, lambda entry: entry.names).get(str(folder.root), "")
         matchers = [self._make_matcher(key, videos[v], files) for v, files in folder.files.items()]
         if not any(matcher.needs_names for matcher in matchers):
-            return ""
+            frame_pattern = matchers[0].frame_pattern if matchers else ""
+            return name_forms.extract_names(folder.source, frame_pattern)
         earlier = infer.NO_EARLIER_SOURCE if known else self._find_earlier(folder, folders, videos)
         names = infer.settle_names(matchers, known, is_forced=context.is_rebuilt, earlier=earlier)
         if names != known and folder.name in self._given_maps:

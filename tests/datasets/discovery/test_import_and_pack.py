@@ -97,9 +97,10 @@ def test_both_refuse(run, videos, masks, arguments, words):
 
 @pytest.mark.slow
 class TestReleasedDifferences:
-    def test_only_pack_renames_namesakes(self, run):
+    def test_only_pack_keeps_the_suffix_of_namesakes(self, run):
         write_videos("clips/{v}/a.mp4")
-        assert "two videos are called a" in run(f"{IMPORT} clips", code=2)
+        run(f"{IMPORT} clips")
+        assert list(read_dataset()) == ["cat-a", "dog-a"]
         run(f"{PACK} clips")
         assert list(read_store()) == ["cat-a.mp4", "dog-a.mp4"]
 

@@ -276,6 +276,66 @@ def test_a_map_that_does_not_fit_its_role_stops_the_update(run, command, choice,
         assert dataset.read(video)["part"].unique().tolist() == values
 
 
+@COMMANDS
+def test_a_moved_source_keeps_the_offset_of_its_pattern(run, command):
+    write_videos(f"old/{FILES}")
+    write_masks("old/sam/{v}/{m}.png", [0, 2])
+    pattern = "old/sam/{video}/{frame+1}.png"
+    run(f"{command} old/clips --masks {pattern} --map edge={pattern}")
+    Path("old").rename("new")
+    run(f"{command} new/clips --masks new/sam --map edge=new/sam")
+    assert read_edges(command) == list_labelled(command) == [[0, 2]] * 2
+
+
+@COMMANDS
+def test_a_file_with_another_suffix_does_not_inherit_masks(run, command):
+    write_videos(FILES)
+    write_masks("sam/{v}/{n}.png", [0])
+    run(f"{command} clips --masks sam")
+    Path("clips/cat.mov").write_bytes(Path("clips/cat.mp4").read_bytes() + b"\0\0\0\x08free")
+    Path("clips/cat.mp4").unlink()
+    assert "out with --remove cat." in run(f"{command} clips --masks sam", code=2)
+    run(f"{IMPORT if command == IMPORT else 'pack s.zarr'} --remove cat")
+    run(f"{command} clips --masks sam")
+    dataset = VideoDataset("s.zarr" if command == PACK else "mine", keys=["gt"])
+    assert len(dataset.videos) == 2
+    assert all(dataset.read(video)["gt"][0].any() for video in dataset.videos)
+
+
+@COMMANDS
+@pytest.mark.parametrize(
+    ("encoding", "frames", "odd"), [("black", range(LENGTH), "fox/0"), ("ones", [2], "fox/2")]
+)
+def test_mixed_encodings_are_blamed_on_the_odd_file(run, command, encoding, frames, odd):
+    write_videos(FILES, [*VIDEOS, "fox"])
+    write_masks("sam/{v}/{n}.png")
+    shutil.copytree("sam/dog", "sam/fox")
+    for frame in frames:
+        encode_mask(render_mask(1, frame), encoding).save(f"sam/fox/{frame}.png")
+    assert f"sam/{odd}.png: " in run(f"{command} clips --masks sam", code=2)
+
+
+@COMMANDS
+def test_the_flat_masks_of_numbered_takes_get_a_pattern(run, command):
+    write_videos(FILES, ["cat", "cat_2"])
+    write_masks("sam/cat_{n}.png", [0, 2], ["cat"])
+    write_masks("sam/cat_2_{n}.png", [0, 2], ["dog"])
+    (option,) = list_options(run(f"{command} clips --masks sam", code=2))
+    run(f"{command} clips {option}")
+    assert list_labelled(command) == [[0, 2]] * 2
+
+
+def test_an_import_tells_namesakes_apart_by_their_folders(run):
+    write_videos("clips/{v}/first.mp4", ["cat"])
+    write_masks("sam/{v}/first/{n}.png", [0], ["cat"])
+    run(f"{IMPORT} clips/*/*.mp4 --masks sam")
+    write_videos("clips/{v}/first.mp4")
+    write_masks("sam/{v}/first/{n}.png", [1], ["dog"])
+    run(f"{IMPORT} clips/*/*.mp4 --masks sam")
+    masks = sorted(path.parts[-3::2] for path in Path("datasets/mine").glob("*/GT/*.png"))
+    assert masks == [("dog-first", "00001.png"), ("first", "00000.png")]
+
+
 def test_the_folders_of_namesakes_are_not_compared_in_pairs(run, monkeypatch):
     comparisons = []
     monkeypatch.setattr(VideoNames, "is_other_group", lambda *names: comparisons.append(names))

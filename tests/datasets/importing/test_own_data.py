@@ -324,9 +324,6 @@ def test_errors_name_the_file_and_leave_nothing(tmp_path: Path) -> None:
     (tmp_path / "cut.avi").write_bytes(file.read_bytes()[:3000])
     with pytest.raises(DataError, match=r"cut\.avi"):
         own(root, tmp_path / "cut.avi")
-    write_file(tmp_path / "b/a.avi", 2, 2)
-    with pytest.raises(UsageError, match="two videos are called a"):
-        own(root, file, tmp_path / "b/a.avi")
     with pytest.raises(UsageError, match="no video or folder matches"):
         own(root, tmp_path / "*.mp4")
     assert files_below(root) == set()
