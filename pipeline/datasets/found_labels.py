@@ -4,8 +4,9 @@ from collections import defaultdict
 from collections.abc import Container, Mapping, Sequence
 
 from vsodpipe.arrays import get_file_array
-from vsodpipe.datasets.discovery import infer
+from vsodpipe.datasets.discovery import infer, locations
 from vsodpipe.datasets.discovery.found import FileSet, FoundVideo
+from vsodpipe.errors import DataError
 from vsodpipe.updates.hashes import hash_labels
 from vsodpipe.updates.record import MASKS
 
@@ -61,3 +62,12 @@ def drop_unread_labels(
     `recorded` has the source of each label that it has, and `read` those of the command.
     """
     return {key: files for key, files in labels.items() if files or recorded.get(key, "") in read}
+
+
+def make_sharing_error(first: str, second: str, mask: str) -> DataError:
+    """Return the error for the videos at two paths or URLs, which would both get a `mask`."""
+    path = locations.to_path(second)
+    return DataError(
+        f"{first} and {second} have the same name, and would share the masks ({mask}). Put masks "
+        f"into folders like those of their videos, such as {path.parent.name}/{path.stem}."
+    )

@@ -6,8 +6,6 @@ from contextlib import contextmanager
 from itertools import pairwise
 
 from vsodpipe.errors import DataError, few, shell
-from vsodpipe.io.files import shorten_location
-from vsodpipe.runtime.python_call import spell_options
 from vsodpipe.updates.name_patterns import NamePatterns
 
 MAX_EXPLAINED = 10
@@ -75,13 +73,4 @@ def describe_absent(result: str, names: Sequence[str], command: Sequence[object]
     return (
         f"{result} keeps {few(names)}, which its sources no longer have. To remove {which}: "
         + shell(*command, *words)
-    )
-
-
-def make_successor_error(name: str, path: str) -> DataError:
-    """Return the error for a new file at `path` that has the name of an absent video with masks."""
-    return DataError(
-        f"{shorten_location(path)}: would get the masks of the absent video {name}. If it replaces "
-        f"that video, and the masks are its own, first take the old one out with "
-        f"{spell_options(remove=name)}. Otherwise rename the new file."
     )

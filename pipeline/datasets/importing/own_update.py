@@ -5,16 +5,18 @@ from collections.abc import Collection, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
 
-from vsodpipe.datasets.discovery.locations import is_video_file
+from vsodpipe.datasets.discovery import infer
+from vsodpipe.datasets.discovery.found import derive_video_name
 from vsodpipe.datasets.discovery.recognition import choose_name
+from vsodpipe.datasets.found_labels import make_sharing_error
 from vsodpipe.datasets.importing import import_record, update
 from vsodpipe.datasets.importing.attribute_import import AttributeImport, AttributeUpdate
 from vsodpipe.datasets.importing.dataset_plan import ImportPlan
 from vsodpipe.datasets.importing.import_types import ImportSettings
 from vsodpipe.io.text import make_name_key
 from vsodpipe.runtime.progress import Reporter
-from vsodpipe.updates.confirmation import make_successor_error, require_confirmation
-from vsodpipe.updates.record import MASKS, VideoEntry, vacate_path
+from vsodpipe.updates.confirmation import require_confirmation
+from vsodpipe.updates.record import MASKS, VideoEntry, is_vacated, vacate_path
 
 
 @dataclass(frozen=True)
@@ -53,7 +55,7 @@ def decide_update(
         returning = left_out
     update.report_left_out(dataset, import_plan, left_out - returning, reporter)
     entries = [_apply_removal(entry, removed, returning) for entry in entries]
-    _check_successors(entries, plan.added)
+    _check_shared_masks(dataset, import_plan, entries)
 
     values = attributes.plan_update(dataset, entries, import_plan.recorded, plan)
     attributes.check_updates([values])
@@ -89,14 +91,28 @@ def _add_new_videos(import_plan: ImportPlan) -> list[VideoEntry]:
     return entries
 
 
-def _check_successors(entries: Sequence[VideoEntry], added: Sequence[str]) -> None:
-    """Raise DataError if a new video with masks differs from an absent one only by its suffix."""
-    labelled = [entry for entry in entries if entry.labels.get(MASKS) and not entry.is_removed]
-    absent = {os.path.splitext(entry.path)[0]: entry.name for entry in labelled if entry.is_absent}
-    new_paths = set(added)
-    for path in (entry.path for entry in labelled if entry.path in new_paths):
-        if is_video_file(path) and (name := absent.get(os.path.splitext(path)[0])):
-            raise make_successor_error(name, path)
+def _check_shared_masks(
+    dataset: Path, import_plan: ImportPlan, entries: Sequence[VideoEntry]
+) -> None:
+    """Raise DataError if a video would get the masks of a namesake that is not listed."""
+    kept = [entry for entry in entries if not (entry.is_removed or is_vacated(entry.path))]
+    unlisted = [entry for entry in kept if entry.path and entry.path not in import_plan.found]
+    conventions = import_record.read_conventions(dataset).get(MASKS, {}) if unlisted else {}
+    owners = {
+        (derive_video_name(entry.path), conventions[entry.name].source): entry
+        for entry in unlisted
+        if entry.labels.get(MASKS) and entry.name in conventions
+    }
+    names = {name for name, _ in owners}
+    for entry in (entry for entry in kept if entry.path in import_plan.found):
+        video, name = import_plan.found[entry.path].video, derive_video_name(entry.path)
+        if name not in names or not (masks := infer.list_masks(video)):
+            continue
+        source = infer.find_source(video)
+        if (owner := owners.get((name, source))) and owner.content != entry.content:
+            own_folders = set(Path(entry.path).parent.parts) - set(Path(owner.path).parent.parts)
+            if own_folders.isdisjoint(set(Path(masks[0]).parts) - set(Path(source).parts)):
+                raise make_sharing_error(owner.path, entry.path, masks[0])
 
 
 def _names_anew(dataset: Path, sources: Sequence[str]) -> bool:

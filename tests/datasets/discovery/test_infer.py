@@ -288,18 +288,18 @@ def test_a_moved_source_keeps_the_offset_of_its_pattern(run, command):
 
 
 @COMMANDS
-def test_a_file_with_another_suffix_does_not_inherit_masks(run, command):
-    write_videos(FILES)
-    write_masks("sam/{v}/{n}.png", [0])
-    run(f"{command} clips --masks sam")
-    Path("clips/cat.mov").write_bytes(Path("clips/cat.mp4").read_bytes() + b"\0\0\0\x08free")
-    Path("clips/cat.mp4").unlink()
-    assert "out with --remove cat." in run(f"{command} clips --masks sam", code=2)
-    run(f"{IMPORT if command == IMPORT else 'pack s.zarr'} --remove cat")
-    run(f"{command} clips --masks sam")
+def test_namesakes_of_two_commands_do_not_share_masks(run, command):
+    write_videos("clips/{v}/first.mp4")
+    write_masks("sam/first/{n}.png", [0], ["cat"])
+    run(f"{command} clips/cat/first.mp4 --masks sam")
+    line = f"{command} clips/dog/first.mp4 --masks sam"
+    assert "would share the masks" in run(line, code=2)
+    shutil.rmtree("sam")
+    write_masks("sam/{v}/first/{n}.png", [0])
+    run(line)
     dataset = VideoDataset("s.zarr" if command == PACK else "mine", keys=["gt"])
-    assert len(dataset.videos) == 2
-    assert all(dataset.read(video)["gt"][0].any() for video in dataset.videos)
+    masks = [dataset.read(video)["gt"][0, 0].numpy() > 0 for video in dataset.videos]
+    assert {mask.tobytes() for mask in masks} == {render_mask(n, 0).tobytes() for n in (0, 1)}
 
 
 @COMMANDS

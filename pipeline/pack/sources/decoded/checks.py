@@ -8,7 +8,6 @@ have, and `stored_videos` are the videos that it has now.
 its frames and masks, which stay the same when files are moved.
 """
 
-import os
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 
@@ -17,6 +16,7 @@ import numpy as np
 from vsodpipe.arrays import get_file_array
 from vsodpipe.datasets.discovery import locations, matching, recognition
 from vsodpipe.datasets.discovery.found import FoundVideo
+from vsodpipe.datasets.found_labels import make_sharing_error
 from vsodpipe.datasets.left_out import ArrayCount
 from vsodpipe.datasets.masks import mask_survey, objects
 from vsodpipe.datasets.masks.mask_decoding import MaskEncoding
@@ -29,7 +29,7 @@ from vsodpipe.provenance.records.scanned import ScannedVideo
 from vsodpipe.provenance.records.store_record import DecodeSettings
 from vsodpipe.redaction import redact
 from vsodpipe.runtime.progress import Reporter
-from vsodpipe.updates.confirmation import describe_absent, make_successor_error
+from vsodpipe.updates.confirmation import describe_absent
 from vsodpipe.updates.record import is_vacated
 
 
@@ -52,15 +52,7 @@ def check_masks(
         owner = video_by_first_mask.setdefault(first_mask, video)
         is_new = any(stored_labels.get(v.name) != v.labels for v in (owner, video))
         if is_new and owner.url != video.url and owner.frames.content != video.frames.content:
-            for old, new in (owner, video), (video, owner):
-                if "://" not in old.url and not os.path.exists(old.url):
-                    raise make_successor_error(old.name, new.url)
-            path = locations.to_path(video.url)
-            raise DataError(
-                f"{owner.url} and {video.url} have the same name, and would share the masks "
-                f"({first_mask}). Put masks into folders like those of their videos, such as "
-                f"{path.parent.name}/{path.stem}."
-            )
+            raise make_sharing_error(owner.url, video.url, first_mask)
 
 
 def _check_no_masks_lost(video: ScannedVideo, old: ScannedVideo | None, is_forced: bool) -> None:
