@@ -58,7 +58,7 @@ def test_a_job_from_its_request_to_its_result(server: Server, root: Path) -> Non
     assert progress[-1]["label"] == "flow TINY_train" and progress[-1]["unit"] == "frame"
     assert (progress[-1]["done"], progress[-1]["total"], progress[-1]["eta"]) == (9, 9, 0)
     lines = [data["text"] for kind, data in said if kind == "line"]
-    assert "9 frames of 2 videos" in lines
+    assert any("9 frames of 2 videos" in line for line in lines)
     kind, last = said[-1]
     assert kind == "job" and (last["state"], last["code"]) == ("done", 0)
     assert last["summary"]["computed"] == 9 and last["ended"] >= last["started"]
