@@ -389,6 +389,8 @@ class Journey:
             rows = (f"{f.name},0,{self.segment_ends[f]},{f.stem}\n" for f in recordings)
             Path(f"{name}.csv").write_text("video,start,end,name\n" + "".join(rows))
             options += [] if is_update else ["--segments", f"{name}.csv"]
+            if is_update and choices.update == "other frames":  # but with the same row
+                options += ["--confirm", "cat_cut"]
         if choices.form not in IN_DATA_ROOT:
             options += ["--out", self.locate_store(name)]
         if choices.way == "pack --engine" and self.engine:
