@@ -174,7 +174,7 @@ def test_a_table_speaks_for_its_own_recordings():
         ("rec --masks masks", "rec/park --masks masks"),
         ("rec --segments parts.csv", "rec --confirm park"),
         pytest.param("rows.txt", "rows.txt --confirm park", marks=pytest.mark.slow),
-        pytest.param("rec --map edge=masks", "rec --force", marks=pytest.mark.slow),
+        pytest.param("rec --map edge=masks", "rec --confirm park", marks=pytest.mark.slow),
     ],
 )
 def test_a_removed_video_stays_out_until_it_is_asked_for(source, undo):
