@@ -132,7 +132,7 @@ def _hash_labels(
     with discovery.peek_masks(source.masks, classes, conventions) as videos:
         read = list_mask_sources(videos)
         sources = {
-            v.url: {MASKS: v.labels.convention.source} for v in stored if v.labels.convention
+            v.url: {MASKS: v.labels.convention.shared_source} for v in stored if v.labels.convention
         }
         all_labels = hash_found_labels(videos)
         for position, (video, labels) in enumerate(zip(videos, all_labels, strict=True)):

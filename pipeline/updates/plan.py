@@ -8,7 +8,14 @@ from vsodpipe.errors import few
 from vsodpipe.io.files import shorten_location
 from vsodpipe.io.images import IMAGE_SUFFIXES, VIDEO_SUFFIXES
 from vsodpipe.updates.recognition import has_same_frames, recognise_videos
-from vsodpipe.updates.record import FRAMES, MASKS, VideoEntry, get_file_name, vacate_path
+from vsodpipe.updates.record import (
+    FRAMES,
+    MASKS,
+    VideoEntry,
+    get_file_name,
+    shares_files,
+    vacate_path,
+)
 
 
 @dataclass(frozen=True)
@@ -162,11 +169,7 @@ def _compare_video(
 
     if old.content != new.content and not has_same_frames(old, new):
         plan.replaced.append(name)
-        kept = [
-            key
-            for key, files in old.labels.items()
-            if not {*files.split()}.isdisjoint(new.labels.get(key, "").split())
-        ]
+        kept = [key for key in old.labels if shares_files(old.labels, new.labels, key)]
         if old.values and old.values.keys().isdisjoint(differing):  # a row counts as one label
             kept += old.values
         if kept:

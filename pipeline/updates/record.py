@@ -40,6 +40,11 @@ class VideoEntry:
     """Whether an earlier release has followed it to this path, perhaps without its labels."""
 
 
+def shares_files(first: Mapping[str, str], second: Mapping[str, str], key: str) -> bool:
+    """Return whether the `labels` of two entries have the same files, or some, under a `key`."""
+    return not {*first.get(key, "").split()}.isdisjoint(second.get(key, "").split())
+
+
 def get_file_name(path: str) -> str:
     """Return what masks and rows may call the video at `path`: `cat` also for `cat/RGB`."""
     folder, name = os.path.split(path)

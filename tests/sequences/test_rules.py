@@ -125,6 +125,25 @@ def test_a_file_of_another_format_replaces_its_namesake(command):
 
 
 @ROADS
+def test_an_absent_video_leaves_its_folder_of_masks_to_a_new_one(command):
+    record("a", 1), record("b", 2)
+    succeed(command)
+    record("a", 3), Path("clips").rename("takes")
+    succeed(command.replace("clips", "takes"))
+    assert read_widths(command) == {1: [2] * 3, 2: [4] * 3, 3: [6] * 3}
+
+
+@ROADS
+def test_the_only_video_keeps_its_loose_masks_when_another_comes(command):
+    record("a", 1)
+    Path("masks/a").rename("loose"), Path("masks").rmdir(), Path("loose").rename("masks")
+    succeed(command)
+    record("b", 2)
+    succeed(command)
+    assert read_widths(command) == {1: [2] * 3, 2: [4] * 3}
+
+
+@ROADS
 def test_a_folder_that_moves_and_loses_an_image_is_the_same_video(command):
     start(command, is_folder=True)
     Path("masks/a/00001.png").unlink()

@@ -120,6 +120,15 @@ class Convention:
     folders: str = ""
     """The pattern of its folders, such as `{video}/GT/*`; empty for a pattern or a layout."""
 
+    @property
+    def shared_source(self) -> str:
+        """The `source`; empty if it had the files of only one video, which do not name it.
+
+        Such files belong to no video once there are several, and yet have not been deleted.
+        """
+        is_nameless = self.folders and "{video}" not in self.source + self.folders + self.names
+        return "" if is_nameless else self.source
+
 
 def recall_folders(conventions: Iterable[Convention], source: str) -> str:
     """Return the pattern of folders that is recorded for a path or URL; empty without one."""

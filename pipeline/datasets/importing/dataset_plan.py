@@ -95,7 +95,9 @@ def plan_import(
             old = by_path.get(entry.path)
             if old and not old.is_unchecked and has_same_frames(old, entry):
                 sources = {
-                    key: c[old.name].source for key, c in conventions.items() if old.name in c
+                    key: c[old.name].shared_source
+                    for key, c in conventions.items()
+                    if old.name in c
                 }
                 hashes = drop_unread_labels(hashes, sources, read)
             earlier = found.get(entry.path)

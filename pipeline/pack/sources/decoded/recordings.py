@@ -143,7 +143,7 @@ def drop_left_labels(
     def has_left_masks(old: ScannedVideo, video: ScannedVideo) -> bool:
         if old.url != video.url or old.former_urls:
             return reads_masks or get_file_name(old.url) != get_file_name(video.url)
-        return old.labels.convention is not None and old.labels.convention.source in sources
+        return old.labels.convention is not None and old.labels.convention.shared_source in sources
 
     videos = []
     for old, video in zip(stored, located, strict=True):
