@@ -99,7 +99,8 @@ def plan_import(
                     for key, c in conventions.items()
                     if old.name in c
                 }
-                hashes = drop_unread_labels(hashes, sources, read)
+                new_hashes = {key: files for key, files in hashes.items() if key not in old.labels}
+                hashes = drop_unread_labels(hashes, sources, read) | new_hashes
             earlier = found.get(entry.path)
             if earlier is None or hashes.get("gt") or not earlier.entry.labels.get("gt"):
                 found[entry.path] = FoundSource(replace(entry, labels=hashes), video, finding)
