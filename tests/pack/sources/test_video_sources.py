@@ -67,7 +67,7 @@ def test_masks_beside_the_videos_can_be_ignored(pack):
     assert read_masks() == {"a": {}}
     assert "keeps --masks none" in pack("clips") and read_masks() == {"a": {}}
     pack("clips", "--masks", "masks")
-    assert read_masks() == {"a": {0: 0}} and "keeps --masks" not in pack("clips")
+    assert read_masks() == {"a": {0: 0}} and "keeps --masks masks" in pack("clips")
 
 
 @pytest.mark.slow
@@ -85,7 +85,7 @@ def test_masks_none_replaces_an_earlier_pattern(pack, vsodpipe, source):
     assert "OUTDATED" not in "".join(vsodpipe("trace", "s.zarr")[1:])
     write_video("clips/b.mp4", 1)
     assert "keeps --masks none" in pack_clips()
-    assert read_masks() == {"a": {0: 0}, "b": {}}
+    assert read_masks() == {"a": {}, "b": {}}
     pack_clips("--masks", pattern)
     assert "keeps --masks 'truth/" in pack_clips()
     assert read_masks() == {"a": {0: 0}, "b": {1: 1}}
@@ -104,7 +104,7 @@ def test_namesakes_never_share_masks(pack):
 
 
 @pytest.mark.slow
-def test_another_folder_adds_masks_and_force_keeps_them(pack):
+def test_another_folder_replaces_masks_and_force_keeps_them(pack):
     write_video("clips/a.mp4", 0)
     write_video("clips/b.mp4", 1)
     write_video("later/c.mp4", 2)
@@ -112,8 +112,8 @@ def test_another_folder_adds_masks_and_force_keeps_them(pack):
     write_masks("first/b", [0], SIZE)
     write_masks("second/b", [2], SIZE)
     pack("clips", "--masks", "first")
-    assert "keeps 1 mask of an earlier" in pack("clips", "--masks", "second")
-    expected = {"a": {0: 0}, "b": {0: 0, 2: 2}}
+    assert "replace all earlier ones" in pack("clips", "--masks", "second")
+    expected = {"a": {0: 0}, "b": {2: 2}}
     assert read_masks() == expected and "up to date" in pack("clips", "--masks", "second")
     pack("later", "--force", "--stride", "2")
     assert read_masks() == {**expected, "c": {}} and len(Store("s.zarr")) == 6
@@ -122,14 +122,16 @@ def test_another_folder_adds_masks_and_force_keeps_them(pack):
 
 
 @pytest.mark.slow
-def test_new_masks_of_a_moved_video_do_not_displace_stored_ones(pack):
+def test_new_masks_of_a_moved_video_need_a_confirmation(pack):
     write_video("clips/a.mp4", 0)
     write_masks("first/a", [0], SIZE)
     write_masks("second/a", [2], SIZE)
     pack("clips", "--masks", "first")
     os.rename("clips", "moved")
-    pack("moved", "--masks", "second")
-    assert read_masks() == {"a": {0: 0, 2: 2}}
+    assert "--confirm a" in pack("moved", "--masks", "second", code=2)
+    assert read_masks() == {"a": {0: 0}}
+    pack("moved", "--masks", "second", "--confirm", "a")
+    assert read_masks() == {"a": {2: 2}}
 
 
 def test_masks_of_skipped_frames_are_counted_or_refused(pack):
@@ -238,7 +240,7 @@ def test_a_store_keeps_the_source_that_it_was_made_from(pack, vsodpipe, data_roo
     assert vsodpipe("flow", "TINY_test", *engine)[0] == 0
     assert "up to date" in pack("TINY_test", *engine, out=None)
     assert "up to date" in pack("TINY_test", out=None)
-    assert vsodpipe("flow", "TINY_test", "--engine", "dis", "--force")[0] == 0
+    assert vsodpipe("flow", "TINY_test", "--engine", "dis", "--preset", "fast", "--force")[0] == 0
     assert "keeps its engine, though the flow files" in pack("TINY_test", out=None)
 
 
