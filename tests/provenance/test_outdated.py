@@ -141,6 +141,7 @@ def test_commands_stop_unless_the_stored_state_is_meant(made):
     succeed(f"{TRAIN} --run runs/a")  # a run that has begun keeps its data
     succeed("test runs/a --network net.py --dataset toy --device cpu")  # which reads no mask
     files.save_video_file(Path("clips/dog.avi"), replace(SHORT, recording=2))
+    write_masks("dog", replace(SHORT, empty_masks=(1,)))
     for command in (
         f"{TRAIN} --run runs/b",
         "test runs/a --network net.py --dataset toy --device cpu",

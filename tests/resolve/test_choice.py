@@ -184,7 +184,7 @@ decoded, no files  | -    | N       | N.32!      | error      | error  | N      
 corrected mask     | -    | error   | N.32!      | N.32!      | error  | error    | -      | old
 exact, corrected   | -    | error   | N.32!      | N.32!      | error  | error    | -      | old
 sized, corrected   | -    | error   | N.32.2!    | N.32.2!    | error  | error    | -      | old
-other vectors      | -    | N       | N.32!      | N.32!      | error  | error    | -      | old
+other vectors      | -    | error   | N.32!      | N.32!      | error  | error    | -      | old
 other flow         | -    | error   | N.32!      | N.32!      | error  | error    | -      | old
 added video        | -    | error   | N.32!      | N.32!      | error  | error    | -      | old
 removed video      | -    | N       | N.32!      | N.32!      | error  | error    | -      | old
