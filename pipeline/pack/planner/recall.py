@@ -4,6 +4,7 @@ import os
 from dataclasses import replace
 from pathlib import Path
 
+from vsodpipe.datasets.discovery.locations import is_video_file
 from vsodpipe.errors import DataError, use_slashes
 from vsodpipe.io.files import shorten_location, shorten_path
 from vsodpipe.pack.options import PackOptions
@@ -78,8 +79,7 @@ def _name_sources(update: PackOptions, store: Store) -> list[PackOptions]:
     except DataError as error:
         raise DataError(f"{error} Name them, and the store with --out.") from error
     if isinstance(origin, Path) and store_origin.mirrors_folder(store):
-        masks = update.masks or next((source.masks for source in sources), None)
-        return [replace(update, name=origin.name, data=shorten_path(origin.parent), masks=masks)]
+        return _name_dataset(update, origin, sources)
     if origin is not None and not isinstance(origin, Path):
         return [replace(update, name=use_slashes(str(origin.source.file)))]
     return [
@@ -91,6 +91,18 @@ def _name_sources(update: PackOptions, store: Store) -> list[PackOptions]:
             segments=update.segments or source.segments,
         )
         for source in _choose_readable(update, store, sources)
+    ]
+
+
+def _name_dataset(
+    update: PackOptions, folder: Path, sources: list[RecordedSource]
+) -> list[PackOptions]:
+    """Return `update` for a dataset, and then for the video files that were added to its store."""
+    added = [source for source in sources if all(map(is_video_file, source.names))]
+    masks = update.masks or next((s.masks for s in sources if s not in added), None)
+    return [
+        replace(update, name=folder.name, data=shorten_path(folder.parent), masks=masks),
+        *(replace(update, name=s.names[0], more=s.names[1:], masks=s.masks) for s in added),
     ]
 
 
