@@ -233,6 +233,12 @@ def make_relative(path: str | Path, folder: str | Path) -> str:
         return use_slashes(os.path.abspath(path))
 
 
+def resolve_recorded_path(name: str, file: Path) -> Path:
+    """Return the path `name` that `file` has recorded, from here or from a parent of `file`."""
+    candidates = [Path(name), *(folder / name for folder in file.absolute().parents)]
+    return next((path for path in candidates if path.exists()), Path(name))
+
+
 def is_free(folder: Path) -> bool:
     """Return whether `folder` is missing or holds nothing but leftovers of a killed run."""
     if not folder.is_dir():

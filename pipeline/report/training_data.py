@@ -11,13 +11,12 @@ from typing import NamedTuple
 from vsodpipe import record_files
 from vsodpipe.errors import VsodpipeError, counted, few
 from vsodpipe.io.derived import list_changed_keys
-from vsodpipe.io.files import shorten_path
+from vsodpipe.io.files import resolve_recorded_path, shorten_path
 from vsodpipe.manifest import hashing
 from vsodpipe.manifest.source import Source
 from vsodpipe.models.provenance import INIT_STAGE, TrainingProvenance, VideoHashes
 from vsodpipe.resolve.dataset import Dataset
 from vsodpipe.resolve.names import open_source
-from vsodpipe.score import saved
 from vsodpipe.score.run_inputs import read_run_record
 from vsodpipe.train import data_hashes
 
@@ -50,7 +49,7 @@ def inspect_stage_data(
         stages: Names of the stages to check.
         file: Where `provenance` was read; relative paths are resolved against this file.
     """
-    manifest = shorten_path(saved.resolve_path(str(provenance.get("manifest")), file))
+    manifest = shorten_path(resolve_recorded_path(str(provenance.get("manifest")), file))
     train_hashes: dict[str, VideoHashes] = {}
     validation_hashes: dict[str, VideoHashes] = {}
     for stage in stages:

@@ -6,6 +6,7 @@ from pathlib import Path
 
 from vsodpipe import models, record_files
 from vsodpipe.errors import DataError, UsageError, shell, unknown
+from vsodpipe.io.files import resolve_recorded_path
 from vsodpipe.manifest.source import Source
 from vsodpipe.models import choose, own_file, variants, weights_io
 from vsodpipe.models.provenance import RunRecord, read_run_json
@@ -17,7 +18,6 @@ from vsodpipe.run.datasets import Splits
 from vsodpipe.run.options import Network, RunOptions
 from vsodpipe.runtime import devices, own_code
 from vsodpipe.runtime.progress import Reporter
-from vsodpipe.score import saved
 from vsodpipe.train import continuing, run_folder
 from vsodpipe.train import job as train_job
 from vsodpipe.train.job import A2S_V2
@@ -109,7 +109,7 @@ def read_origin(network: Network) -> Path | None:
     """Return the manifest that the training of `network` began with; None if it has not begun."""
     for run in list_runs(network)[:1]:
         if metadata := read_metadata(run):
-            return saved.resolve_path(str(metadata.get("manifest")), run / record_files.RUN)
+            return resolve_recorded_path(str(metadata.get("manifest")), run / record_files.RUN)
     return None
 
 

@@ -5,10 +5,9 @@ from pathlib import Path
 
 from vsodpipe import record_files
 from vsodpipe.errors import DataError, UsageError
-from vsodpipe.io.files import shorten_path
+from vsodpipe.io.files import resolve_recorded_path, shorten_path
 from vsodpipe.manifest.source import Source
 from vsodpipe.models.provenance import RunRecord, read_run_json
-from vsodpipe.score.saved import resolve_path
 
 
 def is_run(path: Path) -> bool:
@@ -32,7 +31,9 @@ def read_run_record(run: Path) -> RunRecord:
 def find_training_manifest(run: Path) -> Path | str:
     """Return the manifest of a run, relative to the working directory."""
     name = str(read_run_record(run).get("manifest"))
-    return name if "://" in name else shorten_path(resolve_path(name, run / record_files.RUN))
+    return (
+        name if "://" in name else shorten_path(resolve_recorded_path(name, run / record_files.RUN))
+    )
 
 
 def _list_default_manifests(paths: Sequence[Path]) -> list[str]:

@@ -18,7 +18,7 @@ from vsodpipe.errors import DataError, VsodpipeError, few, format_share
 from vsodpipe.flows.records.record import has_fingerprint
 from vsodpipe.io import derived, fingerprints
 from vsodpipe.io.derived import Record
-from vsodpipe.io.files import read_json, write_bytes
+from vsodpipe.io.files import read_json, resolve_recorded_path, write_bytes
 from vsodpipe.io.precision import are_equivalent
 from vsodpipe.resolve.names import open_source
 from vsodpipe.runtime.progress import Reporter, escape_unprintable
@@ -83,10 +83,12 @@ def compare_with_files(
 
     `result` is what `vsodpipe eval` wrote into `file`. Raises DataError if either is missing.
     """
-    sources = [open_source(resolve_path(name, file)) for name in result["manifests"]]
+    sources = [open_source(resolve_recorded_path(name, file)) for name in result["manifests"]]
     for dataset, methods in tables.group_by_dataset(result).items():
         for method, scored in methods.items():
-            folders = match_maps.find_folders([resolve_path(scored["maps"], file)], sources)
+            folders = match_maps.find_folders(
+                [resolve_recorded_path(scored["maps"], file)], sources
+            )
             (folder,) = (candidate for candidate in folders if candidate.dataset.name == dataset)
             inputs = build_record(folder)["inputs"]
             yield (
@@ -117,12 +119,6 @@ def find_outdated(file: Path) -> dict[tuple[str, str], str]:
         except DataError:
             outdated[key] = "frames have changed since the maps were made: test again"
     return outdated
-
-
-def resolve_path(name: str, file: Path) -> Path:
-    """Return the path `name` of the result in `file`, from here or from a parent of `file`."""
-    candidates = [Path(name), *(folder / name for folder in file.absolute().parents)]
-    return next((path for path in candidates if path.exists()), Path(name))
 
 
 def build_record(folder: Folder) -> EvalRecord:

@@ -9,6 +9,7 @@ from typing import NamedTuple
 from pydantic import TypeAdapter
 
 from vsodpipe.errors import DataError, VsodpipeError, WeightsError
+from vsodpipe.io.files import resolve_recorded_path
 from vsodpipe.manifest.extent import UNKNOWN_SPAN, Extent
 from vsodpipe.manifest.source import Source
 from vsodpipe.models import checkpoint
@@ -16,7 +17,6 @@ from vsodpipe.models.provenance import VideoHashes
 from vsodpipe.resolve import names
 from vsodpipe.resolve.dataset import Dataset, list_datasets
 from vsodpipe.score.map_records import MapDetails
-from vsodpipe.score.saved import resolve_path
 from vsodpipe.stats.content_hashes import hash_sources
 from vsodpipe.stats.leaks import find_common_subjects, find_proven_leaks
 from vsodpipe.stats.recordings import RecordingIndex, Relation, place_video
@@ -221,7 +221,7 @@ def _open_training_manifest(saved: checkpoint.Checkpoint, dataset: Dataset) -> l
     location = saved.provenance.get("manifest")
     if isinstance(location, str) and "://" not in location and location != str(dataset.source.file):
         with suppress(VsodpipeError):  # inference does not need the training data
-            return [names.open_source(resolve_path(location, saved.file))]
+            return [names.open_source(resolve_recorded_path(location, saved.file))]
     return []
 
 

@@ -15,7 +15,7 @@ from vsodpipe.datasets.attributes.matching import hash_rows, list_other_rows
 from vsodpipe.datasets.discovery.found import derive_video_name
 from vsodpipe.datasets.owners import VideoPlace
 from vsodpipe.pack.source import Listing, PackVideo
-from vsodpipe.pack.sources.decoded.decoded_source import DecodedSource
+from vsodpipe.pack.sources.decoded.decoded_source import decodes_whole_dataset
 from vsodpipe.pack.sources.decoded.label_arrays import collect_source_files
 from vsodpipe.pack.sources.decoded.recordings import has_other_recording
 from vsodpipe.pack.sources.mapped_video import MappedVideo, get_place, get_scan
@@ -195,8 +195,7 @@ class Turnover:
 
     def _list_label_files(self, videos: Group) -> Mapping[str, list[FrameFile]]:
         """Return array -> files, for the masks and maps that `pack` has paired with `videos`."""
-        source = self.request.source
-        is_of_dataset = isinstance(source, DecodedSource) and not source.keep_unlisted
+        is_of_dataset = decodes_whole_dataset(self.request.source)
         files: dict[str, list[FrameFile]] = defaultdict(list)
         for video in videos:
             scan = get_scan(video)

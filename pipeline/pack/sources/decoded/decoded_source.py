@@ -543,6 +543,11 @@ class DecodedSource:
         return count, size, reader
 
 
+def decodes_whole_dataset(source: object) -> bool:
+    """Return whether a source of any kind decodes the videos of a dataset, and no others."""
+    return isinstance(source, DecodedSource) and not source.keep_unlisted
+
+
 def _plan_label_readers(
     video: ScannedVideo, start: int, stop: int, arrays: Collection[str]
 ) -> list[RowReader]:
