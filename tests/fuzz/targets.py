@@ -305,7 +305,7 @@ def picture(folder: Path) -> Made:
             lambda: mask_survey.survey_masks([file]),
             lambda: images.read_map(file),
             lambda: mask_survey.survey_masks([file], maps=True),
-            lambda: mask_rules.can_link(WHITE_ON_BLACK, (file,)),
+            lambda: mask_rules.can_copy(WHITE_ON_BLACK, (file,)),
             lambda: fbms.read_regions(file),
             *(
                 lambda rule=rule: mask_rules.read_mask_of_size(rule, (file,), (9, 12))

@@ -98,7 +98,8 @@ def test_a_check_compares_the_videos_and_masks_on_this_machine(vsodpipe, clips):
     code, _, err = vsodpipe("store", "s.zarr", "--check")
     assert code == 2 and "a.mp4: has changed" in err and "a/00000: gt has changed" in err
     assert not Path("s.zarr/.pack").exists()
-    assert vsodpipe("pack", *words)[0] == 0 and vsodpipe("store", "s.zarr", "--check")[0] == 0
+    assert vsodpipe("pack", *words, "--confirm", "a")[0] == 0  # one of its masks is unchanged
+    assert vsodpipe("store", "s.zarr", "--check")[0] == 0
 
 
 @pytest.mark.parametrize("name", ["../notes.old", "img/../../notes.old", "img/..\\..\\notes.old"])

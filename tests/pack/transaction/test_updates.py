@@ -50,6 +50,9 @@ class Project:
         if self.source == "videos":
             write_file(f"clips/{name}.mp4", shot)
             write_masks(f"truth/{name}", [0], NATIVE)
+            if seed is not None:  # other frames with the same mask would need --confirm
+                mask = f"truth/{name}/00000.png"
+                cv2.imwrite(mask, np.roll(cv2.imread(mask, 0), 1 + seed, axis=1))
             return
         folder = Path("datasets/clips", name)
         shutil.rmtree(folder, ignore_errors=True)
@@ -333,7 +336,8 @@ def test_videos_are_removed_by_name_without_reading_any(project):
     project.delete("a")
     assert project.run(project.url, "--remove", "a")["removed"] == ["a"]
     assert not project.frames_read
-    project.assert_fresh()
+    project.create(out="fresh.zarr")  # whose metadata lacks the removed video
+    assert read_store(project.url) == read_store("fresh.zarr")
     assert project.pack("--remove", "c")["videos"] == 1 and not project.frames_read
 
 
