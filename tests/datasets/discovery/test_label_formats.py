@@ -112,7 +112,7 @@ def test_copies_of_benchmarks(run, source, card, dataset, video, frames, masks):
     write_masks(f"copy/{masks.format(v=video)}/{{n}}.png", [2], ["cat"])
     shutil.make_archive("copy", "zip", "copy")
     said = run(f"import {card} {source}")
-    assert "official videos are missing" in said and f"frame 2 of {video} <-" in said
+    assert "official videos are missing" in said and f"frame 2 of {video} has the mask" in said
     assert np.array_equal(read_dataset(dataset)[video][2].ids, render_mask(0, 2))
     run(f"import segtrack2 {source}", code=2)
 
