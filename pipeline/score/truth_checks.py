@@ -95,6 +95,6 @@ def _seem_swapped(folder: Folder) -> bool:
             return False
         mask = folder.dataset.read_soft_mask(frames[title])
         if len(np.unique(mask)) > MAX_MASK_LEVELS:
-            grey += np.count_nonzero((mask >= 16) & (mask < 240))
-        foreground += np.count_nonzero(mask >= 16)
+            grey += int(np.count_nonzero((mask >= 16) & (mask < 240)))
+        foreground += int(np.count_nonzero(mask >= 16))
     return grey > MAX_SOFT_SHARE * foreground
