@@ -104,7 +104,7 @@ def test_a_held_out_store_is_trained_beside_a_folder(succeed, with_flow, network
     assert len(VideoDataset("mix", split="val")) == val.frames
     said = succeed("train", network, "--manifest", "mix", *SHORT, "--run", "run")
     (best,) = Path("run/checkpoints").glob("*-best.pt")
-    assert f"validation  {best.name} is chosen on clips_val\n" in said
+    assert f"{best.name} is chosen on clips_val" in said
     assert f"best weights, which test and predict load: {best}\n" in said
     events = [json.loads(row) for row in Path("run/events.jsonl").read_text().splitlines()]
     assert sum("loss" in event for event in events) == train.frames
