@@ -69,5 +69,6 @@ def make_sharing_error(first: str, second: str, mask: str) -> DataError:
     path = locations.to_path(second)
     return DataError(
         f"{first} and {second} have the same name, and would share the masks ({mask}). Put masks "
-        f"into folders like those of their videos, such as {path.parent.name}/{path.stem}."
+        f"into folders like those of their videos, such as {path.parent.name}/{path.stem}. If the "
+        "first video is no longer wanted, take it out with --remove."
     )

@@ -84,7 +84,7 @@ def test_an_import_sets_aside_frames_masks_and_flow():
     assert read_folder(aside / "b") == first
 
     record("b", 3)  # its first mask is already that of the next video
-    succeed(IMPORT)
+    succeed(f"{IMPORT} --confirm b")
     (second,) = set(list_aside()) - {aside}
     assert (second / "b/GT/00000.png").read_bytes() == (aside / "b/GT/00000.png").read_bytes()
 
@@ -98,7 +98,7 @@ def test_old_and_new_videos_train_together(command):
     if command == IMPORT:
         succeed("flow lab_train --engine dis")
     record("a", 1)
-    follow_advice(succeed(f"{command} --masks drawn").text)
+    follow_advice(succeed(f"{command} --masks drawn --confirm a").text)
     assert len(vp.VideoDataset("manifests/all_lab_train.json")) == 4
     assert "old-" in succeed(f"{shlex.join(TRAIN)} --manifest manifests/all_lab_train.json").text
 
@@ -249,8 +249,9 @@ def test_new_frames_with_old_maps_stop_the_update(command, key):
     succeed(f"{command} --map {key}=extra")
     record("a", 6), record("b", 9)
     shutil.copy("extra/b/00001.png", "extra/b/00000.png")
-    assert f": a has other frames, but the same {key}. " in refuse(command).error
-    succeed(f"{command} --confirm a"), succeed(command)
+    error = refuse(command).error
+    assert f": a has other frames, but the same {key}; b has other frames, but " in error
+    succeed(f"{command} --confirm a --confirm b"), succeed(command)
 
 
 @pytest.mark.parametrize("has_video_column", [False, True])
@@ -291,7 +292,7 @@ def test_other_content_at_a_removed_path_gets_a_warning(command, is_folder, was_
     succeed(f"{command} --remove b")
     list(map(Path.touch, Path("card").rglob("*")))
     write("a", 2)  # so that the record is written again
-    assert "stays without" not in succeed(f"{command} --quiet").text
+    assert "stays without" not in succeed(f"{command} --confirm a --quiet").text
     write("b", 4)
     assert "stays without b, although the source has changed" in succeed(f"{command} --quiet").text
     assert "stays without" not in succeed(f"{command} --remove b").text

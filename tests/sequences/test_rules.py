@@ -125,12 +125,15 @@ def test_a_file_of_another_format_replaces_its_namesake(command):
 
 
 @ROADS
-def test_an_absent_video_leaves_its_folder_of_masks_to_a_new_one(command):
+def test_an_absent_video_leaves_its_masks_to_a_namesake_once_it_is_removed(command):
     record("a", 1), record("b", 2)
     succeed(command)
     record("a", 3), Path("clips").rename("takes")
-    succeed(command.replace("clips", "takes"))
-    assert read_widths(command) == {1: [2] * 3, 2: [4] * 3, 3: [6] * 3}
+    moved = command.replace("clips", "takes")
+    assert "take it out with --remove" in refuse(moved).error
+    succeed(f"{'pack lab.zarr' if command == PACK else 'import --own lab'} --remove a")
+    succeed(moved)
+    assert read_widths(command) == {2: [4] * 3, 3: [6] * 3}
 
 
 @ROADS

@@ -16,7 +16,7 @@ from vsodpipe.datasets.importing.import_types import ImportSettings
 from vsodpipe.io.text import make_name_key
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.updates.confirmation import require_confirmation
-from vsodpipe.updates.record import MASKS, VideoEntry, is_vacated, shares_files, vacate_path
+from vsodpipe.updates.record import MASKS, VideoEntry, is_vacated, vacate_path
 
 
 @dataclass(frozen=True)
@@ -110,8 +110,6 @@ def _check_shared_masks(
             continue
         source = infer.find_source(video)
         if (owner := owners.get((name, source))) and owner.content != entry.content:
-            if owner.is_absent and not shares_files(owner.labels, entry.labels, MASKS):
-                continue  # these files have replaced its own
             own_folders = set(Path(entry.path).parent.parts) - set(Path(owner.path).parent.parts)
             if own_folders.isdisjoint(set(Path(masks[0]).parts) - set(Path(source).parts)):
                 raise make_sharing_error(owner.path, entry.path, masks[0])

@@ -101,8 +101,10 @@ def test_settings_are_kept(update: Callable[..., str]) -> None:
     said = update("new", "--stride", 1, "--force")
     assert "have --stride 1, and ant, bee, cat, dog another" in said
     shutil.rmtree("painted")
-    assert "painted: is gone or empty" in update("clips", "--stride", 2, code=2)
-    assert "whose frame or source is gone" in update("clips", "--stride", 2, "--force")
+    masks = sorted(DATASET.glob("*/GT/*.png"))
+    for options in ((), ("--force",)):
+        update("clips", "--stride", 2, *options)
+        assert masks and sorted(DATASET.glob("*/GT/*.png")) == masks
 
 
 def test_a_removal_that_cannot_be_meant_is_refused(update: Callable[..., str]) -> None:

@@ -30,7 +30,7 @@ from vsodpipe.provenance.records.store_record import DecodeSettings
 from vsodpipe.redaction import redact
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.updates.confirmation import describe_absent
-from vsodpipe.updates.record import is_vacated, shares_files
+from vsodpipe.updates.record import is_vacated
 
 
 def check_masks(
@@ -50,9 +50,6 @@ def check_masks(
             continue
         first_mask = str(next(filter(None, labels.list_files()["gt"])))
         owner = video_by_first_mask.setdefault(first_mask, video)
-        hashes = dict(owner.labels.hashes), dict(labels.hashes)
-        if owner is not video and owner.place.is_gone and not shares_files(*hashes, "gt"):
-            owner = video_by_first_mask[first_mask] = video  # these files have replaced its own
         is_new = any(stored_labels.get(v.name) != v.labels for v in (owner, video))
         if is_new and owner.url != video.url and owner.frames.content != video.frames.content:
             raise make_sharing_error(owner.url, video.url, first_mask)

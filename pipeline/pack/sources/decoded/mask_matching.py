@@ -162,7 +162,9 @@ class _StoredMaskFiles(_MaskFiles):
 
     def __init__(self, source: FoundVideo, frames: Frames, stored: ScannedVideo) -> None:
         self._stored = labels = stored.labels
-        if labels.left_out and not stored.frames.selects_like(frames):
+        is_same_file = not frames.files and frames.content == stored.frames.content
+        is_part = is_same_file and {*frames.list_numbers()} <= {*stored.frames.list_numbers()}
+        if labels.left_out and not (is_part or stored.frames.selects_like(frames)):
             raise DataError(
                 f"{stored.url}: other frames are stored now. Name its masks with "
                 f"{shell('--masks', labels.pattern) if labels.pattern else '--masks'} again."
