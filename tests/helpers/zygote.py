@@ -173,7 +173,7 @@ def _run(
 
 
 def serve(imports: list[str]) -> None:
-    """Execute the requests on stdin until it is closed. `imports` are further modules to load."""
+    """Execute the requests on stdin until an empty line. `imports` are further modules to load."""
     import cv2
     import torch
     import typer.main
@@ -208,7 +208,7 @@ def serve(imports: list[str]) -> None:
     for finalizer in [*weakref.finalize._registry]:
         finalizer.atexit = False  # it would remove torch's operators one by one in every child
     running: set[int] = set()
-    for line in sys.stdin:
+    while line := sys.stdin.readline().strip():
         asked = json.loads(line)
         if asked.pop("op") == "start":
             pid = os.fork()
@@ -287,7 +287,9 @@ class Zygote:
 
     def __exit__(self, *_: object) -> None:
         assert self._process.stdin and self._process.stdout
-        self._process.stdin.close()
+        # Closing stdin would not end it while a forked worker of a loader has the pipe open.
+        with suppress(BrokenPipeError), self._process.stdin:
+            print(file=self._process.stdin, flush=True)
         self._process.wait()
         self._process.stdout.close()
 
