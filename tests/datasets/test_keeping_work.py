@@ -192,7 +192,7 @@ def test_painted_masks_do_not_label_another_video(as_images):
     record("a", 0, as_images=as_images)
     succeed(IMPORT)
     painted = save(GT / "00002.png", draw(7))
-    record("a", 1, as_images=as_images)
+    record("a", 5, as_images=as_images)  # with none of the earlier masks
     text = succeed(f"{IMPORT} --force").text
     assert not (GT / "00002.png").exists() and read_aside()["a/GT/00002.png"] == painted
     assert ".set-aside/files-" in text and "restore" not in text
