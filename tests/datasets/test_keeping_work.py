@@ -395,7 +395,7 @@ def test_a_shortened_list_sets_nothing_aside():
 def test_the_advice_for_a_full_disk_stores_the_new_video(command):
     record("a", 0), record("b", 1)
     succeed(command)
-    record("a", 2)
+    record("a", 5)  # with none of the earlier masks
     Path("datasets").mkdir(exist_ok=True)
     Path(".set-aside").touch(), Path("datasets/.set-aside").touch()
     option = re.search(r"To give them up, add (.*)\.", refuse(command).text)[1]

@@ -312,7 +312,7 @@ def test_a_renamed_video_keeps_its_name_masks_and_flow(as_images):
         assert sorted(path.name for path in DATASET.glob("*/")) == ["a", "b", "clips-a"]
     assert read_folder(DATASET / "a") == before
     assert np.array_equal(cv2.imread(str(DATASET / "clips-a/GT/00001.png"), 0), draw(11))
-    succeed("import --own lab_train --remove a"), succeed(IMPORT)
+    succeed("import --own lab_train --remove monday"), succeed(IMPORT)
     assert sorted(path.name for path in DATASET.glob("*/")) == ["b", "clips-a"]
 
 
