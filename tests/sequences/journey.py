@@ -367,11 +367,13 @@ class Journey:
         given = tuple(
             f"--map={key}=given/{key}/{name}/{{video}}_{{frame+1}}.npy" for key in self.given_flow
         )
+        is_replaced = is_update and choices.update == "other frames"
+        confirm = ("--confirm", "cat_cut") if is_replaced else ()  # some of its labels are equal
         if choices.form in IMPORTED:
             masks += given if choices.origin == "given to import" else ()
             masks += maps if choices.arrays == "import --map" else ()
             stride = ("--stride", 2) if choices.stride == "import --stride" else ()
-            force = ("--force",) if is_update and choices.update == "other frames" else ()
+            force = ("--force", *confirm) if is_replaced else ()
             self.type("import", "--own", name, name, *masks, *masks_as, *stride, *force)
         both = ("--direction", choices.direction, *(("--occlusion",) if choices.occlusion else ()))
         if choices.way != "pack --engine" and self.engine:
@@ -383,14 +385,12 @@ class Journey:
         if choices.way == "flow":
             return
         options = ["--format", "hdf5"] if choices.compression == "hdf5" else []
-        options += masks if choices.form == "video files" else []
+        options += [*masks, *confirm] if choices.form == "video files" else []
         if self.segment_ends:
             recordings = sorted(Path(name).glob("*.avi"))
             rows = (f"{f.name},0,{self.segment_ends[f]},{f.stem}\n" for f in recordings)
             Path(f"{name}.csv").write_text("video,start,end,name\n" + "".join(rows))
             options += [] if is_update else ["--segments", f"{name}.csv"]
-            if is_update and choices.update == "other frames":  # but with the same row
-                options += ["--confirm", "cat_cut"]
         if choices.form not in IN_DATA_ROOT:
             options += ["--out", self.locate_store(name)]
         if choices.way == "pack --engine" and self.engine:
