@@ -13,6 +13,7 @@ import vsodpipe as vp
 from helpers import write_video
 from helpers.videos import read_store, render_shot, write_file, write_masks
 from vsodpipe import record_files
+from vsodpipe.errors import DataError
 
 PACK = "pack card --size 16 --out lab_train.zarr"
 IMPORT = "import --own lab_train card"
@@ -252,6 +253,22 @@ def test_new_frames_with_old_maps_stop_the_update(command, key):
     error = refuse(command).error
     assert f": a has other frames, but the same {key}; b has other frames, but " in error
     succeed(f"{command} --confirm a --confirm b"), succeed(command)
+
+
+@pytest.mark.parametrize("is_linked", [False, True])
+def test_an_earlier_import_without_a_record_of_its_map_is_current(is_linked):
+    record("a", 0)
+    write_masks("extra/a", [0, 1])
+    succeed(f"{IMPORT} --map edge=extra")
+    (folder,) = Path("datasets/lab_train/a").glob("edge*")
+    Path("datasets/lab_train/.videos.json").unlink(), (folder / ".import.json").unlink()
+    for file in sorted(folder.iterdir()) if is_linked else ():
+        file.unlink(), file.symlink_to(Path("extra/a", file.name).absolute())
+    assert len(vp.VideoDataset("datasets/lab_train", keys=["img", "edge"]))
+    if not is_linked:
+        shutil.copy("extra/a/00001.png", "extra/a/00000.png")
+        with pytest.raises(DataError, match=r"changed: a \(edge\)"):
+            vp.VideoDataset("datasets/lab_train", keys=["img", "edge"])
 
 
 @pytest.mark.parametrize("has_video_column", [False, True])

@@ -109,11 +109,12 @@ def plan_import(
     recorded = older_records.adopt_paths(dataset, recorded, entries)
     unread = {v.path for v in recorded if v.path not in found and os.path.exists(v.path)}
     if any(older_records.UNKNOWN in video.labels.values() for video in recorded):
+        converted = source_record.read_converted_files(dataset)
         for position, entry in recognise_videos(recorded, entries, unread).items():
             source = found[entry.path]
             files = list_label_files(source.video, source.finding.map_files)
             old = recorded[position]
-            recorded[position] = older_records.recall_labels(dataset, old, entry, files)
+            recorded[position] = older_records.recall_labels(dataset, old, entry, files, converted)
     return ImportPlan(recorded, found, plan_update(recorded, entries, unread))
 
 

@@ -4,14 +4,14 @@ The hashes of their labels are unknown until an import has found the files: see 
 """
 
 import os
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Container, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 
 from vsodpipe import record_files
 from vsodpipe.arrays import get_file_array
-from vsodpipe.datasets import given_flow
+from vsodpipe.datasets import given_flow, user_maps
 from vsodpipe.datasets.discovery.patterns import is_pattern
 from vsodpipe.datasets.importing import import_record, source_record
 from vsodpipe.datasets.importing.label_folders import MAP_INPUT
@@ -46,8 +46,9 @@ def convert_videos(dataset: Path, names: Sequence[str]) -> list[VideoEntry]:
     converted = source_record.read_converted_files(dataset)
     by_content = {(os.path.basename(file), digest): file for file, digest in converted.items()}
     moved, copied = (_read_paths(dataset, key) for key in ("former_paths", "copied_paths"))
-    sources = (source for call in import_record.read_calls(dataset) for source in call.sources)
-    has_pattern = any(map(is_pattern, sources))
+    calls = import_record.read_calls(dataset)
+    has_pattern = any(is_pattern(source) for call in calls for source in call.sources)
+    map_keys = {user_maps.get_key(text) for call in calls for text in call.maps}
 
     entries = []
     for name in names:
@@ -60,7 +61,7 @@ def convert_videos(dataset: Path, names: Sequence[str]) -> list[VideoEntry]:
             entry = VideoEntry(name, os.path.join(os.path.realpath(folder), file_name), digest)
         else:
             entry = _convert_frames(rgb_dir, copied.get(name, ""), samples)
-        labels = {key: UNKNOWN for key, _ in _list_label_records(dataset / name)}
+        labels = {key: UNKNOWN for key, _ in _list_label_records(dataset / name, map_keys)}
         entries.append(
             replace(entry, labels=labels, has_pattern=has_pattern, is_unchecked=name in moved)
         )
@@ -109,22 +110,48 @@ def adopt_paths(
 
 
 def recall_labels(
-    dataset: Path, old: VideoEntry, new: VideoEntry, files: Mapping[str, Sequence[str]]
+    dataset: Path,
+    old: VideoEntry,
+    new: VideoEntry,
+    files: Mapping[str, Sequence[str]],
+    converted: Mapping[str, str],
 ) -> VideoEntry:
-    """Return `old` with the hashes of `new` for the labels that it has got from these `files`."""
+    """Return `old` with the hashes of `new` for the labels that it has got from these `files`.
+
+    `converted` has the digests of the source files that have no link to them, by their paths.
+    """
     labels = dict(old.labels)
     is_whole = not new.images or old.images.keys() >= new.images.keys()
-    for key, inputs in _list_label_records(dataset / old.name):
+    for key, inputs in _list_label_records(dataset / old.name, labels):
         if labels.get(key) == UNKNOWN and files.get(key):
-            digests = compute_digests(files[key])
-            present = {combine_digests({"0": digest}) for digest in digests}
-            imported = set(inputs.values()) - {combine_digests({})}  # --unlabelled empty
+            present = _fingerprint_digests(compute_digests(files[key]))
+            if isinstance(inputs, Path):
+                imported = _recall_map_sources(inputs, files[key], converted)
+            else:
+                imported = set(inputs.values()) - {combine_digests({})}  # --unlabelled empty
             is_strided = not is_whole or (import_record.read_stride(dataset) or 1) > 1
             if imported == present or (is_strided and imported <= present):
                 labels[key] = new.labels[key]
             elif imported & present:  # another hash that shares files
                 labels[key] = f"{UNKNOWN} {new.labels[key]}"
+        elif labels.get(key) == UNKNOWN and isinstance(inputs, Path):
+            del labels[key]  # the user may have made this folder
     return replace(old, labels=labels)
+
+
+def _recall_map_sources(
+    folder: Path, sources: Sequence[str], converted: Mapping[str, str]
+) -> set[str]:
+    """Return the fingerprints of the files from which a map without a record was imported."""
+    paths = map(os.path.realpath, sources)
+    if digests := [converted[path] for path in paths if path in converted]:
+        return _fingerprint_digests(digests)
+    files = (file for file in folder.glob("[!.]*") if file.is_file())
+    return _fingerprint_digests(compute_digests(files))
+
+
+def _fingerprint_digests(digests: Sequence[str]) -> set[str]:
+    return {combine_digests({"0": digest}) for digest in digests}
 
 
 def unlink_changed_labels(video_dir: Path) -> int:
@@ -140,8 +167,13 @@ def unlink_changed_labels(video_dir: Path) -> int:
     return count
 
 
-def _list_label_records(video_dir: Path) -> Iterator[tuple[str, dict[str, str]]]:
-    """Yield the key of each imported label, with file name -> fingerprint of its source."""
+def _list_label_records(
+    video_dir: Path, map_keys: Container[str]
+) -> Iterator[tuple[str, dict[str, str] | Path]]:
+    """Yield the key of each imported label, with file name -> fingerprint of its source.
+
+    The first releases wrote no record for a map, so one of `map_keys` may come with its folder.
+    """
     label_folders = {
         MASKS: video_dir / "GT",
         **{key: video_dir / f"FLOW{suffix}" for key, suffix in given_flow.FOLDER_SUFFIXES.items()},
@@ -152,6 +184,9 @@ def _list_label_records(video_dir: Path) -> Iterator[tuple[str, dict[str, str]]]
         if inputs and (key == MASKS or MAP_INPUT in inputs):
             settings = (import_record.MASK_RULE, MAP_INPUT)
             yield key, {k: v for k, v in inputs.items() if k not in settings}
+        elif not inputs and key != MASKS and key in map_keys and folder.is_dir():
+            if not (folder / record_files.FLOW).exists():  # or else an engine has computed it
+                yield key, folder
 
 
 def _read_inputs(record_file: Path) -> Mapping[str, str]:
