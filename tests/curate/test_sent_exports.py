@@ -90,6 +90,20 @@ def test_a_sent_export_of_sparse_masks_loads(vsodpipe, form, layout, name, load)
     assert split.selections and split.flow["engine"] == FLOW["engine"]
 
 
+def test_an_export_of_linked_frames_has_their_files(vsodpipe):
+    write_dataset("mine_train")
+    for file in sorted(Path("datasets").glob("*/*/[RF]*/*.png")):
+        original = Path("originals", "_".join(file.parts))
+        original.parent.mkdir(exist_ok=True)
+        file.rename(original), file.symlink_to(Path("../../../..", original))
+    vp.commands.manifest("mine_train", name="all")
+    succeed("export manifests/all.json --layout ianet --out out")
+    assert not any(map(Path.is_symlink, Path("out").rglob("*")))
+    shutil.rmtree("originals")
+    levels = map(read_level, loaders.load_ianet(send("out"), "mine_train"))
+    assert sorted(levels) == [identify(video, frame) for video in MASKS for frame in MASKS[video]]
+
+
 def test_a_store_of_vectors_gives_flow_images_at_its_size(vsodpipe):
     frames = render_shot(1, 3)
     video = {"img": frames, "gt": np.broadcast_to(np.tri(48, 64, dtype=bool), frames.shape[:3])}

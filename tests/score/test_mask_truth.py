@@ -35,6 +35,12 @@ def test_every_mask_of_a_video_counts_unless_a_protocol_is_named(videos):
     assert evaluate(protocol="davis16")["total"]["j_mean"] == pytest.approx(0.8)
 
 
+def test_masks_that_are_named_like_a_benchmark_get_its_protocol(videos):
+    Path("masks").rename("DAVIS_test")
+    (method,) = vp.commands.eval("maps", truth="DAVIS_test")["methods"].values()
+    assert method["datasets"]["DAVIS_test"]["total"]["j_mean"] == pytest.approx(0.8)
+
+
 def test_maps_without_a_mask_are_no_fault(videos, vsodpipe):
     Path("masks/camel/00001.png").unlink()
     code, _, said = vsodpipe("eval", "maps", "--truth", "masks")
@@ -110,3 +116,10 @@ def test_other_folders_are_refused(videos):
         assert cause in refuse(f"eval {arguments}").error, arguments
     write(Path("masks/loose.png"), np.zeros((10, 10), np.uint8))
     assert "got both" in refuse("eval maps --truth masks").error
+
+
+def test_a_class_chooses_the_foreground_of_the_masks(vsodpipe):
+    write(Path("masks/ant.png"), np.where(columns(5), 7, 3 * (columns(8) > 0)).astype(np.uint8))
+    write(Path("maps/ant.png"), columns(4))
+    assert evaluate(class_=["7"])["total"]["mae"] == pytest.approx(0.1)
+    assert evaluate(class_=["3"])["total"]["mae"] == pytest.approx(0.7)
