@@ -48,7 +48,7 @@ def test_a_link_to_a_report_leads_through_the_form_behind_tls(page, server, tmp_
         page.goto(f"{url}/runs/a%20b/report.html")
         page.get_by_label("Token").fill(f" {server.token} ")
         page.get_by_role("button", name="Log in").click()
-        expect(page.get_by_role("heading")).to_have_text("The report")
+        expect(page.get_by_role("heading", name="The report")).to_be_visible()
         (cookie,) = page.context.cookies()
         assert (cookie["path"], cookie["secure"], cookie["httpOnly"]) == ("/vsodpipe", True, True)
 
