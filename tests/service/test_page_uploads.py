@@ -127,7 +127,7 @@ def test_masks_are_replaced_when_asked_and_can_be_removed(page, server):
     expect_rows(page, ("kite.mp4", "5", "none"), ("swan.mp4", "4", "4"))
     answer_dialog(page, lambda: drop(page, corrections), accept=True)
     expect_rows(page, ("kite.mp4", "5", "none"), ("swan.mp4", "4", "not paired"))
-    expect(page.locator("#outdated")).to_contain_text("Not yet in the store: swan/")
+    expect(page.locator("#outdated")).to_contain_text("changed: swan (gt)")
     for width in (390, 1280):
         page.set_viewport_size({"width": width, "height": 800})
         check_layout(page, width)
