@@ -23,7 +23,6 @@ _SERVER_FOLDERS = re.compile(
     rf"(?<![^\s'\"(=])(?:(?:[^\s'\"(]*/)?{_SOURCES}/\S*/|(?:\./)?(?:datasets|manifests)/)(?=\w)"
 )
 """The folders before the name of a dataset, a manifest, or a mask that was drawn from labels."""
-_CHANGED_SOURCES = re.compile(r"\S+: its sources have changed since packing:")
 _SENTENCE_END = re.compile(r"(?<=[.?]) (?=[A-Z]|vsodpipe )")
 _OPTION = re.compile(r"(?<![^\s(])--([a-z][a-z-]*)(=)?")
 _SERVER_OPTION = re.compile(r" --(?:data[ =]\S*[^\s.,]|out[ =]manifests\b(?!/))")
@@ -67,8 +66,6 @@ def reword_message(text: str, *, is_about_uploads: bool = False) -> str:
     """
     is_about_uploads = is_about_uploads or _UPLOADS.search(text) is not None
     cause, *remedies = _SENTENCE_END.split(_shorten_paths(text).removesuffix(f" {REPLACE_REMEDY}"))
-    if is_about_uploads:
-        cause = _CHANGED_SOURCES.sub("Not yet in the store:", cause)
     sentences = [_cut_off_program(cause)]
     for remedy in remedies:
         if is_about_uploads and (replacement := _find_upload_remedy(remedy)):
