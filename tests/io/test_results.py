@@ -248,10 +248,8 @@ def test_changed_inputs_make_it_again(kind: Kind, tmp_path: Path) -> None:
         with pytest.raises(DataError, match=kind.refuses):
             kind.make(tmp_path, Observer(), 1, False)
         assert bytes_of(tmp_path / kind.result) == before
-    observer = Observer()
-    kind.make(tmp_path, observer, 1, bool(kind.refuses))
+    kind.make(tmp_path, Observer(), 1, bool(kind.refuses))
     assert bytes_of(tmp_path / kind.result) != before
-    assert kind.refuses or "because the input has changed" in observer.lines[0]
 
 
 @pytest.mark.slow

@@ -105,6 +105,8 @@ def test_a_map_is_added_without_computing_flow_and_outlives_its_folder(monkeypat
     succeed(f"pack toy_train --engine {ENGINE} --map edge=edges")
     assert Store(url).metadata["schema"]["version"] == 3
     save_map("edges/dog/00002.png", np.uint8(BLOCKS % 2))
+    assert "--map edge:mask=edges" in refuse(f"pack toy_train --engine {ENGINE}").text
+    save_map("edges/dog/00002.png", np.uint8(BLOCKS % 2 * 255))
     succeed(f"pack toy_train --engine {ENGINE}")
     shutil.rmtree("edges")
     succeed(f"pack {url} --remove cat")
