@@ -13,9 +13,9 @@ from typing import Any
 import typer.main
 
 import vsodpipe.__main__  # noqa: F401  (registers all commands)
-from vsodpipe import environment
 from vsodpipe.cli import help_page
 from vsodpipe.cli.app import GROUPS, app
+from vsodpipe.runtime import environment
 
 DOCS = Path(__file__).resolve().parents[1]
 GENERATED = "<!-- Written by docs/site/reference.py. Do not edit. -->"

@@ -12,11 +12,10 @@ from contextlib import closing
 from dataclasses import dataclass
 from functools import partial
 
-from vsodpipe import environment
 from vsodpipe.errors import DataError, VsodpipeError
 from vsodpipe.flows.interface import Flow, Image, NotFiniteError
 from vsodpipe.flows.pipeline import PendingFlow, PendingPair
-from vsodpipe.runtime import own_code
+from vsodpipe.runtime import environment, own_code
 from vsodpipe.runtime.python_call import spell_options
 
 _DEVICE_FAULT = re.compile(

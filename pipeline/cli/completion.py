@@ -14,7 +14,7 @@ from pathlib import Path
 
 import typer
 
-from vsodpipe import environment
+from vsodpipe.runtime import environment
 
 Completion = Callable[[typer.Context, str], list[str]]
 

@@ -10,11 +10,11 @@ from typing import Any, NoReturn
 
 import typer
 
-from vsodpipe import environment, errors
+from vsodpipe import errors
 from vsodpipe.cli import data, download, predict, run, score, stats, store, train  # noqa: F401  (register commands)
 from vsodpipe.cli.app import app, owns_process
 from vsodpipe.errors import VsodpipeError, format_notes, unwritable
-from vsodpipe.runtime import allocator, own_code
+from vsodpipe.runtime import allocator, environment, own_code
 from vsodpipe.runtime.progress import escape_unprintable
 from vsodpipe.runtime.signals import InterruptHandler
 from vsodpipe.runtime.wrapping import TerminalFormatter, fit_to_terminal

@@ -182,7 +182,7 @@ def demo(
     reporter: Reporter,
 ) -> Outcome:
     """Try every step offline on small synthetic clips, in a few minutes."""
-    from vsodpipe import demo as tour
+    from vsodpipe.run import demo as tour
 
     return tour.run(out, reporter)
 
@@ -190,7 +190,7 @@ def demo(
 @app.app.command(epilog="Example: vsodpipe doctor --json")
 def doctor(as_json: app.JsonOption = False) -> None:
     """Show versions and devices of this machine, and what is missing for which command."""
-    from vsodpipe.doctor import check_environment, tabulate_findings
+    from vsodpipe.runtime.doctor import check_environment, tabulate_findings
 
     findings = check_environment()
     value = {"findings": [asdict(finding) for finding in findings]}

@@ -9,7 +9,6 @@ import os
 from collections.abc import Mapping
 from pathlib import Path
 
-from vsodpipe import environment
 from vsodpipe.datasets import file_model, scanning, video_layouts
 from vsodpipe.datasets.card import PRIVATE_FOLDER, Card, find_card_among, load_cards
 from vsodpipe.datasets.file_model import DatasetFolder, VideoFiles
@@ -21,6 +20,7 @@ from vsodpipe.datasets.video_layouts import detect_layout
 from vsodpipe.errors import KEEP_DATA_ROOT_LOCAL, DataError, UsageError, check_local, use_slashes
 from vsodpipe.io import images as io_images
 from vsodpipe.io.text import make_name_key
+from vsodpipe.runtime import environment
 
 SPLITS = ("train", "val", "test")
 """Name endings that group datasets without a card, in manifest order."""

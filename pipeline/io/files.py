@@ -13,10 +13,10 @@ from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 from typing import Any
 
-from vsodpipe import environment, record_files
+from vsodpipe import record_files
 from vsodpipe.errors import DataError, is_in_use, shell, unwritable, use_slashes
 from vsodpipe.io import remote, sync
-from vsodpipe.runtime import locks
+from vsodpipe.runtime import environment, locks
 
 MAX_JSON_BYTES = 2**26
 """Size limit of JSON files in bytes; manifests have their own."""

@@ -16,8 +16,9 @@ from contextlib import closing, suppress
 from itertools import islice, tee
 from pathlib import Path
 
-from vsodpipe import environment, record_files
+from vsodpipe import record_files
 from vsodpipe.io.files import make_read_error
+from vsodpipe.runtime import environment
 from vsodpipe.runtime.background import map_ahead
 from vsodpipe.runtime.cores import choose_threads
 from vsodpipe.runtime.stamps import Stamp

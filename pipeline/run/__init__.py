@@ -1,4 +1,4 @@
 """All steps in one command: from a download to a table that compares networks.
 
-Read `job` first.
+Read `job` first. `demo` runs it on synthetic clips.
 """

@@ -2,9 +2,8 @@
 
 import traceback
 
-from vsodpipe import environment
 from vsodpipe.errors import VsodpipeError
-from vsodpipe.runtime import own_code
+from vsodpipe.runtime import environment, own_code
 
 
 def describe_failure(error: Exception) -> str:

@@ -22,8 +22,8 @@ from rich.console import Console, RenderableType
 from rich.table import Column
 from rich.text import Text
 
-from vsodpipe import environment
 from vsodpipe.redaction import redact
+from vsodpipe.runtime import environment
 from vsodpipe.runtime.remarks import NOTE, WARNING, Remarks
 from vsodpipe.runtime.task_messages import send_message
 from vsodpipe.runtime.wrapping import fit_to_terminal

@@ -9,11 +9,11 @@ from typing import Annotated, Any
 import typer
 from typer import Option
 
-from vsodpipe import environment
 from vsodpipe.cli import completion
 from vsodpipe.cli.app import DataOption, app, print_outcome
 from vsodpipe.cli.parameters import get_json_name
 from vsodpipe.errors import UsageError, unknown
+from vsodpipe.runtime import environment
 from vsodpipe.runtime.outcome import Outcome
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.service.jobs.kinds import KINDS

@@ -14,12 +14,12 @@ import vsodpipe as vp
 from helpers.package import nodes, sources
 
 WINGS = (
-    *("environment", "redaction", "errors", "arrays", "record_files"),
+    *("redaction", "errors", "arrays", "record_files"),
     *("attribute_names", "attribute_table"),
     *("synthetic", "runtime", "io", "updates", "datasets", "flows", "raft"),
     *("manifest", "score.metrics", "models"),
     *("store", "resolve", "provenance", "stats", "curate", "score"),
-    *("stream", "predict", "pack", "train", "report", "run", "demo", "doctor", "cli", "commands"),
+    *("stream", "predict", "pack", "train", "report", "run", "cli", "commands"),
     *("service", "__main__"),
 )
 """Sub-packages in order of the data flow; each only imports from those before it."""

@@ -8,7 +8,7 @@ from helpers.once import once
 from helpers.zygote import Zygote
 
 SMALL = """
-from vsodpipe import demo
+from vsodpipe.run import demo
 from vsodpipe.models.recipe import override
 stage = override(demo._choose_stage(), ["epochs=1", "steps_per_epoch=2"])
 demo._choose_stage = lambda: stage

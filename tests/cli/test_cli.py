@@ -9,10 +9,10 @@ import pytest
 import torch
 
 from helpers import files_below
-from vsodpipe import demo
 from vsodpipe.errors import DataError
 from vsodpipe.io.files import write_bytes
 from vsodpipe.manifest.source import Source, read_manifest
+from vsodpipe.run import demo
 from vsodpipe.stream.dataset import VideoDataset
 from vsodpipe.train import job as train_job
 

@@ -15,10 +15,10 @@ import pytest
 import typer
 
 from helpers import ROOT
-from vsodpipe import environment
 from vsodpipe.__main__ import app
 from vsodpipe.cli.app import GROUPS
 from vsodpipe.models.optimisers import OPTIMISERS, SCHEDULES
+from vsodpipe.runtime import environment
 from vsodpipe.score.metrics.table import METRICS
 
 UsageError = typer.BadParameter.__mro__[1]  # of the click that typer brings along

@@ -10,7 +10,7 @@ import torch
 from packaging.requirements import Requirement
 
 from helpers import ROOT
-from vsodpipe import doctor
+from vsodpipe.runtime import doctor
 
 Run = Callable[..., tuple[int, str, str]]
 

@@ -20,11 +20,12 @@ from PIL import Image
 from torchvision.models.optical_flow import raft_small
 
 from helpers import ROOT, backbone, write_video
-from vsodpipe import demo, flows, models, synthetic
+from vsodpipe import flows, models, synthetic
 from vsodpipe.datasets import synthetic_dataset
 from vsodpipe.datasets.masks import objects
 from vsodpipe.io.video.video_writer import VideoWriter
 from vsodpipe.models.recipe import Stage
+from vsodpipe.run import demo
 from vsodpipe.train import options as train_options
 
 PROGRAMS = (

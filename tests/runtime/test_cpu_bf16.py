@@ -7,9 +7,9 @@ from unittest.mock import Mock
 import pytest
 import torch
 
-from vsodpipe import doctor, flows, models
+from vsodpipe import flows, models
 from vsodpipe.flows.compute.engine_creation import create_engine
-from vsodpipe.runtime import torch_precision
+from vsodpipe.runtime import doctor, torch_precision
 from vsodpipe.train import distributed, review
 
 

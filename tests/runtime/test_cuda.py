@@ -8,9 +8,9 @@ import pytest
 import torch
 
 from helpers import fake_gpu
-from vsodpipe import commands, doctor, flows
+from vsodpipe import commands, flows
 from vsodpipe.errors import UsageError, VsodpipeError
-from vsodpipe.runtime import cuda, devices, hints
+from vsodpipe.runtime import cuda, devices, doctor, hints
 from vsodpipe.stream.transforms.augmentation import rotate_colours
 
 OLD_DRIVER = "The NVIDIA driver on your system is too old (found version {}). Please update it"

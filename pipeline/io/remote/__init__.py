@@ -19,7 +19,6 @@ from urllib.parse import urlsplit
 
 import fsspec
 
-from vsodpipe import environment
 from vsodpipe.errors import (
     DataError,
     MissingFileError,
@@ -31,6 +30,7 @@ from vsodpipe.errors import (
 from vsodpipe.io.remote import http_requests
 from vsodpipe.io.remote.http_requests import bypass_caches as bypass_caches
 from vsodpipe.io.remote.retries import is_occupied, is_past_end, is_unsupported, retry
+from vsodpipe.runtime import environment
 
 STORE_SCHEME = "vsodpipe-store"
 """Scheme of the file system that shows the frames of a store as image files."""

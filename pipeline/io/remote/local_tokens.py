@@ -18,8 +18,8 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import urlsplit
 
-from vsodpipe import environment
 from vsodpipe.errors import UsageError
+from vsodpipe.runtime import environment
 
 LOOPBACK_ADDRESSES = ("127.0.0.1", "::1")
 CHECK_SECONDS = 1.0
