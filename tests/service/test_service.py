@@ -44,7 +44,7 @@ def root(server: Server) -> Path:
 
 def events(text: str) -> list[tuple[str, dict[str, Any]]]:
     """Return the events of a stream as (event, data)."""
-    found = re.findall(r"^event: (\w+)\ndata: (.*)\n\n", text, re.MULTILINE)
+    found = re.findall(r"^event: (\w+)\ndata: (.*)\n", text, re.MULTILINE)
     return [(kind, json.loads(data)) for kind, data in found]
 
 

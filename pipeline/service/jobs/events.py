@@ -10,11 +10,12 @@ from contextlib import aclosing
 from pathlib import Path
 from typing import Any
 
+from fastapi.sse import KEEPALIVE_COMMENT, format_sse_event
+
 from vsodpipe.service.jobs.job_record import JobRecord
 from vsodpipe.service.jobs.queue import ENDED
 from vsodpipe.service.jobs.runner import Runner
 
-_KEEPALIVE = b": alive\n\n"
 _LOG_CHUNK_BYTES = 2 * 2**20
 """Bytes of a log that are read at once; a line has at most half of them."""
 _MAX_CHANGES = 500
@@ -27,20 +28,20 @@ async def stream_all_jobs(runner: Runner) -> AsyncIterator[bytes]:
     async with aclosing(runner.hub.subscribe(None, running)) as stream:
         async for news in stream:
             if not news:
-                yield _KEEPALIVE
+                yield KEEPALIVE_COMMENT
             if len(news) > _MAX_CHANGES:
-                yield format_event("reload", {"jobs": len(news)})
+                yield _format_event("reload", {"jobs": len(news)})
                 continue
             for what, job in sorted(news):
                 if what == "job":
                     state = find_job(runner, job)
                     yield (
-                        format_event("job", state)
+                        _format_event("job", state)
                         if state
-                        else format_event("deleted", {"id": job})
+                        else _format_event("deleted", {"id": job})
                     )
                 elif job in runner.progress:
-                    yield format_event("progress", runner.progress[job])
+                    yield _format_event("progress", runner.progress[job])
 
 
 async def stream_job(runner: Runner, job: int, offset: int) -> AsyncIterator[bytes]:
@@ -49,25 +50,25 @@ async def stream_job(runner: Runner, job: int, offset: int) -> AsyncIterator[byt
     async with aclosing(runner.hub.subscribe(job, [("job", job)])) as stream:
         async for news in stream:
             if not news:
-                yield _KEEPALIVE
+                yield KEEPALIVE_COMMENT
             # before reading the log, so that no line comes after the end
             state = find_job(runner, job)
             if state is None:
-                yield format_event("deleted", {"id": job})
+                yield _format_event("deleted", {"id": job})
                 return
             ended = state["state"] in ENDED
             if ("job", job) in news and not ended:
-                yield format_event("job", state)
+                yield _format_event("job", state)
             for task in runner.finished.get(job, [])[sent:]:
-                yield format_event("progress", task)
+                yield _format_event("progress", task)
                 sent += 1
             if state["progress"] is not None:
-                yield format_event("progress", state["progress"])
+                yield _format_event("progress", state["progress"])
             while lines := _read_line_events(runner.get_log_file(job), job, offset):
                 yield b"".join(lines.values())
                 offset = max(lines)
             if ended:
-                yield format_event("job", state)
+                yield _format_event("job", state)
                 return
 
 
@@ -79,10 +80,8 @@ def find_job(runner: Runner, job: int) -> JobRecord | None:
         return None
 
 
-def format_event(kind: str, data: Mapping[str, Any], event_id: int | None = None) -> bytes:
-    """Return an event in the server-sent events format."""
-    number = "" if event_id is None else f"id: {event_id}\n"
-    return f"{number}event: {kind}\ndata: {json.dumps(data)}\n\n".encode()
+def _format_event(kind: str, data: Mapping[str, Any], event_id: str | None = None) -> bytes:
+    return format_sse_event(event=kind, data_str=json.dumps(data), id=event_id)
 
 
 def _read_line_events(log: Path, job: int, offset: int) -> dict[int, bytes]:
@@ -97,5 +96,5 @@ def _read_line_events(log: Path, job: int, offset: int) -> dict[int, bytes]:
     for line in chunk[: chunk.rfind(b"\n") + 1].splitlines(keepends=True):
         offset += len(line)
         text = line.decode(errors="replace").rstrip("\n")
-        lines[offset] = format_event("line", {"job": job, "text": text}, offset)
+        lines[offset] = _format_event("line", {"job": job, "text": text}, str(offset))
     return lines
