@@ -3,7 +3,6 @@
 Output, progress and exit code are those of the job. `predict` sends videos and gets the results.
 """
 
-import http.client
 import io
 import json
 import re
@@ -14,12 +13,14 @@ import tempfile
 import time
 import zipfile
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import ExitStack, closing, contextmanager, suppress
+from contextlib import ExitStack, contextmanager
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
 from typing import Any, TypeVar
 from urllib.parse import urlsplit
+
+import httpx2
 
 from vsodpipe import record_files
 from vsodpipe.errors import Interrupted, UsageError, VsodpipeError, shell
@@ -37,7 +38,6 @@ RETRY_SECONDS = 300.0
 """Seconds for which a server that does not respond is tried again, as it may be restarting."""
 _TIMEOUT_SECONDS = 60.0
 """Seconds without data after which a connection counts as lost; event streams send more often."""
-_CONNECTION_ERRORS = (ConnectionError, TimeoutError, ssl.SSLError)
 _ENDS_WITH_UPDATE = re.compile(
     r": vsodpipe (import --own|pack) \S+ (--data \S+ )?--remove [^&]*[^.]$"
 )
@@ -59,23 +59,19 @@ class Server:
         try:
             parts = urlsplit(url if "://" in url else f"http://{url}")
             port = parts.port
-            (parts.hostname or "").encode("idna")
-        except ValueError:
+            httpx2.URL(parts.geturl()).host.encode("idna")
+        except (ValueError, httpx2.InvalidURL):
             parts = urlsplit("")
             port = None
         if parts.scheme not in ("http", "https") or not parts.hostname:
             raise UsageError(f"--server {url}: expected http://HOST:PORT of a vsodpipe serve.")
         if parts.username or parts.query:
             raise UsageError("--server: put the token in VSODPIPE_TOKEN, not in the address.")
-        kind = (
-            http.client.HTTPSConnection if parts.scheme == "https" else http.client.HTTPConnection
-        )
-        self._connection = lambda: kind(parts.hostname or "", port, timeout=_TIMEOUT_SECONDS)
-        self._base = parts.path.rstrip("/")
-        self.url = f"{parts.scheme}://{parts.netloc}{self._base}"
+        self.url = f"{parts.scheme}://{parts.netloc}{parts.path.rstrip('/')}"
         self.sender = Sender.describe_this_user()
         self._token = token
         self._port = port or 80
+        self._ssl_context = ssl.create_default_context()
         self._part_size = PartSize()
         self._last_progress = 0.0
         """When a step of `retry` last got further, although it may have failed afterwards."""
@@ -94,73 +90,82 @@ class Server:
         return f'-H "Authorization: Bearer {token}"'
 
     def _format_headers(self) -> dict[str, str]:
-        token = local_tokens.find_token(self.url) or self._token
-        return self.sender.format_headers() | (
-            {"Authorization": f"Bearer {token}"} if token else {}
-        )
+        headers = self.sender.format_headers()
+        if token := local_tokens.find_token(self.url) or self._token:
+            headers["Authorization"] = f"Bearer {token}".strip()
+        return headers
 
     @contextmanager
     def open(
         self, method: str, path: str, body: Any = None, **headers: str
-    ) -> Iterator[http.client.HTTPResponse]:
-        """Yield the response to a request. Raises OSError if there is none, else its error."""
-        data = body if body is None or isinstance(body, bytes) else json.dumps(body)
+    ) -> Iterator[httpx2.Response]:
+        """Yield the response to a request. Raises ConnectionError if it breaks, else its error."""
         try:
-            with closing(self._connection()) as connection:
-                try:
-                    connection.connect()
-                    headers = self._format_headers() | headers
-                    with suppress(ConnectionError, ssl.SSLEOFError):  # a refusal may come early
-                        connection.request(method, self._base + path, data, headers)
-                    response = connection.getresponse()
-                except OSError as error:  # of any kind, such as no route to the host
-                    raise ConnectionError(str(error)) from error
-                with response as answer:
-                    if answer.status >= 300:
-                        raise self._parse_error(answer, method)
-                    self._has_responded = True
-                    yield answer
-                    if answer.length:  # http.client does not report the end of a broken connection
-                        raise ConnectionError("the connection broke")
-        except http.client.HTTPException as error:
-            raise ConnectionError(str(error)) from error
+            # Only this server gets the token: no redirect is followed, and $HTTP_PROXY is not read.
+            with httpx2.stream(
+                method,
+                f"{self.url}/{path.removeprefix('/')}",
+                content=body if body is None or isinstance(body, bytes) else json.dumps(body),
+                headers=self._format_headers() | headers,
+                timeout=_TIMEOUT_SECONDS,
+                verify=self._ssl_context,
+                follow_redirects=False,
+                trust_env=False,
+            ) as response:
+                if not response.is_success:
+                    raise self._parse_error(response, method)
+                self._has_responded = True
+                yield response
+        except httpx2.RequestError as error:
+            raise ConnectionError(str(error).rstrip(".")) from error
 
-    def _parse_error(self, answer: http.client.HTTPResponse, method: str) -> Exception:
+    def _request_json(self, method: str, path: str, body: Any = None, **headers: str) -> Any:
+        """Return the JSON response to one request; None if it is empty."""
+        with self.open(method, path, body, **headers) as response:
+            content = response.read()
         try:
-            reason = str(json.loads(answer.read(10_000))["error"])
+            return json.loads(content or "null")
+        except ValueError:
+            raise UsageError(f"{self.url}: this is not a vsodpipe serve.") from None
+
+    def _parse_error(self, response: httpx2.Response, method: str) -> Exception:
+        status = response.status_code
+        try:
+            reason = str(json.loads(response.read())["error"])
         except (ValueError, KeyError, TypeError):
-            reason = f"answered {answer.status} {answer.reason}"
-            if answer.status == 413:
+            reason = f"answered {status} {response.reason_phrase}"
+            if status == 413:
                 return _TooLargeError(
                     f"{self.url}: a proxy refuses requests of this size. Raise its limit, which is "
                     "client_max_body_size in nginx."
                 )
-        still_sending = answer.status == 409 and method == "PATCH"  # an earlier, broken request
-        if still_sending or answer.status in (429, 502, 503, 504):
+        still_sending = status == 409 and method == "PATCH"  # an earlier, broken request
+        if still_sending or status in (429, 502, 503, 504):
             return ConnectionError(reason)
-        if answer.status == 401:
+        if status == 401:
             return UsageError(
                 f"{self.url}: a token is required. Set VSODPIPE_TOKEN to the token of that server; "
                 "whoever has started it knows the token."
             )
-        return _NotFoundError(reason) if answer.status == 404 else UsageError(reason)
+        return _NotFoundError(reason) if status == 404 else UsageError(reason)
 
     def post_job_request(self, path: str, body: Any = None) -> int:
         """Send a POST request; return the id of the job in the response. Raises UsageError."""
-        with self.open("POST", path, body) as answer:
-            text = answer.read()
         try:
-            return int(json.loads(text)["id"])
+            return int(self._request_json("POST", path, body)["id"])
         except (ValueError, KeyError, TypeError):
             raise UsageError(f"{self.url}: this is not a vsodpipe serve.") from None
 
     def retry(self, reporter: Reporter, step: Callable[[], T]) -> T:
-        """Return `step()`, and repeat it while the connection fails."""
+        """Return `step()`, and repeat it until the connection has failed for RETRY_SECONDS.
+
+        The retries of httpx2 only repeat connecting, so they would continue no upload or stream.
+        """
         failing_since = None
         while True:
             try:
                 return step()
-            except _CONNECTION_ERRORS as error:
+            except ConnectionError as error:
                 if failing_since is None or failing_since < self._last_progress:
                     failing_since = time.monotonic()
                     reporter.warn(f"{self.url}: {error}; trying again")
@@ -173,26 +178,24 @@ class Server:
 
     def check_is_running(self) -> None:
         """Raise VsodpipeError at once for a wrong address, which `retry` would try for minutes."""
-        if not self._has_responded:
-            with _explain_unreachable(self), self.open("GET", "/api/me") as answer:
-                answer.read()
+        if self._has_responded:
+            return
+        try:
+            self._request_json("GET", "/api/me")
+        except ConnectionError as error:
+            raise VsodpipeError(
+                f"--server {self.url}: no vsodpipe serve is running there ({error}). Check the "
+                "address."
+            ) from error
 
     def ask(self, method: str, path: str, reporter: Reporter, body: Any = None) -> Any:
         """Return the JSON response to a request that may be repeated."""
-
-        def read_response() -> bytes:
-            with self.open(method, path, body) as answer:
-                return answer.read()
-
-        try:
-            return json.loads(self.retry(reporter, read_response) or "null")
-        except json.JSONDecodeError:
-            raise UsageError(f"{self.url}: this is not a vsodpipe serve.") from None
+        return self.retry(reporter, partial(self._request_json, method, path, body))
 
     def download(self, url: str, file: Path) -> None:
         """Write a file of the server to `file`."""
-        with self.open("GET", url) as answer, open(file, "wb") as copy:
-            shutil.copyfileobj(answer, copy)
+        with self.open("GET", url) as response, open(file, "wb") as copy:
+            copy.writelines(response.iter_bytes())
 
     def upload_files(
         self, files: Sequence[Path], about: dict[str, Any], counter: Counter, reporter: Reporter
@@ -209,8 +212,7 @@ class Server:
 
         def ask_for_state() -> dict[str, Any]:
             try:
-                with self.open("GET", path) as answer:
-                    return dict(json.load(answer))
+                return dict(self._request_json("GET", path))
             except _NotFoundError:
                 if "inputs" not in about:
                     raise
@@ -242,18 +244,16 @@ class Server:
     def _send_part(self, path: str, part: bytes, state: dict[str, Any]) -> dict[str, Any]:
         """Append to an upload, and return its new state: the old one if the part was too large."""
         started = time.monotonic()
+        headers = {"Upload-Offset": str(state["offset"])}
         try:
-            with self.open(
-                "PATCH", path, part, **{"Upload-Offset": str(state["offset"])}
-            ) as answer:
-                new_state = dict(json.load(answer))
+            new_state = dict(self._request_json("PATCH", path, part, **headers))
             if part and new_state["offset"] == state["offset"]:
                 raise ConnectionError("no bytes have arrived")
         except _TooLargeError:
             if not self._part_size.limit_below(len(part)):
                 raise
             return state
-        except _CONNECTION_ERRORS:
+        except ConnectionError:
             self._part_size.note_failure(len(part))
             raise
         self._part_size.note_success(len(part), time.monotonic() - started)
@@ -299,19 +299,12 @@ class Server:
                 replace_folder(draft, target, record_files.MAPS, old, keeper)
         return [str(target) for target in targets]
 
-    def stream_events(self, job: int, after: str) -> Iterator[tuple[str, dict[str, Any], str]]:
-        """Yield (event, data, id) of a job until the stream ends. Raises OSError if it breaks."""
-        with self.open("GET", f"/api/events?job={job}", **{"Last-Event-ID": after}) as answer:
-            fields: dict[str, str] = {}
-            while line := answer.readline():
+    def stream_events(self, job: int, after: str) -> Iterator[httpx2.ServerSentEvent]:
+        """Yield the events of a job until the stream ends. Raises ConnectionError if it breaks."""
+        with self.open("GET", f"/api/events?job={job}", **{"Last-Event-ID": after}) as response:
+            for event in httpx2.EventSource(response, max_event_size=None):
                 self._last_progress = time.monotonic()
-                key, _, value = line.decode().rstrip("\r\n").partition(": ")
-                if key:
-                    fields[key] = value
-                    continue
-                if "event" in fields:
-                    yield fields["event"], json.loads(fields["data"]), fields.get("id", "")
-                fields = {}
+                yield event
 
 
 def run_remote_job(
@@ -364,17 +357,6 @@ def predict_remotely(
     return {"files": written}
 
 
-@contextmanager
-def _explain_unreachable(server: Server) -> Iterator[None]:
-    try:
-        yield
-    except OSError as error:
-        raise VsodpipeError(
-            f"--server {server.url}: no vsodpipe serve is running there ({error}). Check the "
-            "address."
-        ) from error
-
-
 def _wait_for_job(
     server: Server,
     job: int,
@@ -397,8 +379,8 @@ def _wait_for_job(
         reporter.say("cancelling; finished work is saved")
         ended = _follow_job(server, job, reporter, lines, shows_next)
     if show:
-        with server.open("GET", f"/api/jobs/{job}/output") as answer:
-            shutil.copyfileobj(answer, sys.stdout.buffer)
+        with server.open("GET", f"/api/jobs/{job}/output") as response:
+            sys.stdout.buffer.writelines(response.iter_bytes())
         sys.stdout.flush()
     if ended["state"] != "done":
         message, patterns = split_remedy(ended["message"] or f"job {job} {ended['state']}.")
@@ -417,10 +399,11 @@ def _follow_job(
 
     def show_events() -> dict[str, Any]:
         nonlocal after
-        for event, data, event_id in server.stream_events(job, after):
-            after = event_id or after
-            view.show(event, data)
-            if event == "job" and data["ended"] is not None:
+        for event in server.stream_events(job, after):
+            after = event.id or after
+            data: dict[str, Any] = json.loads(event.data)
+            view.show(event.event, data)
+            if event.event == "job" and data["ended"] is not None:
                 return data
         raise ConnectionError("the stream ended")
 

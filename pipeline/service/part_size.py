@@ -1,4 +1,8 @@
-"""How many bytes of an upload go into one request. `page/upload.js` follows the same rules."""
+"""How many bytes of an upload go into one request. `page/upload.js` follows the same rules.
+
+No fixed size works: nginx refuses more than 1 MB by default and ends slow requests, while parts
+that are small enough for any link would each wait for a round trip on a fast one.
+"""
 
 MAX_BYTES = 8 * 2**20
 FIRST_BYTES = 2**19

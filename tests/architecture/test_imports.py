@@ -277,7 +277,7 @@ def test_reading_a_store_imports_nothing_of_the_writer(tmp_path, monkeypatch) ->
 
 
 def test_help_imports_nothing_heavy() -> None:
-    heavy = ("torch", "cv2", "zarr", "dask", "pydantic", "numpy")
+    heavy = ("torch", "cv2", "zarr", "dask", "pydantic", "numpy", "httpx2")
     code = (
         "import sys; sys.argv = ['vsodpipe', '--help']\n"
         "from vsodpipe.__main__ import main\n"

@@ -197,11 +197,31 @@ def test_servers_that_are_not_vsodpipe(vsodpipe: Any, answer: bytes) -> None:
     assert code == 2 and "this is not a vsodpipe serve" in err
 
 
+def test_the_token_reaches_neither_a_proxy_nor_the_target_of_a_redirect(vsodpipe, monkeypatch):
+    overheard, tokens = [], []
+
+    async def stranger(scope, receive, send):
+        overheard.append(scope["path"])
+        await PlainTextResponse("{}")(scope, receive, send)
+
+    async def app(scope, receive, send):
+        tokens.append(dict(scope["headers"])[b"authorization"])
+        await PlainTextResponse("", 307, {"location": elsewhere})(scope, receive, send)
+
+    with served(stranger, lifespan="off") as elsewhere, served(app, lifespan="off") as url:
+        monkeypatch.setenv("VSODPIPE_TOKEN", "a-token-for-the-tests ")
+        monkeypatch.setenv("http_proxy", elsewhere)
+        monkeypatch.setenv("no_proxy", "")
+        code, _, err = vsodpipe("flow", "A", "--server", url)
+    assert code == 2 and "answered 307" in err
+    assert tokens == [b"Bearer a-token-for-the-tests"] and not overheard
+
+
 @pytest.mark.slow
 def test_a_service_of_another_version(vsodpipe: Any) -> None:
     async def app(scope: Any, receive: Any, send: Any) -> None:
-        said = '{"id": 1}' if scope["method"] == "POST" else "event: job\ndata: {}\n\n"
-        await PlainTextResponse(said, 200)(scope, receive, send)
+        said = "event: job\ndata: {}\n\n" if scope["path"] == "/api/events" else '{"id": 1}'
+        await PlainTextResponse(said, media_type="text/event-stream")(scope, receive, send)
 
     with served(app, lifespan="off") as url:
         code, _, err = vsodpipe("flow", "A", "--server", url)

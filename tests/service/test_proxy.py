@@ -7,6 +7,7 @@ import sys
 from contextlib import contextmanager
 from pathlib import Path
 
+import httpx2
 import pytest
 from starlette.requests import HTTPConnection
 
@@ -112,12 +113,13 @@ class Link(client.Server):
         if method == "PATCH":
             self.sizes.append(len(body))
             self.sleep(min(60, len(body) / self.speed))
-            if error := self.fault(len(body)) or (len(body) > 60 * self.speed and TimeoutError()):
+            is_late = len(body) > 60 * self.speed
+            if error := self.fault(len(body)) or (is_late and ConnectionError("timed out")):
                 raise error
             assert headers["Upload-Offset"] == str(len(self.content))
             self.content += body
         state = {"id": "a", "offset": len(self.content), "job": None}
-        yield client.io.BytesIO(json.dumps(state).encode())
+        yield httpx2.Response(200, json=state)
 
     def send(self, file, size):
         file.write_bytes(content := bytes(range(250)) * (size // 250))
