@@ -26,8 +26,9 @@ import compression_decoding
 from stream_remote import LATENCY, read_server_counters, serve_folder
 from timing import measure_variants
 from vsodpipe import VideoDataset, VideoLoader, commands
+from vsodpipe.arrays import STEPS
 from vsodpipe.flows.colour import flow_to_picture
-from vsodpipe.flows.files import STEPS, read_flo
+from vsodpipe.flows.files import read_flo
 from vsodpipe.store.reader import Store
 
 VIDEOS = ("breakdance", "camel", "car-shadow", "dog", "libby", "soapbox")

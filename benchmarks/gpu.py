@@ -46,8 +46,6 @@ from vsodpipe.flows import job as flow_job
 from vsodpipe.flows.engines.raft.engine import ENGINES
 from vsodpipe.io import images
 from vsodpipe.io.files import write_bytes
-from vsodpipe.manifest.build import build_manifests
-from vsodpipe.manifest.saving import write_manifest
 from vsodpipe.manifest.source import Source, read_manifest
 from vsodpipe.models import outputs, recipe
 from vsodpipe.models.recipe import Stage
@@ -289,8 +287,8 @@ def write_dataset(folder: Path, small: bool) -> Source:
     engine = flows.create("dis", preset="ultrafast")
     both = flow_job.FlowOptions(formats=("jpg", "raw"))
     flow_job.compute_dataset_flow(catalogue.find(SPLIT, root), engine, both, QUIET)
-    made = build_manifests([], root, folder, QUIET)["made"]
-    source = read_manifest(write_manifest(made, folder, root)[0])
+    commands.manifest(data=root, out=folder, quiet=True)
+    source = read_manifest(folder / "made.json")
     options = PackSettings((32, 32) if small else (384, 384), flow="both")
     pack_job.pack(Dataset.from_name(source, SPLIT), root / f"{SPLIT}.zarr", options, QUIET)
     return source
@@ -302,7 +300,8 @@ def choose_stage(name: str, small: bool) -> Stage:
     stages = models.stages(name)
     stage = stages[model.CHAIN[0]]
     if small:
-        stage = stages.get("debug") or recipe.debug(stage, stage.network, stage.optim)
+        small_data = replace(stage.data, size=(64, 96))
+        stage = stages.get("debug") or replace(stage, data=small_data, batch=2, steps_per_epoch=40)
     network = recipe.without_backbone_weights(stage.network)
     data = replace(stage.data, datasets=(SPLIT,), anchor_stride={}, frame_steps={})
     validate = replace(stage.validate, split="none")

@@ -27,11 +27,10 @@ from typing import Any
 
 import numpy as np
 
-from vsodpipe import synthetic
+from vsodpipe import commands, synthetic
 from vsodpipe.curate.faults import DatasetCheck
 from vsodpipe.io import images
 from vsodpipe.io.files import write_bytes
-from vsodpipe.manifest.build import build_manifests
 from vsodpipe.manifest.saving import write_manifest
 from vsodpipe.manifest.schema import Frame, Manifest, Split, Video
 from vsodpipe.manifest.source import read_manifest
@@ -113,7 +112,7 @@ def measure_steps(videos: int, frames: int, longer: int) -> None:
             ],
         )
         clips = step("samples", lambda: loader.Clips([FileReader(Dataset(source, split))], STAGE))
-        assert step("order", lambda: len(clips.epoch_order(0))) == total
+        assert step("order", lambda: len(clips.sampler.plan_epoch(0).samples)) == total
         items = next(clips.batches(0, 0))
         picks = step(
             "200 picks", lambda: [clips._table.pick_frames(Visit(i[2], i[:2])) for i in items * 25]
@@ -155,7 +154,7 @@ def run_soak_test(samples: int, workers: int) -> None:
                 write_bytes(base / f"RGB/{t:05d}.jpg", images.encode_jpeg(clip.img[t]))
                 mask = clip.gt[t].astype(np.uint8) * 255
                 write_bytes(base / f"GT/{t:05d}.png", images.encode_png(mask))
-        write_manifest(build_manifests([], folder, folder, Reporter(True))["big"], folder, folder)
+        commands.manifest(data=folder, out=folder, quiet=True)
         source = read_manifest(folder / "big.json")
         split = source.manifest.datasets[0]
         pack_job.pack(

@@ -30,14 +30,12 @@ from vsodpipe.flows.function import create_from_function, load_factory
 from vsodpipe.flows.interface import DIRECTIONS as DIRECTIONS
 from vsodpipe.flows.interface import Engine as Engine
 from vsodpipe.flows.interface import Flow as Flow
-from vsodpipe.flows.interface import Frame as Frame
 from vsodpipe.flows.interface import Image as Image
 from vsodpipe.flows.interface import IterationTally as IterationTally
 from vsodpipe.flows.interface import MemoryPlan, pairwise, silent
 from vsodpipe.flows.interface import check_clip as check_clip
 from vsodpipe.flows.interface import crop_flow as crop_flow
 from vsodpipe.flows.interface import pad_frame as pad_frame
-from vsodpipe.flows.interface import validate_frames as validate_frames
 from vsodpipe.runtime import own_code, plugins
 
 __all__ = ["MemoryPlan", "create", "pairwise", "silent"]
@@ -188,9 +186,3 @@ def _find_factory(name: str | Callable[[Image, Image], Any]) -> Callable[..., En
         expected = "a function create(name, ...)"
         raise plugins.make_type_error(plugins_by_name[name], "flow engine", expected)
     return factory
-
-
-# The names under which these functions were released.
-checked = validate_frames
-cropped = crop_flow
-padded = pad_frame

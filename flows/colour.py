@@ -263,7 +263,3 @@ def _make_lookup_table() -> NDArray[np.float32]:
         ink = _INK[channel][hue] + fraction * _INK_TO_NEXT[channel][hue]
         table[..., channel] = 255 - length * ink
     return table.view(np.float32)[..., 0]
-
-
-# The name under which this function was released.
-longest_motion = measure_largest_motion

@@ -14,7 +14,7 @@ import cv2
 import numpy as np
 from numpy.typing import NDArray
 
-from vsodpipe.arrays import STEPS as STEPS
+from vsodpipe.arrays import STEPS
 from vsodpipe.errors import DataError
 from vsodpipe.flows import Flow
 from vsodpipe.io.files import write_bytes
@@ -165,7 +165,3 @@ def quantise_flow(flow: Flow, where: str) -> NDArray[np.int16]:
             f"{low / STEPS:.0f} to {high / STEPS:.0f} px. Save it as .flo."
         )
     return steps.astype(np.int16)
-
-
-# The name under which this function was released.
-to_steps = quantise_flow

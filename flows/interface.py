@@ -17,8 +17,6 @@ from numpy.typing import NDArray
 from vsodpipe.errors import DataError, VsodpipeError, check_whole, unknown
 from vsodpipe.io.image_arrays import Image as Image
 
-Frame = Image
-"""An older name of `Image`."""
 Flow = NDArray[np.float32]
 """float32 (H, W, 2): (u, v) in pixels of the source frame, x to the right, y down."""
 DIRECTIONS = ("forward", "backward", "both")

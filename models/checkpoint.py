@@ -19,7 +19,6 @@ from vsodpipe.io import torch_file
 from vsodpipe.io.torch_file import plain_state
 from vsodpipe.models import recipe
 from vsodpipe.models.provenance import TrainingProvenance
-from vsodpipe.models.published_weights import LoadReport as LoadReport  # a released name
 from vsodpipe.models.published_weights import (
     examine_published,
     load_published,

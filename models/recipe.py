@@ -347,24 +347,6 @@ class Stage:
             )
 
 
-def debug(stage: Stage, network: Any, optim: Optim, **data: Any) -> Stage:
-    """Return a small version of `stage` for quick tests: 40 steps on DAVIS_train.
-
-    `network` and `optim` replace those of `stage`; `data` changes keys of its `data`.
-    """
-    small = {"datasets": ("DAVIS_train",), "size": (64, 96), **data}
-    return replace(
-        stage,
-        name="debug",
-        network=network,
-        data=replace(stage.data, **small),
-        optim=optim,
-        epochs=1,
-        batch=2,
-        steps_per_epoch=40,
-    )
-
-
 def without_backbone_weights(options: Any) -> Any:
     """Return the network `options` without backbone weights, as a checkpoint is loaded next."""
     has_weights = any(option.name == "backbone_weights" for option in fields(options))

@@ -20,8 +20,9 @@ from typing import TYPE_CHECKING, Any
 import numpy as np
 from numpy.typing import NDArray
 
+from vsodpipe.arrays import STEPS
 from vsodpipe.errors import DataError
-from vsodpipe.flows.files import STEPS, quantise_flow
+from vsodpipe.flows.files import quantise_flow
 from vsodpipe.flows.output.writers import Entry, FlowWriter
 from vsodpipe.flows.records.journal import Journal
 from vsodpipe.io import numpy_files

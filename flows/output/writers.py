@@ -13,10 +13,11 @@ from typing import Any
 
 import numpy as np
 
+from vsodpipe.arrays import STEPS
 from vsodpipe.errors import counted
 from vsodpipe.flows import Flow
 from vsodpipe.flows.colour import flow_to_picture
-from vsodpipe.flows.files import STEPS, write_flo, write_kitti
+from vsodpipe.flows.files import write_flo, write_kitti
 from vsodpipe.flows.flow_options import (
     JPEG_QUALITY,
     OCCLUSION,

@@ -9,7 +9,6 @@ import os
 from collections.abc import Mapping
 from pathlib import Path
 
-from vsodpipe.datasets import file_model, scanning, video_layouts
 from vsodpipe.datasets.card import PRIVATE_FOLDER, Card, find_card_among, load_cards
 from vsodpipe.datasets.file_model import DatasetFolder, VideoFiles
 from vsodpipe.datasets.lookup_errors import check_not_store, make_not_found_error
@@ -154,16 +153,3 @@ def is_plain_name(name: str) -> bool:
     """Return whether `name` may be a dataset: a single name, not a path."""
     last_part = Path(name).name
     return name.rstrip("/") == last_part and last_part != ".."
-
-
-# Released names, which stay importable from this module.
-Dataset = DatasetFolder
-FrameFiles = file_model.FrameFiles
-VideoLayout = video_layouts.VideoLayout
-present = list_datasets
-is_bare = is_plain_name
-layout_of = detect_layout
-video_names = video_layouts.list_video_names
-is_of_pictures = has_still_images
-pictures_of = scanning.scan_still_images
-read_video = scanning.scan_video

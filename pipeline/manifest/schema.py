@@ -12,7 +12,6 @@ import json
 from abc import abstractmethod
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import field
-from importlib import import_module
 from itertools import compress
 from typing import TYPE_CHECKING, Annotated, Any, Literal, Self
 
@@ -38,15 +37,11 @@ from vsodpipe.datasets.masks.mask_options import MaskReading
 from vsodpipe.flows.records import record as flow_record
 from vsodpipe.io import images
 from vsodpipe.io.text import LIST_SUFFIXES, make_name_key, shown
+from vsodpipe.io.validation import check_plain_text, check_single_name
 from vsodpipe.manifest import ranges
 from vsodpipe.manifest.arguments import SelectionArguments, parse_old_command
 from vsodpipe.manifest.extent import Extent, Span, measure_span
-from vsodpipe.manifest.validation import (
-    check_inside_root,
-    check_plain_text,
-    check_single_name,
-    require_unique,
-)
+from vsodpipe.manifest.validation import check_inside_root, require_unique
 
 _FIELDS = ("img", "gt", "flow", "depth", "thermal")
 """The files that are fields of a frame in the format; all others are among its `maps`."""
@@ -433,22 +428,6 @@ def dump(manifest: Outline) -> bytes:
 def schema() -> str:
     """Return the JSON Schema of a manifest; `python -m vsodpipe.manifest.schema` prints it."""
     return json.dumps(TypeAdapter(Outline).json_schema(), indent=1) + "\n"
-
-
-if not TYPE_CHECKING:
-
-    def __getattr__(name: str) -> Any:
-        """Return the names of `source.py` that were released as names of this module."""
-        if name in (
-            "Source",
-            "full_path",
-            "read_manifest",
-            "require_flow",
-            "resolve_root",
-            "valid",
-        ):
-            return getattr(import_module("..source", __name__), name)
-        raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
 
 
 if __name__ == "__main__":

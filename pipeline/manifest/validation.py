@@ -11,10 +11,6 @@ from typing import Any
 from pydantic import AfterValidator
 
 from vsodpipe.io.text import shown
-from vsodpipe.io.validation import MAX_NAME as MAX_NAME
-from vsodpipe.io.validation import MAX_PATH as MAX_PATH
-from vsodpipe.io.validation import check_plain_text as check_plain_text
-from vsodpipe.io.validation import check_single_name as check_single_name
 
 MAX_KEYS = 1000
 """Maximum keys per object; flow metadata has about twenty."""

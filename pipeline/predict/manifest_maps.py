@@ -19,7 +19,8 @@ from typing import Any
 
 from vsodpipe import models, record_files
 from vsodpipe.arrays import VECTOR_ARRAYS
-from vsodpipe.datasets.catalogue import FrameFiles, VideoFiles, data_option, data_root
+from vsodpipe.datasets.catalogue import VideoFiles, data_option, data_root
+from vsodpipe.datasets.file_model import FrameFiles
 from vsodpipe.datasets.hints import manifest_commands
 from vsodpipe.datasets.naming import folders
 from vsodpipe.errors import DataError, UsageError, counted, few, format_share, shell

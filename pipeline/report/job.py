@@ -32,7 +32,7 @@ from vsodpipe.score import (
 )
 from vsodpipe.score.evaluate import EvalOptions, require_current_masks
 from vsodpipe.score.match_maps import Folder
-from vsodpipe.score.protocols import METRICS
+from vsodpipe.score.metrics.table import METRICS
 from vsodpipe.score.results import DatasetResult, EvalResult, RunComparison
 
 

@@ -16,7 +16,7 @@ from vsodpipe.score import evaluate, saved, tables
 from vsodpipe.score.evaluate import EvalOptions
 from vsodpipe.score.map_records import get_details
 from vsodpipe.score.match_maps import Folder
-from vsodpipe.score.protocols import METRICS
+from vsodpipe.score.metrics.table import METRICS
 from vsodpipe.score.results import DatasetResult, EvalResult, ResultsByMethod
 
 CURVES = ("precision", "recall", "f_curve")

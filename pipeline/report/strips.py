@@ -27,7 +27,8 @@ from vsodpipe.runtime.progress import Reporter, escape_unprintable
 from vsodpipe.score import match_maps, tables
 from vsodpipe.score.frames import FrameToScore, Rules, read_pair, resize_map
 from vsodpipe.score.metrics.boundary import binarise, region_similarity
-from vsodpipe.score.protocols import METRICS, list_skipped_frames
+from vsodpipe.score.metrics.table import METRICS
+from vsodpipe.score.protocols import list_skipped_frames
 from vsodpipe.score.results import EvalResult, ResultsByMethod
 
 BEST_VIDEOS = 2

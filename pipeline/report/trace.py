@@ -34,7 +34,7 @@ from vsodpipe.resolve.dataset import Dataset, list_datasets
 from vsodpipe.resolve.names import open_source
 from vsodpipe.score import saved, tables
 from vsodpipe.score.map_records import VECTOR_INPUT, get_details, get_settings
-from vsodpipe.score.protocols import METRICS
+from vsodpipe.score.metrics.table import METRICS
 from vsodpipe.score.results import EvalResult
 from vsodpipe.store.reader import Store
 

@@ -21,7 +21,7 @@ from typing import Any, Self
 import numpy as np
 from numpy.typing import NDArray
 
-from vsodpipe.arrays import VECTOR_ARRAYS, Array, get_file_array
+from vsodpipe.arrays import STEPS, VECTOR_ARRAYS, Array, get_file_array
 from vsodpipe.attribute_table import AttributeTable
 from vsodpipe.datasets import array_files
 from vsodpipe.datasets.attributes import dataset_file
@@ -29,7 +29,6 @@ from vsodpipe.datasets.masks import mask_decoding, mask_survey, mask_values, obj
 from vsodpipe.datasets.masks.mask_decoding import MaskEncoding, Pixels
 from vsodpipe.datasets.naming.neighbours import NeighbourIndex
 from vsodpipe.errors import DataError, UsageError
-from vsodpipe.flows.files import STEPS
 from vsodpipe.io import images
 from vsodpipe.io.files import read_bytes
 from vsodpipe.io.fingerprints import compute_fingerprints

@@ -7,7 +7,8 @@ from pathlib import Path
 
 from vsodpipe.curate import hold_out
 from vsodpipe.datasets import catalogue
-from vsodpipe.datasets.catalogue import FrameFiles, VideoFiles, get_group_and_split
+from vsodpipe.datasets.catalogue import VideoFiles, get_group_and_split
+from vsodpipe.datasets.file_model import FrameFiles
 from vsodpipe.errors import DataError, UsageError, shell, unknown
 from vsodpipe.io.text import make_name_key
 from vsodpipe.manifest.extent import Extent

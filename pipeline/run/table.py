@@ -15,7 +15,7 @@ from vsodpipe.run.options import Network
 from vsodpipe.runtime.progress import format_duration
 from vsodpipe.runtime.tables import make_table
 from vsodpipe.score import tables
-from vsodpipe.score.protocols import METRICS
+from vsodpipe.score.metrics.table import METRICS
 from vsodpipe.score.results import MetricRow
 
 TEXT_COLUMNS = ("network", "backbone")

@@ -15,7 +15,6 @@ from vsodpipe.runtime import cuda, pinned_memory
 from vsodpipe.runtime.python_call import spell_options
 
 # Engines of users import it from here.
-from vsodpipe.runtime.torch_precision import convolution_precision as convolution_precision
 from vsodpipe.runtime.torch_threads import limit_threads
 
 log = logging.getLogger(__name__)

@@ -14,7 +14,8 @@ from vsodpipe.score import protocols
 from vsodpipe.score.frames import FrameTotals
 from vsodpipe.score.metrics.boundary import davis_statistics
 from vsodpipe.score.metrics.frame import a2s_f_curve
-from vsodpipe.score.protocols import METRICS, Protocol
+from vsodpipe.score.metrics.table import METRICS
+from vsodpipe.score.protocols import Protocol
 from vsodpipe.score.results import DatasetMetrics, GroupMeans, MetricRow
 
 Values = dict[str, float | None]

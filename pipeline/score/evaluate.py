@@ -5,7 +5,7 @@
     result = evaluate(folders, EvalOptions(), reporter)
     result["methods"]["RUN"]["datasets"]["DAVIS_test"]["total"]["jf"]
 
-Results have all metrics in `protocols.METRICS` that the protocol defines, and null for undefined
+Results have all metrics in `METRICS` that the protocol defines, and null for undefined
 values, such as decay over the frames of several videos.
 """
 
@@ -30,7 +30,8 @@ from vsodpipe.score import frames as score_frames
 from vsodpipe.score import match_maps, object_files, objects, protocols, saved
 from vsodpipe.score.averages import average_videos
 from vsodpipe.score.frames import FrameToScore, FrameTotals, Rules
-from vsodpipe.score.match_maps import Folder, Title
+from vsodpipe.score.map_names import Title
+from vsodpipe.score.match_maps import Folder
 from vsodpipe.score.protocols import Frames, Protocol
 from vsodpipe.score.results import (
     DatasetDetails,

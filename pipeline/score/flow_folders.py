@@ -10,12 +10,12 @@ from pathlib import Path, PurePosixPath
 import numpy as np
 from numpy.typing import NDArray
 
+from vsodpipe.arrays import STEPS
 from vsodpipe.datasets import given_flow
 from vsodpipe.datasets.naming import folders, frame_names, frame_pairing
 from vsodpipe.errors import DataError, few
 from vsodpipe.flows import Flow, flow_options
 from vsodpipe.flows.compute import pairs
-from vsodpipe.flows.files import STEPS
 from vsodpipe.flows.flow_options import FLOW_FORMATS
 from vsodpipe.flows.foreign import vector_files
 from vsodpipe.flows.records import record as flow_record

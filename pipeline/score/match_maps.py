@@ -36,8 +36,7 @@ from vsodpipe.resolve.dataset import Dataset, list_datasets
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.score import archives, map_names, object_maps
 from vsodpipe.score.dataset_names import index_by_folder_name, normalise_dataset_name
-from vsodpipe.score.map_names import Title as Title
-from vsodpipe.score.map_names import normalise_name
+from vsodpipe.score.map_names import Title, normalise_name
 
 
 @dataclass(frozen=True)

@@ -8,7 +8,7 @@ They are described in docs/metrics.md.
 from collections.abc import Mapping
 from dataclasses import asdict, dataclass, replace
 from pathlib import Path
-from typing import Literal, cast, get_args
+from typing import Literal, cast
 
 from vsodpipe.datasets import card, catalogue
 from vsodpipe.errors import UsageError, unknown
@@ -16,8 +16,7 @@ from vsodpipe.io.text import read_toml
 from vsodpipe.manifest.schema import Video
 from vsodpipe.provenance.import_facts import read_import_facts
 from vsodpipe.resolve.dataset import Dataset
-from vsodpipe.score.metrics.table import METRICS as METRICS
-from vsodpipe.score.metrics.table import Metric, get_metric
+from vsodpipe.score.metrics.table import Metric
 from vsodpipe.score.results import ProtocolFacts
 
 Frames = Literal["trim", "inner", "all", "non-empty"]
@@ -155,13 +154,3 @@ def class_of(video: str) -> str:
             f"{video}: no class in this name. Use a protocol that averages over videos."
         )
     return name
-
-
-def frames_rule(text: str) -> Frames:
-    """Return `text` as a rule for frames. Raises UsageError for an unknown one."""
-    if text not in get_args(Frames):
-        raise unknown("value of --frames:", text, get_args(Frames))
-    return cast(Frames, text)
-
-
-metric = get_metric  # the name under which it was released

@@ -23,8 +23,9 @@ from vsodpipe.io.precision import are_equivalent
 from vsodpipe.resolve.names import open_source
 from vsodpipe.runtime.progress import Reporter, escape_unprintable
 from vsodpipe.score import match_maps, tables
+from vsodpipe.score.map_names import Title
 from vsodpipe.score.map_records import VECTOR_INPUT, MapDetails, get_details, get_settings
-from vsodpipe.score.match_maps import Folder, Title
+from vsodpipe.score.match_maps import Folder
 from vsodpipe.score.metrics.table import METRICS
 from vsodpipe.score.predicted_maps import check_predicted_videos
 from vsodpipe.score.protocols import Frames, Protocol, list_skipped_frames

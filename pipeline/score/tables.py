@@ -21,7 +21,8 @@ from vsodpipe.errors import counted
 from vsodpipe.io.text import escape_csv
 from vsodpipe.runtime import progress
 from vsodpipe.runtime.tables import make_table
-from vsodpipe.score.protocols import METRICS, Metric
+from vsodpipe.score.metrics.table import METRICS
+from vsodpipe.score.protocols import Metric
 from vsodpipe.score.results import DatasetResult, EvalResult, ResultsByMethod
 
 FRAME_RULES = {

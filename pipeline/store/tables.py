@@ -109,11 +109,6 @@ class StoreTables:
         self._group, self._row = self._locate_frames(tables)
         self._orders = [tables.get(group.named("order")) for group in self.groups]
 
-    @property
-    def attributes(self) -> dict[str, Any]:
-        """The name that `metadata` had up to version 0.9.0."""
-        return self.metadata
-
     @cached_property
     def video_numbers(self) -> dict[str, int]:
         """The position of each video in `videos`, by the name that manifests give it."""
@@ -320,11 +315,6 @@ class StoreTables:
             if frame:
                 cuts.setdefault(video, []).append(frame)
         return cuts
-
-    def masked(self) -> list[tuple[int, int]]:
-        """Return the numbers of video and frame of all frames with ground truth."""
-        videos = range(len(self.videos))
-        return [(v, frame) for v in videos for frame, has in enumerate(self.annotated(v)) if has]
 
     def size(self, video: int) -> tuple[int, int]:
         """Return the original (height, width) of a video."""

@@ -9,12 +9,12 @@ from typing import Any
 import numpy as np
 
 from vsodpipe import record_files
-from vsodpipe.arrays import SOFT_MASKS, TABLE, VECTOR_ARRAYS, get_array, sort_names
+from vsodpipe.arrays import SOFT_MASKS, STEPS, TABLE, VECTOR_ARRAYS, get_array, sort_names
 from vsodpipe.datasets import array_files, catalogue
 from vsodpipe.datasets.attributes import dataset_file
 from vsodpipe.datasets.card import find_card
 from vsodpipe.datasets.importing import frame_times
-from vsodpipe.flows.files import STEPS, write_flo
+from vsodpipe.flows.files import write_flo
 from vsodpipe.flows.flow_options import FLOW_FORMATS
 from vsodpipe.flows.records import record as flow_record
 from vsodpipe.flows.records.record import FlowAtCuts

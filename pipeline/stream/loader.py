@@ -13,9 +13,7 @@ from collections.abc import Callable, Container, Iterator, Sequence
 from contextlib import closing
 from dataclasses import dataclass, replace
 
-import numpy as np
 import torch
-from numpy.typing import NDArray
 
 from vsodpipe import models
 from vsodpipe.errors import DataError, UsageError
@@ -123,10 +121,6 @@ class Clips(VideoDataset):
     def count_by_dataset(self) -> list[int]:
         """Return how many samples of each dataset the sampler shuffles into an epoch."""
         return self._planner.count_by_dataset(self.sampler.clips_per_video)
-
-    def epoch_order(self, epoch: int) -> NDArray[np.int64]:
-        """Return the numbers of the samples in the order of `epoch`, over all ranks."""
-        return self.sampler.plan_epoch(epoch).samples
 
     def batches(self, epoch: int, start: int) -> Iterator[list[Item]]:
         """Yield which samples this rank loads at each step from `start` on; nothing is read."""
@@ -253,7 +247,3 @@ def loader(clips: Clips, epoch: int, start: int, workers: int) -> Iterator[Sampl
     with closing(buffers.map_in_order(begin_batch, items, workers, 2 * workers)) as finishers:
         for finish_batch in finishers:
             yield buffers.pin_batches(finish_batch, clips.may_pin)()
-
-
-# The name under which this function was released.
-fed = to_network_input

@@ -1,4 +1,4 @@
-"""The released import path of `vsodpipe.Flow`, which pickled tensors name too."""
+"""The path under which earlier versions have pickled `vsodpipe.Flow` and `AuxiliaryImage`."""
 
 from vsodpipe.stream.transforms.tensor_types import AuxiliaryImage, Flow
 

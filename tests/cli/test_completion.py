@@ -24,6 +24,7 @@ from vsodpipe.manifest.layouts import table as layouts_table
 from vsodpipe.manifest.source import Source
 from vsodpipe.predict import crf
 from vsodpipe.score import protocols
+from vsodpipe.score.metrics.table import METRICS
 from vsodpipe.store import schema as store_schema
 from vsodpipe.store import settings as pack_settings
 from vsodpipe.train import logs
@@ -46,7 +47,7 @@ def test_choices_equal_those_in_the_code() -> None:
     for engine, records in (("raft_large", Raft_Large_Weights), ("raft_small", Raft_Small_Weights)):
         assert offered("flow", "--engine", engine, "--weights", "") == [r.name for r in records]
     assert offered("flow", "--engine", "") == list(flows.names())
-    assert offered("eval", "--metric", "") == list(protocols.METRICS)
+    assert offered("eval", "--metric", "") == list(METRICS)
     for choice, known in (
         (choices.Direction, flows.DIRECTIONS),
         (choices.Tail, get_args(flow_options.Tail)),

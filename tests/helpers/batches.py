@@ -1,10 +1,12 @@
 """Random batches for the networks."""
 
+from dataclasses import replace
+
 import torch
 from torch import Tensor
 
 from vsodpipe import models
-from vsodpipe.models import Sampling, contract, outputs, recipe
+from vsodpipe.models import Sampling, contract, outputs
 from vsodpipe.models.recipe import Stage
 
 
@@ -18,7 +20,8 @@ def get_debug_stage(name: str) -> Stage:
     if has_own_recipes(name):
         return models.stages(name)["debug"]
     (stage,) = models.stages(name).values()
-    return recipe.debug(stage, stage.network, stage.optim)
+    data = replace(stage.data, datasets=("DAVIS_train",), size=(64, 96))
+    return replace(stage, name="debug", data=data, epochs=1, batch=2, steps_per_epoch=40)
 
 
 def get_saliency(output: outputs.Output) -> Tensor:

@@ -12,6 +12,7 @@ import pytest
 import torch
 
 from helpers import require_sample, write_video
+from helpers.manifests import build_manifests
 from helpers.s3 import S3Server, serve_bucket
 from helpers.systems import IS_WINDOWS
 from helpers.zygote import Zygote
@@ -19,7 +20,7 @@ from vsodpipe import flows, models
 from vsodpipe.__main__ import main
 from vsodpipe.datasets import catalogue
 from vsodpipe.flows import job as flow_job
-from vsodpipe.manifest.build import build_folder_split, build_manifests
+from vsodpipe.manifest.build import build_folder_split
 from vsodpipe.manifest.saving import write_manifest
 from vsodpipe.manifest.schema import Manifest
 from vsodpipe.manifest.source import Source, read_manifest

@@ -9,6 +9,7 @@ import numpy as np
 from helpers.moving_discs import save_image
 from helpers.videos import measure_motion, write_file
 from vsodpipe.datasets import catalogue
+from vsodpipe.datasets.file_model import FrameFiles
 from vsodpipe.datasets.masks import objects
 from vsodpipe.io import images
 from vsodpipe.io.files import write_bytes
@@ -84,7 +85,7 @@ def _make_frame(name, img, gt, ids) -> Frame:
 
 
 def read_dataset(name: str = "mine") -> dict[str, list[Frame]]:
-    def read_frame(frame: catalogue.FrameFiles) -> Frame:
+    def read_frame(frame: FrameFiles) -> Frame:
         file = frame.maps.get("object_ids")
         ids = file and objects.decode_labels(file, file.read_bytes())
         gt = frame.gt and images.read_image(frame.gt)[..., 0] // 255

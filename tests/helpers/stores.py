@@ -53,6 +53,12 @@ def pack_train(source: Source, target: Path | str, **options: Any) -> PackResult
     return pack(Dataset(source, split), target, chosen, Reporter(quiet=True), **run)
 
 
+def list_masked(store: reader.Store) -> list[tuple[int, int]]:
+    """Return the numbers of video and frame of all frames with ground truth."""
+    videos = range(len(store.videos))
+    return [(v, frame) for v in videos for frame, has in enumerate(store.annotated(v)) if has]
+
+
 def open_reader(source: Source, dataset: str, kind: str, **cache: Any) -> Any:
     """Return a reader of the files or the store (`kind`) of a dataset."""
     from vsodpipe.stream.reading.readers import FileReader

@@ -10,6 +10,7 @@ from pathlib import Path
 import numpy as np
 import pytest
 
+from helpers.manifests import build_manifests
 from helpers.systems import needs_links, needs_posix
 from vsodpipe.curate.check import check_sources
 from vsodpipe.curate.faults import PROBLEMS, WARNINGS
@@ -17,7 +18,6 @@ from vsodpipe.curate.file_check import Verdict
 from vsodpipe.flows.records import record as flow_record
 from vsodpipe.io import images
 from vsodpipe.io.files import write_bytes
-from vsodpipe.manifest.build import build_manifests
 from vsodpipe.manifest.saving import write_manifest
 from vsodpipe.manifest.schema import Frame
 from vsodpipe.manifest.source import Source, read_manifest

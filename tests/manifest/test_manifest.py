@@ -13,6 +13,7 @@ import numpy as np
 import pytest
 
 from helpers import ROOT, write_video
+from helpers.manifests import build_manifests
 from helpers.systems import needs_posix
 from vsodpipe import flows
 from vsodpipe.datasets import catalogue
@@ -21,7 +22,7 @@ from vsodpipe.flows import job as flow_job
 from vsodpipe.flows.records import record as flow_record
 from vsodpipe.io import images
 from vsodpipe.io.files import write_bytes
-from vsodpipe.manifest.build import build_folder_split, build_manifests
+from vsodpipe.manifest.build import build_folder_split, warn_of_dropped_datasets
 from vsodpipe.manifest.saving import write_manifest
 from vsodpipe.manifest.schema import schema
 from vsodpipe.manifest.source import Source, read_manifest
@@ -122,13 +123,15 @@ def test_a_dataset_is_listed_once(
 def test_datasets_dropped_from_a_manifest_are_reported(
     source: Source, with_flow: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    out = source.file.parent
-    build_manifests(["tiny"], with_flow, out, Reporter(quiet=True))
+    out, reporter = source.file.parent, Reporter(quiet=True)
+    (part,) = build_manifests(["TINY_test"], with_flow, out, reporter).values()
+    warn_of_dropped_datasets(source.manifest, out, reporter)
     assert "no longer contains" not in capsys.readouterr().err
-    build_manifests(["TINY_test"], with_flow, out, Reporter(quiet=True))
+    warn_of_dropped_datasets(part, out, reporter)
     assert "tiny.json no longer contains TINY_train" in capsys.readouterr().err
     source.file.write_text("{")
-    build_manifests(["TINY_test"], with_flow, out, Reporter(quiet=True))
+    warn_of_dropped_datasets(part, out, reporter)
+    assert "no longer contains" not in capsys.readouterr().err
 
 
 def test_an_unpacked_download_is_left_out(

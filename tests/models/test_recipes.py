@@ -10,11 +10,11 @@ import torch
 from torch import Tensor
 
 from helpers import small_networks
+from helpers.manifests import build_manifests
 from helpers.small_networks import Small
 from helpers.stills import as_stills
 from vsodpipe import models
 from vsodpipe.errors import DataError, UsageError
-from vsodpipe.manifest.build import build_manifests
 from vsodpipe.manifest.saving import write_manifest
 from vsodpipe.manifest.schema import Video
 from vsodpipe.manifest.source import Source, read_manifest

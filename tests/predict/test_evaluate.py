@@ -12,6 +12,7 @@ import torch
 from torch import Tensor, nn
 
 from helpers import TESTS, files_below
+from helpers.manifests import build_manifests
 from helpers.predictions import make_prediction
 from helpers.slow import slow_except
 from vsodpipe.datasets.importing.official import import_dataset
@@ -20,7 +21,6 @@ from vsodpipe.datasets.masks.mask_decoding import WHITE_ON_BLACK
 from vsodpipe.errors import DataError, UsageError
 from vsodpipe.io import images
 from vsodpipe.io.files import write_bytes
-from vsodpipe.manifest.build import build_manifests
 from vsodpipe.manifest.saving import write_manifest
 from vsodpipe.manifest.source import Source, read_manifest
 from vsodpipe.models import checkpoint

@@ -8,13 +8,13 @@ import pytest
 from scipy.special import expit
 
 import vsodpipe as vp
+from helpers.manifests import build_manifests
 from helpers.map_sets import make_source
 from vsodpipe import flows, models, record_files
 from vsodpipe.flows.colour import flow_to_picture
 from vsodpipe.flows.flow_options import FlowOptions
 from vsodpipe.io import images, inventory
 from vsodpipe.io.files import read_json, write_bytes
-from vsodpipe.manifest.build import build_manifests
 from vsodpipe.manifest.source import Source
 from vsodpipe.models.recipe import Maps
 from vsodpipe.predict import crf, manifest_maps

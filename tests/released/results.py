@@ -136,7 +136,7 @@ def load_epoch(variant):
     plan = clips.sampler.plan_epoch(2)
     results["order"] = hash_text([plan.samples.tolist(), plan.indices.tolist()])
     plain = Clips(readers, replace(stage, batch=5), held_out={("A", "v2")})
-    results["unweighted order"] = hash_text(plain.epoch_order(0).tolist())
+    results["unweighted order"] = hash_text(plain.sampler.plan_epoch(0).samples.tolist())
     return results | {"state": clips.state(1, 2).order, "unweighted state": plain.state(0, 1).order}
 
 

@@ -1,8 +1,7 @@
 """Stores of the version with two packers stay current, grow, and are finished if interrupted.
 
 `stores.zip` was written by that version, with shards of four frames: a dataset and video files,
-their stores with cached features, two interrupted packs, and its `surface.json`. `later` has one
-more video for both.
+their stores with cached features, and two interrupted packs. `later` has one more video for both.
 """
 
 import json

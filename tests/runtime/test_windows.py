@@ -20,7 +20,7 @@ from vsodpipe import errors
 from vsodpipe.__main__ import program
 from vsodpipe.datasets.lists.rows import read_rows
 from vsodpipe.io import archive, files
-from vsodpipe.manifest import validation
+from vsodpipe.io.validation import check_single_name
 from vsodpipe.manifest.source import read_manifest
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.service.data.files import ServedFolder
@@ -159,9 +159,9 @@ def test_a_link_that_is_not_allowed_has_a_remedy(tmp_path, monkeypatch):
 
 
 def test_a_name_does_not_lead_to_another_drive(windows, tmp_path):
-    assert validation.check_single_name("12:30") == "12:30"
+    assert check_single_name("12:30") == "12:30"
     with pytest.raises(ValueError, match="not one part of a path"):
-        validation.check_single_name("d:evil")
+        check_single_name("d:evil")
     with zipfile.ZipFile(tmp_path / "a.zip", "w") as packed:
         packed.writestr("top/d:evil.jpg", "")
     with pytest.raises(errors.DataError, match="leads outside the archive"):

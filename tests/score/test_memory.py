@@ -17,6 +17,7 @@ from vsodpipe.score import protocols
 from vsodpipe.score.evaluate import EvalOptions, evaluate
 from vsodpipe.score.match_maps import find_folders
 from vsodpipe.score.memory import Scores
+from vsodpipe.score.metrics.table import METRICS
 
 RNG = np.random.default_rng(0)
 
@@ -155,10 +156,10 @@ def test_dice_of_masks_with_so_many_pixels(found, true, dice):
 def test_a_row_of_the_table_is_all_that_a_metric_needs(protocol, monkeypatch):
     masks = np.arange(48).reshape(6, 8) < np.array([6, 1, 11, 6])[:, None, None]
     area = protocols.Metric("area", "area", of_frame=lambda frame: float(frame.gt.sum()))
-    monkeypatch.setitem(protocols.METRICS, "area", area)
+    monkeypatch.setitem(METRICS, "area", area)
     scores = Scores(protocol)
     scores.update(np.full(masks.shape, 0.7, np.float32), masks, video="a")
     assert scores.compute()["area"] == 6
-    monkeypatch.setitem(protocols.METRICS, "idle", protocols.Metric("idle", "idle"))
+    monkeypatch.setitem(METRICS, "idle", protocols.Metric("idle", "idle"))
     with pytest.raises(AssertionError, match="without `of_frame`.*idle"):
         scores.compute()

@@ -24,13 +24,7 @@ from vsodpipe.score.metrics.boundary import (
 )
 from vsodpipe.score.metrics.flow_error import end_point_error, measure_flow_error
 from vsodpipe.score.metrics.frame import ALL, FrameScores, frame_scores
-from vsodpipe.score.metrics.grey_levels import (
-    count_levels,
-    f_curve,
-    mae,
-    precision_curve,
-    recall_curve,
-)
+from vsodpipe.score.metrics.grey_levels import count_levels, mae
 
 EXPECTED = json.loads((TESTS / "parity" / "expected_eval.json").read_text())
 MASKS = "davis/Annotations/480p"
@@ -222,20 +216,20 @@ def test_mae_and_curve_equal_the_plain_formulas() -> None:
     level = (value - value.min()) * 255 // (value.max() - value.min())
     counts = count_levels(value.astype(np.uint8), gt)
     assert mae(counts) == pytest.approx(np.abs(p - gt).mean(), abs=1e-14)
+    scores = frame_scores(value.astype(np.uint8), gt)
     for threshold in (0, 1, 100, 254, 255):
         binary = level >= threshold
         precision = (binary & gt).sum() / binary.sum()
         recall = (binary & gt).sum() / gt.sum()
         f = 1.3 * precision * recall / (0.3 * precision + recall)
-        curves = (f_curve(counts), precision_curve(counts), recall_curve(counts))
+        curves = (scores.f_curve, scores.precision, scores.recall)
         assert [curve[threshold] for curve in curves] == pytest.approx([f, precision, recall])
 
 
 def test_one_pixel_is_enough_for_full_precision_and_recall():
     mask, prediction = EDGE_CASES["one_pixel_same"]
-    scores, counts = frame_scores(prediction, mask > 0), count_levels(prediction, mask > 0)
-    for curve in (scores.precision, scores.recall, precision_curve(counts), recall_curve(counts)):
-        assert curve[255] == 1
+    scores = frame_scores(prediction, mask > 0)
+    assert scores.precision[255] == scores.recall[255] == 1
 
 
 def test_levels_are_counted_for_every_pixel_and_kept_for_constant_maps() -> None:

@@ -18,7 +18,8 @@ from vsodpipe.runtime.progress import Reporter
 from vsodpipe.score import evaluate, match_maps, protocols
 from vsodpipe.score import frames as score_frames
 from vsodpipe.score.evaluate import EvalOptions
-from vsodpipe.score.protocols import METRICS, PROTOCOLS
+from vsodpipe.score.metrics.table import METRICS, get_metric
+from vsodpipe.score.protocols import PROTOCOLS
 
 Run = Callable[..., tuple[int, str, str]]
 VIDEOS: Columns = {"camel": [5, 2, 3, 5], "dog": [0, 4, 4, 3, 0]}
@@ -167,10 +168,9 @@ def test_every_card_names_an_existing_protocol() -> None:
 def test_names_are_checked() -> None:
     with pytest.raises(UsageError, match="Did you mean davsod"):
         protocols.get("davsd")
-    assert protocols.frames_rule("trim") == "trim"
-    assert protocols.metric("max F").key == "max_f"
+    assert get_metric("max F").key == "max_f"
     with pytest.raises(UsageError, match="Did you mean max_f"):
-        protocols.metric("maxf")
+        get_metric("maxf")
 
 
 LAB = """

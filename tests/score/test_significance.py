@@ -7,7 +7,7 @@ import numpy as np
 import pytest
 
 from vsodpipe.score import significance
-from vsodpipe.score.protocols import METRICS
+from vsodpipe.score.metrics.table import METRICS
 
 
 @pytest.mark.parametrize("tenths", [(1,), (1, 3, -1), (0, 0), (-1, -2, 3, -7, 4, -6, -3)])

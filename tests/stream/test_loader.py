@@ -208,7 +208,7 @@ def test_a_balanced_part_is_another_one_every_epoch() -> None:
     assert len(found) == 2 * more < 26
     parts = []
     for epoch in range(2):
-        rows = found.anchors[found.epoch_order(epoch)]
+        rows = found.anchors[found.sampler.plan_epoch(epoch).samples]
         parts.append({tuple(row) for row in rows.tolist() if row[0] == 0})
         assert len(parts[epoch]) == more and len(rows) == 2 * more
     assert parts[0] != parts[1]

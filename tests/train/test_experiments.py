@@ -59,7 +59,8 @@ def account(stage, source):
     readers = [FileReader(dataset) for dataset in data.training]
     clips = Clips(readers, stage, [reader.weight for reader in readers])
     accounts = run_provenance.account_for_datasets(stage, data, clips)
-    drawn = [data.datasets[number] for number in clips.anchors[clips.epoch_order(0), 0]]
+    samples = clips.sampler.plan_epoch(0).samples
+    drawn = [data.datasets[number] for number in clips.anchors[samples, 0]]
     assert all(entry["samples"] == drawn.count(name) for name, entry in accounts.items())
     return accounts
 

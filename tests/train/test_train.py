@@ -13,11 +13,11 @@ import numpy as np
 import pytest
 import torch
 
+from helpers.manifests import build_manifests
 from helpers.small_job import NETWORK, job, stages
 from helpers.stores import pack_train
 from vsodpipe import models
 from vsodpipe.errors import DataError, UsageError, VsodpipeError, WeightsError
-from vsodpipe.manifest.build import build_manifests
 from vsodpipe.manifest.saving import write_manifest
 from vsodpipe.manifest.schema import Manifest, dump
 from vsodpipe.manifest.source import Source, read_manifest

@@ -13,12 +13,11 @@ from typing import Any, NotRequired, TypedDict, cast
 import numpy as np
 
 from vsodpipe import record_files
-from vsodpipe.arrays import SOFT_MASKS, sort_names
+from vsodpipe.arrays import SOFT_MASKS, STEPS, sort_names
 from vsodpipe.attribute_table import AttributeTable, Value, format_value
 from vsodpipe.datasets import array_files
 from vsodpipe.errors import DataError, counted, few
 from vsodpipe.flows.colour import flow_to_picture
-from vsodpipe.flows.files import STEPS
 from vsodpipe.io import images
 from vsodpipe.io.output import OutputFolder
 from vsodpipe.io.text import shown

@@ -14,6 +14,7 @@ from vsodpipe.datasets import card, catalogue
 from vsodpipe.datasets.discovery import found, split_folders
 from vsodpipe.datasets.discovery.recognition import clean_name
 from vsodpipe.datasets.discovery.search import Discovery
+from vsodpipe.datasets.file_model import FrameFiles
 from vsodpipe.errors import DataError, few
 from vsodpipe.pack.default_name import choose_store_name
 from vsodpipe.pack.plan import PackPlan
@@ -211,7 +212,7 @@ def _drop_layout_masks(
             store = Store(target.url, allow_damage=True)
             annotated = {name for n, name in enumerate(store.videos) if any(store.annotated(n))}
 
-    def drop_masks(frame: catalogue.FrameFiles) -> catalogue.FrameFiles:
+    def drop_masks(frame: FrameFiles) -> FrameFiles:
         maps = {k: f for k, f in frame.maps.items() if get_file_array(k).origin != "objects"}
         return replace(frame, gt=None, maps=maps)
 

@@ -14,10 +14,9 @@ from typing import Any
 import numpy as np
 from numpy.typing import NDArray
 
-from vsodpipe.arrays import SOFT_MASKS, VECTOR_ARRAYS, get_array, sort_names
+from vsodpipe.arrays import SOFT_MASKS, STEPS, VECTOR_ARRAYS, get_array, sort_names
 from vsodpipe.errors import DataError
 from vsodpipe.flows import Image
-from vsodpipe.flows.files import STEPS
 from vsodpipe.flows.foreign.sparse_flow import resize_known
 from vsodpipe.flows.records.record import FlowAtCuts
 from vsodpipe.flows.shot_ends import ClassifiedFlow

@@ -255,26 +255,9 @@ def f_values(binary: Thresholded) -> NDArray[np.float64]:
     return np.where(binary.true > 0, 1.3 * binary.true / np.maximum(divisor, _EPS), 0.0)
 
 
-def f_curve(counts: LevelCounts) -> NDArray[np.float64]:
-    """Return F for the 256 thresholds."""
-    return f_values(thresholds(counts))
-
-
 def adaptive_f(counts: LevelCounts) -> float:
     """Return F at the adaptive threshold."""
     return float(f_values(adaptive(counts))[0])
-
-
-def precision_curve(counts: LevelCounts) -> NDArray[np.float64]:
-    """Return precision for the 256 thresholds; 0 where nothing is predicted."""
-    binary = thresholds(counts)
-    return binary.true / np.maximum(binary.predicted, 1)
-
-
-def recall_curve(counts: LevelCounts) -> NDArray[np.float64]:
-    """Return recall for the 256 thresholds; 0 for an empty mask."""
-    binary = thresholds(counts)
-    return binary.true / max(binary.actual, 1)
 
 
 def e_values(binary: Thresholded, eps: float = _EPS) -> NDArray[np.float64]:
@@ -302,11 +285,6 @@ def e_values(binary: Thresholded, eps: float = _EPS) -> NDArray[np.float64]:
             align = 2.0 * x * y / (x * x + y * y + eps)
             enhanced += pixels * (align + 1.0) ** 2 / 4.0
     return enhanced / (n - 1 + eps)
-
-
-def e_curve(counts: LevelCounts) -> NDArray[np.float64]:
-    """Return E for the 256 thresholds, binarised with >=."""
-    return e_values(thresholds(counts))
 
 
 def adaptive_e(counts: LevelCounts) -> float:

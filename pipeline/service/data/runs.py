@@ -15,7 +15,7 @@ from vsodpipe.datasets.naming import folders
 from vsodpipe.errors import DataError, VsodpipeError
 from vsodpipe.io.files import read_json
 from vsodpipe.score import saved
-from vsodpipe.score.protocols import METRICS
+from vsodpipe.score.metrics.table import METRICS
 from vsodpipe.service.data.inventory import Inventory, build_url, sum_file_sizes
 from vsodpipe.service.jobs.job_record import JobRecord, get_default_folder
 from vsodpipe.service.jobs.kinds import Rule, confine_value

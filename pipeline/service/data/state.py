@@ -13,6 +13,7 @@ from starlette.responses import Response
 
 from vsodpipe import flows, models
 from vsodpipe.datasets import catalogue, scanning, video_layouts
+from vsodpipe.datasets.file_model import FrameFiles
 from vsodpipe.datasets.hints import flow_hints
 from vsodpipe.errors import DataError
 from vsodpipe.io.text import read_toml
@@ -197,7 +198,7 @@ def _list_folder_videos(folder: Path, inventory: Inventory) -> list[dict[str, An
     return [{"name": name, "frames": frames, "masks": masks} for name, frames, masks in counts]
 
 
-def _read_frames(folder: Path, name: str, inventory: Inventory) -> Sequence[catalogue.FrameFiles]:
+def _read_frames(folder: Path, name: str, inventory: Inventory) -> Sequence[FrameFiles]:
     """Return the frames of the video `name`; all still images count as one video without a name."""
     # listing thousands of videos takes a second, and the viewer asks for one after the other
     layout, known = inventory.read_cached(folder, _list_video_names) or (None, ())
@@ -225,7 +226,7 @@ def _list_video_names(folder: Path) -> tuple[video_layouts.VideoLayout | None, s
     return layout, set(video_layouts.list_video_names(folder, layout) if layout else ())
 
 
-def _describe_frame(frame: catalogue.FrameFiles, root: Path) -> dict[str, str | None]:
+def _describe_frame(frame: FrameFiles, root: Path) -> dict[str, str | None]:
     """Return the name of a frame, and the URLs of its image, ground truth, flow and any objects."""
     row: dict[str, str | None] = {"name": frame.name}
     files = {key: getattr(frame, key) for key in _KEYS}

@@ -15,11 +15,10 @@ from typing import Any
 import numpy as np
 from numpy.typing import NDArray
 
-from vsodpipe.arrays import SOFT_MASKS, Array, is_sparse_key
+from vsodpipe.arrays import SOFT_MASKS, STEPS, Array, is_sparse_key
 from vsodpipe.datasets.masks import mask_survey
 from vsodpipe.datasets.masks.mask_decoding import MaskEncoding
 from vsodpipe.errors import DataError, RemoteError, UsageError
-from vsodpipe.flows.files import STEPS
 from vsodpipe.flows.records.record import FlowAtCuts, may_be_foreign_images
 from vsodpipe.flows.shot_ends import ClassifiedFlow
 from vsodpipe.io import images

@@ -66,8 +66,6 @@ class Flow(AuxiliaryImage):
         [-1.0, 1.0]
     """
 
-    is_flow = True  # a released name
-
     def __new__(cls, *arguments: Any, **keywords: Any) -> Self:
         if not arguments and "data" in keywords:
             arguments = (keywords.pop("data"),)

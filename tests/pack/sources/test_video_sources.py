@@ -8,6 +8,7 @@ from pathlib import Path
 import fsspec
 import pytest
 
+from helpers.stores import list_masked
 from helpers.systems import needs_posix
 from helpers.videos import read_store, render_shot, write_file, write_masks
 from vsodpipe.datasets.discovery import search
@@ -39,7 +40,7 @@ def read_masks():
     """Return video -> frame number -> the number of the mask that `write_masks` gave it."""
     store = Store("s.zarr")
     masks = {name: {} for name in store.videos}
-    for video, frame in store.masked():
+    for video, frame in list_masked(store):
         width = store.read(video, frame, "gt").any(0).sum()
         masks[store.videos[video]][store.numbers(video)[frame]] = width - 8
     return masks

@@ -15,7 +15,7 @@ from torchvision.transforms import v2
 
 import vsodpipe as vp
 from helpers import backbone
-from helpers.stores import add_feature_array
+from helpers.stores import add_feature_array, list_masked
 from helpers.videos import (
     SIZE,
     SPEEDS,
@@ -26,8 +26,8 @@ from helpers.videos import (
     write_masks,
 )
 from vsodpipe import flows
+from vsodpipe.arrays import STEPS
 from vsodpipe.errors import DataError
-from vsodpipe.flows.files import STEPS
 from vsodpipe.io import video
 from vsodpipe.io.output import OutputFolder
 from vsodpipe.io.video import video_index
@@ -191,7 +191,7 @@ def test_masks_can_come_later_without_new_flow(pack, computed):
     pack("--stride", "2", "--masks", "masks")
     pack("--stride", "2")
     store = Store("s.zarr")
-    assert not computed and store.masked() == [(1, 0), (1, 2)]
+    assert not computed and list_masked(store) == [(1, 0), (1, 2)]
     assert store.read(1, 2, "gt").sum() == 18 * 12
 
 

@@ -14,8 +14,8 @@ import vsodpipe as vp
 from helpers.stores import add_feature_array, have_same_files, serve_folder
 from helpers.videos import SIZE, read_store, render_shot, write_file, write_masks
 from vsodpipe import flows
+from vsodpipe.arrays import STEPS
 from vsodpipe.errors import DataError
-from vsodpipe.flows.files import STEPS
 from vsodpipe.io import images, video
 from vsodpipe.manifest.source import read_manifest
 from vsodpipe.pack import summary

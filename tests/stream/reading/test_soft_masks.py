@@ -10,9 +10,9 @@ from numpy.typing import NDArray
 from PIL import Image
 
 from helpers import write_video
+from helpers.manifests import build_manifests
 from helpers.stores import open_reader
 from vsodpipe import models
-from vsodpipe.manifest.build import build_manifests
 from vsodpipe.manifest.saving import write_manifest
 from vsodpipe.manifest.source import Source, read_manifest
 from vsodpipe.models.recipe import Augment, Data, Stage

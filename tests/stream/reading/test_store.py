@@ -7,13 +7,13 @@ import numpy as np
 import pytest
 import torch
 
+from helpers.manifests import build_manifests
 from helpers.stills import as_stills
 from helpers.stores import add_vectors, open_reader, pack_train
 from vsodpipe import flows
 from vsodpipe.datasets import catalogue
 from vsodpipe.errors import DataError
 from vsodpipe.flows import job as flow_job
-from vsodpipe.manifest.build import build_manifests
 from vsodpipe.manifest.saving import write_manifest
 from vsodpipe.manifest.source import Source, read_manifest
 from vsodpipe.models.recipe import Augment, Data, Stage

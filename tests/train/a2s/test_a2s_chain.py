@@ -15,12 +15,12 @@ import pytest
 import torch
 
 from helpers import small_networks
+from helpers.manifests import build_manifests
 from helpers.stores import open_reader
 from vsodpipe import models, synthetic
 from vsodpipe.errors import DataError, UsageError
 from vsodpipe.io import images
 from vsodpipe.io.files import write_bytes
-from vsodpipe.manifest.build import build_manifests
 from vsodpipe.manifest.saving import write_manifest
 from vsodpipe.manifest.source import Source, read_manifest
 from vsodpipe.models import checkpoint

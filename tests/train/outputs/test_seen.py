@@ -8,9 +8,9 @@ from types import SimpleNamespace
 
 import pytest
 
+from helpers.manifests import build_manifests
 from helpers.small_job import NETWORK, job, stages
 from vsodpipe.errors import DataError
-from vsodpipe.manifest.build import build_manifests
 from vsodpipe.manifest.saving import write_manifest
 from vsodpipe.manifest.source import Source, read_manifest
 from vsodpipe.models import checkpoint, trained
