@@ -53,14 +53,38 @@ def format_environment() -> str:
 
 
 def _format_command(name: str, command: Any) -> list[str]:
-    usage = f"vsodpipe {name} [OPTIONS] {command.format_arguments()}".rstrip()
+    parameters = help_page.describe_parameters(command)
+    arguments = map(_format_parameter, filter(help_page.is_argument, parameters))
+    usage = " ".join(["vsodpipe", name, "[OPTIONS]", *arguments])
     lines = [f"### {name}", "", f"    {usage}", "", _escape(inspect.cleandoc(command.help)), ""]
     if command.epilog:
         lines += [f"    {command.epilog}", ""]
-    context = command.context_class(command, help_option_names=[])
-    for title, rows in help_page.describe_parameters(command, context).items():
-        lines += _format_table(title, rows)
+    sections: dict[str, list[tuple[str, str]]] = {"Arguments": [], "Options": []}
+    for parameter in parameters:
+        kind = "Arguments" if help_page.is_argument(parameter) else "Options"
+        row = (_format_parameter(parameter), _describe_parameter(parameter))
+        sections.setdefault(parameter.rich_help_panel or kind, []).append(row)
+    for title, rows in sections.items():
+        if rows:
+            lines += _format_table(title, rows)
     return lines
+
+
+def _format_parameter(parameter: Any) -> str:
+    """Return what a user types, such as `--out PATH`, or `[NAME...]` for optional arguments."""
+    if not help_page.is_argument(parameter):
+        return f"{', '.join(parameter.opts)} {parameter.metavar}".rstrip()
+    term = parameter.metavar + ("" if parameter.nargs == 1 else "...")
+    return term if parameter.required else f"[{term}]"
+
+
+def _describe_parameter(parameter: Any) -> str:
+    """Return the help text with what typer adds to it: the default, or that there is none."""
+    if parameter.required:
+        return parameter.help if help_page.is_argument(parameter) else f"{parameter.help} Required."
+    if parameter.default is None or isinstance(parameter.default, bool):
+        return parameter.help
+    return f"{parameter.help} Default: {parameter.default}."
 
 
 def _format_table(heading: str, rows: Iterable[Sequence[str]]) -> list[str]:

@@ -54,27 +54,18 @@ _HOME = re.compile(r"(?:^|(?<==))~[\w.-]*(?=[/\\]|$)")
 class _CommandGroup(TyperGroup):
     """The program itself, whose --help lists the commands as in `GROUPS`."""
 
+    def __init__(self, **settings: Any) -> None:
+        super().__init__(**settings)
+        commands = settings["commands"]
+        for title, names in GROUPS.items():
+            for name in commands.keys() & names:
+                commands[name].rich_help_panel = title
+
     def list_commands(self, ctx: Any) -> list[str]:
         return [name for names in GROUPS.values() for name in names if name in self.commands]
 
-    def format_help(self, ctx: Any, formatter: Any) -> None:
-        if ctx.meta.get(help_page.IS_SHORT):
-            rows = [(title, ", ".join(names)) for title, names in GROUPS.items()]
-            help_page.print_short_page(self, ctx, "COMMAND ...", rows, "What each command does")
-            return
-        sections = {
-            title: [(name, self._summarise(name)) for name in names if name in self.commands]
-            for title, names in GROUPS.items()
-        }
-        help_page.print_page(self, ctx, "COMMAND ...", sections)
-
-    def _summarise(self, name: str) -> str:
-        """Return the first paragraph of a command's help."""
-        return " ".join((self.commands[name].help or "").split("\n\n")[0].split())
-
     def parse_args(self, ctx: Any, args: list[str]) -> list[str]:
         """Replace the `~` of home folders, which shells leave in `--data=~/data` and in quotes."""
-        help_page.choose_page(ctx, args)
         expanded = [_HOME.sub(lambda home: os.path.expanduser(home[0]), word) for word in args]
         return super().parse_args(ctx, expanded)
 
@@ -91,7 +82,6 @@ class _StrictCommand(help_page.Command):
             repeatable.multiple = True
             repeatable.add_to_parser(parser, ctx)
         values = parser.parse_args([*args])[0]
-        help_page.choose_page(ctx, args)
         for option in single_options:
             if len(set(values.get(option.name, ()))) > 1 and not ctx.resilient_parsing:
                 ctx.fail(f"{option.opts[0]} takes one value, but got several. Give it once.")

@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import Any
 
 from vsodpipe import errors
-from vsodpipe.cli import help_page
+from vsodpipe.cli.parameter_types import read_types, walk_type
 
 LOCAL_TEXTS = frozenset(
     {"backbone_weights", "checkpoint", "engine", "images", "model", "network", "source", "weights"}
@@ -28,11 +28,11 @@ _REMEDIES = {
 
 def refuse_urls(command: Any, values: Mapping[str, Any]) -> None:
     """Raise UsageError if the parsed `values` of `command` have a URL in place of a local path."""
-    types = help_page.read_types(command)
+    types = read_types(command)
     for parameter in command.params:
         if not (given := values.get(parameter.name)):
             continue
-        is_path = Path in help_page.walk_type(types.get(parameter.name))
+        is_path = Path in walk_type(types.get(parameter.name))
         if not is_path and parameter.name not in LOCAL_TEXTS:
             continue
         is_option = parameter.param_type_name == "option"

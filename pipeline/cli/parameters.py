@@ -13,8 +13,9 @@ from typing import Any, get_args, get_origin, get_type_hints
 
 import typer
 
-from vsodpipe.cli import help_page, main  # noqa: F401  (main registers the commands)
+from vsodpipe.cli import main  # noqa: F401  (main registers the commands)
 from vsodpipe.cli.app import app
+from vsodpipe.cli.parameter_types import walk_type
 
 REQUIRED = inspect.Parameter.empty
 """The default of a parameter that has none."""
@@ -37,12 +38,12 @@ class Parameter:
     @property
     def is_list(self) -> bool:
         """Whether it takes several values."""
-        return any(get_origin(part) is list for part in help_page.walk_type(self.annotation))
+        return any(get_origin(part) is list for part in walk_type(self.annotation))
 
     @property
     def is_flag(self) -> bool:
         """Whether it takes no value on the command line."""
-        return bool in help_page.walk_type(self.annotation)
+        return bool in walk_type(self.annotation)
 
     @property
     def is_number_or_text(self) -> bool:
@@ -52,7 +53,7 @@ class Parameter:
     @property
     def is_text(self) -> bool:
         """Whether it takes any text or path, rather than a number or one of some choices."""
-        return any(part is str or part is Path for part in help_page.walk_type(self.annotation))
+        return any(part is str or part is Path for part in walk_type(self.annotation))
 
 
 @cache

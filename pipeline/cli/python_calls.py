@@ -9,7 +9,8 @@ from contextlib import suppress
 from itertools import groupby
 from typing import Any
 
-from vsodpipe.cli import help_page, main, parameters
+from vsodpipe.cli import main, parameters
+from vsodpipe.cli.parameter_types import walk_type
 from vsodpipe.cli.parameters import Parameter, to_identifier
 
 _COMMANDS = re.compile(r"(?P<lead>|.*?: )(?P<commands>vsodpipe .*)")
@@ -159,7 +160,7 @@ def _format_call(program: str, name: str = "", *words: str) -> str:
 
 def _read_word(parameter: Parameter, word: Any) -> Any:
     """Return a word as the number that a parameter takes it for; else as it is."""
-    parts = list(help_page.walk_type(parameter.annotation))
+    parts = list(walk_type(parameter.annotation))
     if parameter.is_number_or_text and re.fullmatch(r"[0-9]*\.?[0-9]+", word):
         return float(word)
     return next((kind(word) for kind in (int, float) if kind in parts), word)

@@ -6,8 +6,8 @@ from collections.abc import Iterable, Mapping
 from numbers import Integral, Real
 from typing import Any
 
-from vsodpipe.cli import help_page
 from vsodpipe.cli.choices import hide_old_words
+from vsodpipe.cli.parameter_types import list_choices, walk_type
 from vsodpipe.cli.parameters import Parameter
 from vsodpipe.errors import UsageError
 
@@ -41,10 +41,10 @@ def list_items(value: Any) -> list[Any]:
 
 def format_type(parameter: Parameter, *, is_list: bool) -> str:
     """Return the type of a parameter as source code; where a list fits, one value does too."""
-    parts = list(help_page.walk_type(parameter.annotation))
+    parts = list(walk_type(parameter.annotation))
     plain_types = (kind.__name__ for kind in (bool, int, float) if kind in parts)
     text = next(plain_types, "str | Path")
-    if choices := hide_old_words(help_page.list_choices(parameter.annotation)):
+    if choices := hide_old_words(list_choices(parameter.annotation)):
         text = f"Literal{choices}"
     if _is_size(parameter):
         return "tuple[int, int] | int | str"

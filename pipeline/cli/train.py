@@ -144,8 +144,7 @@ def train(
 
 @app.command(
     job="train.a2s.pseudo_labels:run",
-    epilog="Example: vsodpipe pseudo-labels --checkpoint RUN --manifest manifests/davis.json "
-    "--task o --out davis_pseudo",
+    epilog="Example: vsodpipe pseudo-labels --checkpoint RUN --manifest clips --out labels",
 )
 def pseudo_labels(
     checkpoint: Annotated[Path, Option(help="Run folder or checkpoint of a2s.")],

@@ -145,4 +145,4 @@ def test_fsspec_opens_a_name_with_two_colons(tmp_path):
 
 def test_typer_has_the_methods_that_the_help_pages_override():
     assert callable(TyperGroup.list_commands)
-    assert callable(TyperGroup.format_help) and callable(TyperCommand.format_help)
+    assert callable(TyperCommand.format_help)

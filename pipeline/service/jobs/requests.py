@@ -18,7 +18,7 @@ from pydantic import BaseModel, ConfigDict, Field, ValidationError, create_model
 
 from vsodpipe import flows, models
 from vsodpipe.cli.choices import hide_old_words
-from vsodpipe.cli.help_page import list_choices
+from vsodpipe.cli.parameter_types import list_choices
 from vsodpipe.cli.parameters import REQUIRED, Parameter, format_command_line, list_parameters
 from vsodpipe.errors import UsageError, shell, unknown, use_slashes
 from vsodpipe.runtime.option_fields import NONE
