@@ -397,7 +397,7 @@ def main():
     parser.add_argument("--split", choices=("train", "val", "all"), default="all")
     parser.add_argument("--keep", type=Path)
     parser.add_argument("--videos", type=int, default=10, help="for speed")
-    parser.add_argument("--flow", choices=("picture", "raw"), default="picture", help="for speed")
+    parser.add_argument("--flow", choices=("images", "vectors"), default="images", help="for speed")
     parser.add_argument("--counts", type=int, nargs="+", default=(2000, 20000), help="for scaling")
     arguments = parser.parse_args()
     if arguments.goal == "motion" and arguments.stills is None:

@@ -66,7 +66,7 @@ class FlowOptions:
     colour: str = "frame"
     """Where colours saturate: at the largest motion of the `frame` or `video`, or `radius:N` px."""
     formats: tuple[str, ...] = ("jpg",)
-    """File formats: `jpg` or `png` (the flow image), `flo`, `kitti`, `vectors` (or `raw`)."""
+    """File formats: `jpg` or `png` (the flow image), `flo`, `kitti`, `vectors` (kept as `raw`)."""
     direction: str = "forward"
     """`forward` (t to t+gap), `backward` (t to t-gap) or `both`."""
     gap: int = 1

@@ -15,7 +15,7 @@ Preset = Literal["ultrafast", "fast", "medium"]
 Precision = Literal["fp32", "tf32", "bf16", "fp16"]
 Container = Literal["zarr", "hdf5"]
 Compression = Literal["raw", "lossless", "jpeg", "small", "video"]
-StoredFlow = Literal["images", "vectors", "both", "picture", "raw"]
+StoredFlow = Literal["images", "vectors", "both"]
 Layout = Literal["dpa", "tmo", "ianet", "a2s", "smcf", "davsod"]
 Crf = Literal["dss", "a2s"]
 Protocol = Literal[
@@ -37,7 +37,6 @@ class FlowFormat(StrEnum):
     FLO = "flo"
     KITTI = "kitti"
     VECTORS = "vectors"
-    RAW = "raw"
 
 
 class Log(StrEnum):

@@ -33,7 +33,7 @@ FormatsOption = Annotated[
         "--format",
         help="Flow images (jpg, png), a file of vectors per frame (flo, kitti), or one zarr "
         "array per video (vectors); repeatable (default: jpg).",
-        autocompletion=completion.suggest_values(*choices.hide_old_words([*choices.FlowFormat])),
+        autocompletion=completion.suggest_values(*choices.FlowFormat),
     ),
 ]
 ColourOption = Annotated[

@@ -31,7 +31,7 @@ class PackOptions(FrameSelection, MaskOptions, EngineOptions):
     size: str | None = None
     compression: str | None = None
     flow: str | None = None
-    """The form in which flow is stored: `images` (or `picture`), `vectors` (`raw`), `both`."""
+    """The form in which flow is stored: `images`, `vectors` or `both`."""
     flow_error: float | None = None
     network: str | None = None
     """`--for`: the network whose training the store is for."""
@@ -65,10 +65,7 @@ class PackOptions(FrameSelection, MaskOptions, EngineOptions):
     @property
     def stored_flow(self) -> Flow | None:
         """`--flow` in the spelling of a store's settings, as `raw` for `vectors`; None if unset."""
-        for stored_name, option_name in FLOW_WORDS.items():
-            if self.flow in (stored_name, option_name):
-                return stored_name
-        return None
+        return next((stored for stored, word in FLOW_WORDS.items() if word == self.flow), None)
 
     @property
     def is_dataset(self) -> bool:

@@ -22,7 +22,7 @@ from vsodpipe.runtime.progress import escape_unprintable
 from vsodpipe.score import saved
 from vsodpipe.score.map_records import get_settings
 from vsodpipe.score.match_maps import Folder
-from vsodpipe.score.metrics.table import METRICS, add_old_keys, rename_old_keys
+from vsodpipe.score.metrics.table import METRICS, rename_old_keys
 from vsodpipe.score.run_inputs import read_run_record
 
 MAX_CURVE_POINTS = 400
@@ -42,9 +42,7 @@ class StageCurves(TypedDict):
     loss: list[float]
     lr: list[float]
     proxies: dict[str, Any] | None
-    """A curve per validation metric, with `step` and `every`; None without validation.
-
-    Clients of the HTTP API also find the curves under their old keys."""
+    """A curve per validation metric, with `step` and `every`; None without validation."""
 
 
 class RunDescription(TypedDict):
@@ -122,7 +120,7 @@ def _build_curves(stage: str, steps: Sequence[Event], validations: Sequence[Even
         every=means["every"],
         loss=means["loss"],
         lr=means["lr"],
-        proxies=validation_means and add_old_keys(validation_means),
+        proxies=validation_means,
     )
 
 

@@ -2,7 +2,7 @@
 
 There is one table per dataset, with methods as rows and metrics as columns. The best value of a
 column is bold, unless it is the only one; in LaTeX, the second best is underlined. The columns are
-the protocol's main metrics unless others are chosen; CSV has `CSV_METRICS` of all videos.
+the protocol's main metrics unless others are chosen; CSV has all metrics of all videos.
 Names are escaped for each format.
 """
 
@@ -34,8 +34,6 @@ FRAME_RULES = {
 """The values of `Protocol.frames` in the words of a title."""
 DIGITS = 3
 """Decimal places in all tables but CSV."""
-CSV_METRICS = tuple(METRICS)[: tuple(METRICS).index("mae") + 1]
-"""The default columns of CSV. Programs may count them, so later metrics need `--metric`."""
 _GREEK_LETTERS = (
     "α alpha β beta γ gamma δ delta ε varepsilon ϵ epsilon ζ zeta η eta θ theta ι iota κ kappa "
     "λ lambda μ mu ν nu ξ xi π pi ρ rho ς varsigma σ sigma τ tau υ upsilon φ varphi ϕ phi χ chi "
@@ -174,7 +172,7 @@ def list_notes(scored: DatasetResult) -> list[str]:
 
 
 def as_csv(result: EvalResult, chosen: Sequence[Metric] = (), percent: bool = False) -> str:
-    """Return a row per method, dataset and video, with the `chosen` metrics or `CSV_METRICS`.
+    """Return a row per method, dataset and video, with the `chosen` metrics or all.
 
     By object, a row is that of VIDEO_ID. The last row of a dataset is its total. There are
     additional columns `coverage`, `notes` and `selection` if any total has them. Means by attribute
@@ -186,7 +184,7 @@ def as_csv(result: EvalResult, chosen: Sequence[Metric] = (), percent: bool = Fa
         for method, scored in methods.items()
     ]
     every = [row for _, _, scored in sets for row in (*scored["videos"].values(), scored["total"])]
-    candidates = [metric.key for metric in chosen] or CSV_METRICS
+    candidates = [metric.key for metric in chosen] or list(METRICS)
     keys = [key for key in candidates if any(key in row for row in every)]
     scales = {key: get_column(key, percent).scale for key in keys}
     remarks = {

@@ -55,13 +55,7 @@ FlowForm = Literal["picture", "vectors"]
 """The forms of flow, as recipes call them."""
 
 
-_FLOW_FORMS: dict[str, FlowForm] = {
-    "images": "picture",
-    "vectors": "vectors",
-    "both": "picture",
-    "picture": "picture",
-    "raw": "vectors",
-}
+_FLOW_FORMS: dict[str, FlowForm] = {"images": "picture", "vectors": "vectors", "both": "picture"}
 """Value of the argument `flow` -> what `sample["flow"]` holds; "picture" is a flow image."""
 
 _REMEDY_BY_ARGUMENT = {

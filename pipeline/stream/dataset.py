@@ -99,7 +99,7 @@ class VideoDataset(Dataset[Any]):
             text. It comes with `has_label`, which is False for a video without a value.
         flow: "images" for the colour image, "vectors" for (T, 2, H, W), (u, v) in pixels, or "both"
             for the image, and the vectors as `flow_vectors`. Vectors need a store, and a dataset
-            without them is an error. "picture" and "raw" are older names of the first two.
+            without them is an error.
         direction: "both" adds `flow_backward`, the flow to the previous frame, in the form of
             `flow`; with flow="both", also `flow_backward_vectors`. It needs a store of
             `pack --direction both`.
@@ -189,7 +189,7 @@ class VideoDataset(Dataset[Any]):
         frame_step: int | Sequence[int] = 1,
         size: tuple[int, int] | int | str | None = None,
         keys: Sequence[str] | None = None,
-        flow: Literal["images", "vectors", "both", "picture", "raw"] = "images",
+        flow: Literal["images", "vectors", "both"] = "images",
         direction: Literal["forward", "both"] = "forward",
         videos: Sequence[str] | None = None,
         transform: Transform | None = None,

@@ -7,7 +7,7 @@ from collections.abc import Sequence
 
 from vsodpipe.models import checkpoint
 from vsodpipe.models.provenance import read_run_json
-from vsodpipe.score.metrics.table import add_old_keys, rename_old_keys
+from vsodpipe.score.metrics.table import rename_old_keys
 from vsodpipe.train import run_folder, validate
 from vsodpipe.train.settings import StageRun
 from vsodpipe.train.state import TrainState
@@ -18,9 +18,9 @@ def validate_initial_weights(run: StageRun, state: TrainState) -> None:
     job = run.job
     if run.data.validation and (job.init or checkpoint.locate_pretrained(run.stage)):
         metrics = validate.compute_metrics(job, state, run.data.validation, run.reporter.say)
-        run_folder.record_initial_metrics(job, add_old_keys(metrics))
+        run_folder.record_initial_metrics(job, metrics)
         state.best_metric = metrics[validate.get_key(run.stage)]
-        run_folder.save_best(run, state, -1, add_old_keys(metrics))
+        run_folder.save_best(run, state, -1, metrics)
 
 
 def inherit_best(previous: StageRun, run: StageRun, state: TrainState) -> None:

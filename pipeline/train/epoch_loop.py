@@ -17,7 +17,6 @@ from typing import NoReturn
 from vsodpipe.models import optimisers
 from vsodpipe.runtime import devices
 from vsodpipe.runtime.signals import Stop, catch_stop_signals
-from vsodpipe.score.metrics.table import add_old_keys
 from vsodpipe.stream.loader import Sample, loader
 from vsodpipe.train import leaks, run_folder, validate
 from vsodpipe.train.logs import Logger, PendingStep, StepLog, Throughput
@@ -188,13 +187,12 @@ class StageTrainer:
         )
         chosen_value = metrics[validate.get_key(run.stage)]
         is_best = validate.is_better(run.stage, chosen_value, state.best_metric)
-        recorded = add_old_keys(metrics)
-        scalars = {f"proxy_{name}": value for name, value in recorded.items()}
+        scalars = {f"proxy_{name}": value for name, value in metrics.items()}
         for logger in self.log.loggers:
             logger.log_scalars(run.compute_global_step(epoch, steps - 1), scalars)
         text = validate.format_metrics(metrics)
         run.reporter.say(f"epoch {epoch + 1}: {text}{' (best so far)' if is_best else ''}")
         if is_best:
             state.best_metric = chosen_value
-            run_folder.save_best(run, state, epoch, recorded)
-        self.log.write_event(epoch, steps, {"proxy": recorded})
+            run_folder.save_best(run, state, epoch, metrics)
+        self.log.write_event(epoch, steps, {"proxy": metrics})

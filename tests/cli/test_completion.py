@@ -55,7 +55,7 @@ def test_choices_equal_those_in_the_code() -> None:
         (choices.Precision, tuple(raft_engine.PRECISIONS)),
         (choices.Container, get_args(pack_settings.Container)),
         (choices.Compression, store_schema.COMPRESSIONS),
-        (choices.StoredFlow, (*pack_settings.FLOW_WORDS.values(), "picture", "raw")),
+        (choices.StoredFlow, pack_settings.FLOW_WORDS.values()),
         (choices.Layout, layouts_table.LAYOUTS),
         (choices.Crf, crf.PARAMETERS),
         (choices.MasksAs, (*mask_survey.CHOICES, mask_survey.DETECTED)),
@@ -63,15 +63,10 @@ def test_choices_equal_those_in_the_code() -> None:
         (choices.Frames, get_args(protocols.Frames)),
     ):
         assert get_args(choice) == tuple(known)
-    assert {*choices.FlowFormat} == {*flow_options.FLOW_FORMATS, "vectors"}
+    assert {*choices.FlowFormat} == {*map(flow_options.get_display_name, flow_options.FLOW_FORMATS)}
     assert {*choices.Log} == {*logs.KINDS}
     assert offered("flow", "--tail", "b") == ["backward"]
     assert offered("flow", "--format", "v") == ["vectors"]
-
-
-def test_only_old_words_with_a_new_term_are_hidden() -> None:
-    assert choices.hide_old_words([*choices.FlowFormat])[-2:] == ["kitti", "vectors"]
-    assert "raw" in choices.hide_old_words(get_args(choices.Compression))
 
 
 def test_data_sets_cards_and_stores(data_root: Path, monkeypatch: pytest.MonkeyPatch) -> None:

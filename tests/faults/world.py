@@ -35,7 +35,7 @@ Tree = dict[str, object]
 """Path -> bytes of a file, target of a link, None for a folder."""
 
 FLOW = ("flow", "TINY_train", "TINY_test", "--data", "data", "--engine", "dis")
-FAST = (*FLOW, "--preset", "ultrafast", "--format", "jpg", "--format", "raw")
+FAST = (*FLOW, "--preset", "ultrafast", "--format", "jpg", "--format", "vectors")
 FLAT = ("flow", "FLAT_train", "--data", "flat", "--engine", "dis", "--preset", "ultrafast")
 MANIFEST = ("manifest", "--data", "data", "--out", "manifests")
 PACK = ("pack", "manifests/tiny.json", "--size", "32x40", "--compression", "lossless")

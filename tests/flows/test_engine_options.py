@@ -58,7 +58,7 @@ def test_workers_on_this_machine_need_its_device(cluster):
         create_engine("raft_small", {}, device="cuda:99", cluster=cluster, dry_run=True)
 
 
-def test_the_format_vectors_has_an_older_name():
+def test_messages_call_the_format_raw_vectors():
     assert FlowOptions(formats=("vectors",)) == FlowOptions(formats=("raw",))
     with pytest.raises(UsageError, match="'vectors, vectors'"):
         FlowOptions(formats=("raw", "vectors"))

@@ -77,7 +77,7 @@ def open_reader(source: Source, dataset: str, kind: str, **cache: Any) -> Any:
     return FileReader(Dataset(source, split))
 
 
-def add_vectors(root: Path, form: str = "raw") -> None:
+def add_vectors(root: Path, form: str = "vectors") -> None:
     """Write flow (u, v) of TINY_train beside its flow images."""
     engine = flows.create("dis", preset="ultrafast")
     dataset = catalogue.find("TINY_train", root)

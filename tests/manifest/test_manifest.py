@@ -382,7 +382,7 @@ def test_still_images_need_no_flow(
 def test_raw_flow_is_flow_and_leads_to_a_store(
     vsodpipe: Callable[..., tuple[int, str, str]], data_root: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    assert vsodpipe("flow", "TINY_train", "--engine", "dis", "--format", "raw")[0] == 0
+    assert vsodpipe("flow", "TINY_train", "--engine", "dis", "--format", "vectors")[0] == 0
     err = vsodpipe("manifest", "TINY_train")[2]
     assert "no flow yet" not in err
     assert err.endswith("Next: vsodpipe pack TINY_train --flow vectors\n")

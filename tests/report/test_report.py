@@ -291,7 +291,7 @@ def test_a_run_with_its_training(vsodpipe: Run, made: Source, tmp_path: Path) ->
     (stage,) = run["stages"]
     assert run["recipe"].startswith("[debug]") and stage["steps"] == 900
     assert stage["every"] == 3 and len(stage["loss"]) == 300
-    curves = {"j_mean": [0.4, 0.6], "j": [0.4, 0.6], "mae": [0.1, 0.2]}
+    curves = {"j_mean": [0.4, 0.6], "mae": [0.1, 0.2]}
     assert stage["proxies"] == {"every": 1, "step": [900, 900], **curves}
     assert stage["loss"][0] == pytest.approx((1 + 1 / 2 + 1 / 3) / 3)
     commands = {row["what"]: row["command"] for row in data["commands"]}

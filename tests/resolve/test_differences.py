@@ -105,7 +105,7 @@ def test_a_store_is_compared_with_the_dataset(store, dataset):
 
 def test_stored_vectors_replace_only_flow_images_that_show_them(with_flow):
     add_vectors(with_flow)
-    commands.pack(NAME, size=16, flow="raw", data=with_flow, quiet=True)
+    commands.pack(NAME, size=16, flow="vectors", data=with_flow, quiet=True)
     store = Store(str(with_flow / f"{NAME}.zarr"))
     (dataset,) = list_datasets(open_source(NAME, data=with_flow))
 

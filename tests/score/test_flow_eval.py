@@ -102,8 +102,8 @@ def test_unknown_pixels_and_totals(evaluate, tmp_path):
     [
         ("--format", "flo", "--out", "flow"),
         ("--format", "kitti", "--out", "flow", "--tail", "none"),
-        ("--format", "raw", "--out", "flow"),
-        ("--format", "raw", "--format", "jpg", "--format", "flo", "--out", "flow"),
+        ("--format", "vectors", "--out", "flow"),
+        ("--format", "vectors", "--format", "jpg", "--format", "flo", "--out", "flow"),
         ("--format", "flo", "--direction", "both"),
     ],
 )

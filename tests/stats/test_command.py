@@ -194,10 +194,10 @@ def test_only_new_and_changed_videos_are_measured(clips, stats, monkeypatch, tmp
     ("prepare", "name", "flow"),
     [
         ("flow clips --format flo", "clips", "stored vectors of dis"),
-        ("flow clips --format raw", "clips", "stored vectors of dis"),
+        ("flow clips --format vectors", "clips", "stored vectors of dis"),
         ("flow clips --format flo --gap 2", "clips", "a quick DIS flow, as the stored vectors"),
-        ("pack clips --flow raw --size 96 --out a.zarr", "a.zarr", "stored vectors of dis"),
-        ("pack clips --flow picture --size 96 --out a.zarr", "a.zarr", "a quick DIS flow"),
+        ("pack clips --flow vectors --size 96 --out a.zarr", "a.zarr", "stored vectors of dis"),
+        ("pack clips --flow images --size 96 --out a.zarr", "a.zarr", "a quick DIS flow"),
     ],
 )
 def test_every_form_gives_the_same_motion(vsodpipe, stats, tmp_path, prepare, name, flow):

@@ -26,7 +26,7 @@ VIDEOS = {"a": make_video(3, (16, 24)), "b": make_video(5, (24, 32)), "c": make_
 @pytest.fixture(scope="module")
 def url(tmp_path_factory):
     path = str(tmp_path_factory.mktemp("view") / "lab_train.zarr")
-    vp.write_store(path, VIDEOS, size="native", compression="lossless", flow="raw", quiet=True)
+    vp.write_store(path, VIDEOS, size="native", compression="lossless", flow="vectors", quiet=True)
     return path
 
 

@@ -111,7 +111,7 @@ def test_the_advice_for_vectors_leads_to_them_by_the_same_name(root, vsodpipe):
         vp.VideoDataset(NAME, flow="vectors")
     for advice in str(refusal.value).partition("run: ")[2].split(" && "):
         assert vsodpipe(*shlex.split(advice)[1:])[0] == 0
-    stored = read_all(f"datasets/{NAME}.zarr", flow="raw", size=32)
+    stored = read_all(f"datasets/{NAME}.zarr", flow="vectors", size=32)
     assert_same(read_all(flow="vectors", size=32), stored)
     flip = v2.RandomHorizontalFlip(1)
     both = read_all(flow="both", size=32, transform=flip, turn_flow=False)

@@ -246,8 +246,8 @@ def test_scores_are_those_of_the_maps(source: Source, tmp_path: Path, vsodpipe: 
     )
     (method,) = json.loads(scored[1])["methods"].values()
     total = method["datasets"]["TINY_test"]["total"]
-    assert found["j"] == pytest.approx(total["j_mean"])
-    assert found["s"] == pytest.approx(total["s_measure"])
+    assert found["j_mean"] == pytest.approx(total["j_mean"])
+    assert found["s_measure"] == pytest.approx(total["s_measure"])
     assert found["mae"] == pytest.approx(total["mae"])
 
 

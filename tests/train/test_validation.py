@@ -191,5 +191,4 @@ def test_the_best_checkpoint_gives_the_metrics_that_chose_it(source, tmp_path, q
     best = checkpoint.read(job.last.with_name("best.pt"), job.model)
     state = create_state(checkpoint.build(best), best.stage, "cpu", Distributed())
     metrics = validate.compute_metrics(job, state, list_datasets(source, ["TINY_test"]), print)
-    old_keys = {"j": "j_mean", "f_boundary": "f_mean", "s": "s_measure", "f_adaptive": "adaptive_f"}
-    assert best.training["proxy"] == metrics | {old: metrics[key] for old, key in old_keys.items()}
+    assert best.training["proxy"] == metrics

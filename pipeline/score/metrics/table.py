@@ -105,7 +105,7 @@ _ROWS = (
 METRICS: Mapping[str, Metric] = {metric.key: metric for metric in _ROWS}
 """All metrics by key, in the order of results."""
 OLD_KEYS = {"j": "j_mean", "f_boundary": "f_mean", "s": "s_measure", "f_adaptive": "adaptive_f"}
-"""The keys that validation had up to version 0.8, which recipes and users' programs still name."""
+"""The keys that validation had up to version 0.8, which saved recipes and runs have."""
 
 
 def get_metric_key(name: str) -> str:
@@ -122,11 +122,6 @@ def get_metric(name: str, kind: str = "metric") -> Metric:
     if (key := get_metric_key(name)) not in METRICS:
         raise unknown(kind, name, METRICS)
     return METRICS[key]
-
-
-def add_old_keys(values: Mapping[str, Value]) -> dict[str, Value]:
-    """Return `values` with each metric also under its old key, for programs that read that key."""
-    return {**values, **{old: values[key] for old, key in OLD_KEYS.items() if key in values}}
 
 
 def rename_old_keys(values: Mapping[str, Value]) -> dict[str, Value]:

@@ -336,11 +336,9 @@ def test_a_dataset_gets_its_missing_flow_on_the_way(vsodpipe, data_root):
     assert err.endswith("--manifest manifests/TINY_train.json\n")
     assert not list(data_root.glob("*/*/FLOW*"))
     computed = read_store("datasets/TINY_train.zarr")
-    assert vsodpipe("flow", "TINY_train", *ENGINE, "--format", "raw")[0] == 0
-    assert (
-        vsodpipe("pack", "TINY_train", "--size", "native", "--flow", "raw", "--out", "s.zarr")[0]
-        == 0
-    )
+    assert vsodpipe("flow", "TINY_train", *ENGINE, "--format", "vectors")[0] == 0
+    options = ("--size", "native", "--flow", "vectors", "--out", "s.zarr")
+    assert vsodpipe("pack", "TINY_train", *options)[0] == 0
     for name, arrays in read_store("s.zarr").items():
         assert all(computed[name][key] == arrays[key] for key in ("frames", "img", "gt", "flow"))
 
@@ -357,8 +355,8 @@ def test_a_dataset_with_that_flow_is_packed_from_its_files(vsodpipe, with_flow, 
     ("written", "stored"),
     [
         (("--format", "png", "--tail", "zero", "--colour", "radius:9"), ()),
-        (("--format", "kitti"), ("--flow", "raw")),
-        (("--format", "jpg", "--format", "raw"), ("--flow", "both")),
+        (("--format", "kitti"), ("--flow", "vectors")),
+        (("--format", "jpg", "--format", "vectors"), ("--flow", "both")),
     ],
 )
 def test_only_the_flow_that_a_dataset_lacks_is_computed(

@@ -249,14 +249,6 @@ def test_options_that_do_not_fit_are_refused(pack, run):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(("word", "old_word"), [("images", "picture"), ("vectors", "raw")])
-def test_old_and_new_words_mean_the_same(pack, word, old_word):
-    pack("--flow", old_word)
-    assert pack("--flow", word)["kept"]
-    assert ("flow" in Store("s.zarr").arrays) == (word == "vectors")
-
-
-@pytest.mark.slow
 def test_a_dataset_keeps_its_flow_images_only_without_their_vectors(run, data_root):
     def pack_dataset():
         run("pack", "TINY_train", *VIDEO, "--size", "32", "--force")

@@ -245,13 +245,13 @@ def test_a_run_with_the_keys_of_0_8_resumes(source, tmp_path, monkeypatch):
     with pytest.raises(KeyboardInterrupt):
         train(job)
     for file in (job.events, job.run / "run.json"):
-        old_text, count = re.subn(r'"f_mean": [0-9.]+,', "", file.read_text())
+        old_text, count = re.subn('"f_mean":', '"f_boundary":', file.read_text())
         assert count == 1
         file.write_text(old_text)
     said, _ = train(job, resume=True)
     assert said.endswith("f_mean 0.300 before training, 0.600 after the best epoch")
     (curves,) = read_curves(job.events)
-    assert curves["proxies"]["f_mean"] == curves["proxies"]["f_boundary"] == [0.3, 0.6, 0.4]
+    assert curves["proxies"]["f_mean"] == [0.3, 0.6, 0.4]
 
 
 @pytest.mark.parametrize("bias", [-3, 3])

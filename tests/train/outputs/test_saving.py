@@ -85,7 +85,7 @@ def test_checkpoints_events_and_logs_follow_the_progress(interrupted, monkeypatc
     steps = [(epoch, step) for epoch in range(2) for step in range(3)]
     assert [(row["epoch"], row["step"]) for row in rows] == 2 * steps
     assert [call.args[0] for call in logger.log_scalars.mock_calls] == [3, 3, 4, 5, 5, 6, 7, 7]
-    assert logger.log_scalars.mock_calls[1].args[1] == {"proxy_j_mean": 0.4, "proxy_j": 0.4}
+    assert logger.log_scalars.mock_calls[1].args[1] == {"proxy_j_mean": 0.4}
     assert [call.args[0] for call in logger.log_image.mock_calls] == [3, 3, 5, 5, 7, 7]
     lines = [line for line in capsys.readouterr().err.splitlines() if line.startswith("{")]
     bars = [json.loads(line)["progress"] for line in lines]
