@@ -6,8 +6,9 @@
 
 `vsodpipe train` reads through the same class. The class only connects the parts: `DatasetSpec` has
 the open data and the settings, `AnchorTable` lists the samples, `EpochPlanner` orders them,
-`VisitReader` reads them, and `TransformRunner` applies the transform. Loading has two steps: `read`
-(thread-safe) and `finish` (the transform). A `Visit` is a sample's number with its random seed.
+`VisitReader` reads them, and `TransformRunner` applies the transform. Loading has two steps:
+`_read_samples` is thread-safe, and `_finish_samples` runs the transform. A `Visit` is a sample's
+number with its random seed.
 
 Shapes: B samples of a batch, T frames of a clip, H W rows and columns.
 """
@@ -45,7 +46,7 @@ from vsodpipe.stream.reading.readers import Allocator, find_sparse_maps
 from vsodpipe.stream.reading.visit_reader import VisitReader
 from vsodpipe.stream.sampling import clip_samplers
 from vsodpipe.stream.sampling.anchor_table import AnchorTable, Visit
-from vsodpipe.stream.sampling.order import EpochPlan, EpochPlanner
+from vsodpipe.stream.sampling.order import EpochPlanner
 from vsodpipe.stream.spec import DatasetSpec, specify_arguments, specify_recipe
 from vsodpipe.stream.transforms.isolation import OwnGenerators
 from vsodpipe.stream.transforms.random_state import keep_random_state, seed_generators
@@ -244,8 +245,8 @@ class VideoDataset(Dataset[Any]):
         """Names of the videos, as DATASET/VIDEO."""
         self.anchors: NDArray[np.int64] = self._table.anchors
         """(reader, video, frame) of each sample."""
-        self._planner = EpochPlanner(spec, self._table)
-        self.shard_window = self._planner.shard_window
+        self.planner = EpochPlanner(spec, self._table)
+        self.shard_window = self.planner.shard_window
         """The shards that are shuffled together; None if all samples are."""
         self._reader = VisitReader(spec, self._table)
         maps = find_sparse_maps(spec.readers, (*data.inputs, *data.aux_inputs), data.aux_inputs)
@@ -349,7 +350,7 @@ class VideoDataset(Dataset[Any]):
 
     def __len__(self) -> int:
         """Return the number of samples per epoch."""
-        return self._planner.length
+        return self.planner.length
 
     @name_keywords(advises_command=True)
     def __getitem__(self, index: int) -> Any:
@@ -362,29 +363,21 @@ class VideoDataset(Dataset[Any]):
             # A thread of VideoLoader has already read this sample for a subclass.
             batches = index.read_ahead
             index.read_ahead = None  # the caller may change it in place
-            return self.finish(batches)[0]
-        if not self.overrides("__getitem__"):
-            return self.__getitems__([index])[0]
-        # Called through super(): `__getitems__` would call the subclass again.
-        return self.finish(self.read([index]))[0]
+            return self._finish_samples(batches)[0]
+        return self._finish_samples(self._read_samples([index]))[0]
 
     @name_keywords(advises_command=True)
     def __getitems__(self, indices: Sequence[int]) -> list[Any]:
         """Return several samples, read together; torch's DataLoader calls this for each batch."""
         if not self.overrides("__getitem__"):
-            return self.finish(self.read(indices))
+            return self._finish_samples(self._read_samples(indices))
         with self._include_own_generators():
             samples = [call_in_loop("__getitem__", self.__getitem__, index) for index in indices]
         fields_type = get_fields_type(self._colours)
         return [fields_type(sample) if type(sample) is dict else sample for sample in samples]
 
     @name_keywords(advises_command=True)
-    def read(
-        self,
-        video: str | Sequence[int] | None = None,
-        frames: whole_video.FrameChoice = None,
-        **earlier_form: Sequence[int],
-    ) -> Any:
+    def read(self, video: str, frames: whole_video.FrameChoice = None) -> Any:
         """Return a whole video, or some of its frames, as one clip, with size and transform.
 
         Frames need no mask. If the samples of the dataset are single frames, the transform gets
@@ -393,8 +386,6 @@ class VideoDataset(Dataset[Any]):
         Args:
             video: One of `videos`; the name of the dataset may be left out.
             frames: Indices in the video, in any order and with repeats, or a slice; by default all.
-            **earlier_form: Only for older programs: `read(indices)` returns the samples with these
-                indices as a list of batches, before the transform.
 
         Returns:
             A sample with tensors (T, ...), `frame_index` (T,) and the list `frame_names`.
@@ -408,16 +399,18 @@ class VideoDataset(Dataset[Any]):
             >>> dataset.read(dataset.videos[0], [2, 0, 2])["img"].shape
             torch.Size([3, 3, 64, 64])
         """
-        indices: Any = earlier_form.pop("indices", video)
-        if earlier_form:
-            raise TypeError(f"read() got an unexpected keyword argument {min(earlier_form)!r}")
-        if isinstance(video, str):
-            return self._read_video(video, frames)
-        if isinstance(indices, Iterable) and frames is None:
-            indices = list(indices)
-            if not any(isinstance(index, str) for index in indices):
-                return self._read_samples(indices)
-        raise UsageError(f"video: expected a name, such as {self.videos[0]!r}, got {video!r}.")
+        if not isinstance(video, str):
+            raise UsageError(f"video: expected a name, such as {self.videos[0]!r}, got {video!r}.")
+        has_transform = self.transform is not None
+        uint8 = has_transform or self.dtype == torch.uint8
+        clip = whole_video.read_video(
+            self._table, self._reader, video, frames, uint8=uint8, has_transform=has_transform
+        )
+        if self.transform is not None:
+            with self._include_own_generators():
+                clip = self._runner.run_on_video(self.transform, clip, self.dtype)
+            self._reader.restore_zeros(clip)
+        return split_batches([clip], self._spec.tuple_names, self._colours)[0]
 
     @name_keywords(advises_command=True)
     def read_attributes(self) -> dict[str, list[Any]]:
@@ -437,7 +430,7 @@ class VideoDataset(Dataset[Any]):
             >>> dataset.read_attributes()["video"][0] == dataset[0]["video"]
             True
         """
-        weights = self._planner.weights
+        weights = self.planner.weights
         if any(weight % 1 for weight in weights):
             raise UsageError(
                 "read_attributes: with the weights of this manifest, an index has no fixed video. "
@@ -450,19 +443,6 @@ class VideoDataset(Dataset[Any]):
         readers = self._spec.attribute_readers or self.readers
         return list_attributes(readers, rows, self._spec.attributes, self._spec.allow_outdated)
 
-    def _read_video(self, name: str, frames: whole_video.FrameChoice) -> Any:
-        """Read and transform frames of the video `name`, and return them as one sample."""
-        has_transform = self.transform is not None
-        uint8 = has_transform or self.dtype == torch.uint8
-        clip = whole_video.read_video(
-            self._table, self._reader, name, frames, uint8=uint8, has_transform=has_transform
-        )
-        if self.transform is not None:
-            with self._include_own_generators():
-                clip = self._runner.run_on_video(self.transform, clip, self.dtype)
-            self._reader.restore_zeros(clip)
-        return split_batches([clip], self._spec.tuple_names, self._colours)[0]
-
     def _read_samples(self, indices: Sequence[int]) -> list[Batch]:
         """Return the samples at `indices` before the transform; see `VisitReader.read_samples`."""
         epoch = current_epoch.get()
@@ -471,37 +451,14 @@ class VideoDataset(Dataset[Any]):
             if isinstance(index, SampleIndex):  # from a VideoLoader, with a seed
                 visits.append(index.visit)
             else:
-                visits.append(self._planner.create_visit(index, epoch))
+                visits.append(self.planner.create_visit(index, epoch))
         uint8 = self._has_transform() or self.dtype == torch.uint8
         return self._reader.read_samples(visits, uint8=uint8)
 
-    def _has_transform(self) -> bool:
-        return self.transform is not None or self._training_transform is not None
-
-    def _include_own_generators(self) -> AbstractContextManager[None]:
-        """Return a context in which the generators of transforms and subclasses get seeds too."""
-        owners = (self.transform, self._spec.sample_transform, self)
-        return self._own_generators.include(owners)
-
-    def get_clip_sampler(self) -> clip_samplers.ClipSampler | None:
-        """Return the user's function that chooses the frames of a clip, if there is one."""
-        return self._spec.clip_sampler
-
-    # The loaders call the following methods. They mostly delegate, but subclasses written for
-    # earlier releases may override them.
-
-    def overrides(self, method: str) -> bool:
-        """Return whether a subclass has its own version of `method`."""
-        return getattr(type(self), method) is not getattr(VideoDataset, method)
-
-    def describe_samples(self) -> tuple[Data, tuple[int, int] | None]:
-        """Return the settings as a recipe's `Data`, and the (H, W) of all samples or None."""
-        return self._spec.describe_sampling(), self._spec.size
-
-    def finish(
+    def _finish_samples(
         self, batches: Sequence[Batch], seeds: Iterable[Sequence[int]] | None = None
     ) -> list[Any]:
-        """Transform the result of `read(indices)`, with one seed per sample; return the samples."""
+        """Transform the result of `_read_samples`, with one seed per sample; return the samples."""
         if self._has_transform():
             sample_seeds = None if seeds is None else list(seeds)
             with self._include_own_generators():
@@ -515,47 +472,66 @@ class VideoDataset(Dataset[Any]):
                 self._reader.restore_zeros(batch)
         return split_batches(batches, self._spec.tuple_names, self._colours)
 
+    def _call_subclass(self, indices: Sequence[int], seeds: Sequence[Sequence[int]]) -> list[Any]:
+        """Return the samples from a subclass's `__getitem__`, with seeded global generators."""
+        samples = []
+        with keep_random_state():
+            for index, seed in zip(indices, seeds, strict=True):
+                seed_generators(seed)
+                samples += self.__getitems__([index])
+        return samples
+
+    def _has_transform(self) -> bool:
+        return self.transform is not None or self._training_transform is not None
+
+    def _include_own_generators(self) -> AbstractContextManager[None]:
+        """Return a context in which the generators of transforms and subclasses get seeds too."""
+        owners = (self.transform, self._spec.sample_transform, self)
+        return self._own_generators.include(owners)
+
+    def get_clip_sampler(self) -> clip_samplers.ClipSampler | None:
+        """Return the user's function that chooses the frames of a clip, if there is one."""
+        return self._spec.clip_sampler
+
+    def overrides(self, method: str) -> bool:
+        """Return whether a subclass has its own version of `method`."""
+        return getattr(type(self), method) is not getattr(VideoDataset, method)
+
+    def describe_samples(self) -> tuple[Data, tuple[int, int] | None]:
+        """Return the settings as a recipe's `Data`, and the (H, W) of all samples or None."""
+        return self._spec.describe_sampling(), self._spec.size
+
     def begin_batch(self, visits: Sequence[Visit]) -> Callable[[], Any]:
-        """Read the samples of `visits`; return a function that transforms and collates them."""
-        finish_batch = begin_batch(self, visits)
+        """Read the samples of `visits`; return a function that transforms and collates them.
 
-        def finish_with_own_generators() -> Any:
-            with self._include_own_generators():
-                return finish_batch()
+        Reading is thread-safe. The returned function seeds the global random generators, so only
+        one thread at a time may call it. Samples go through a subclass's `__getitem__`.
+        """
+        indices = [*map(SampleIndex.of, visits)]
+        if self.overrides("__getitem__"):
+            for index in indices:
+                index.read_ahead = self._read_samples([index])
+            make_samples = partial(self._call_subclass, indices)
+        else:
+            make_samples = partial(self._finish_samples, self._read_samples(indices))
 
-        return finish_with_own_generators
+        def finish_batch() -> Any:
+            token = current_epoch.set(visits[0].epoch)
+            try:
+                with self._include_own_generators():
+                    return _collate_visits(make_samples([visit.seed for visit in visits]), visits)
+            finally:
+                current_epoch.reset(token)
+
+        return finish_batch
 
     def write_results_to(self, take: Allocator) -> None:
         """Store transformed images in arrays from `take(shape, dtype)`.
 
         Workers pass an allocator of shared memory, which they reuse for later batches.
         """
-        if not may_keep_samples(self):
+        if not self.overrides("__getitem__"):  # a subclass might keep samples and their memory
             self._runner.allocate = take
-
-    def digest(self) -> str:
-        """Return a hash of the samples, and of the settings that affect their order."""
-        return self._planner.hash_order()
-
-    def count_samples(self, clips_per_video: int = 0) -> int:
-        """Return the samples per epoch; a `clips_per_video` of 0 means all clips."""
-        if not clips_per_video:
-            return len(self)
-        return sum(self._planner.count_by_dataset(clips_per_video))
-
-    def plan_epoch(
-        self,
-        seed: int,
-        epoch: int,
-        *,
-        shuffle: bool = True,
-        batch: int = 0,
-        clips_per_video: int = 0,
-    ) -> EpochPlan:
-        """Return the samples of `epoch` in order; see `EpochPlanner.plan_epoch`."""
-        return self._planner.plan_epoch(
-            seed, epoch, shuffle=shuffle, batch_size=batch, clips_per_video=clips_per_video
-        )
 
 
 current_epoch: ContextVar[int] = ContextVar("loader_epoch", default=0)
@@ -567,10 +543,7 @@ class SampleIndex(int):
 
     visit: Visit
     read_ahead: list[Batch] | None = None
-    """The result of `dataset.read([index])`, if a thread has read the sample already.
-
-    `VideoDataset` then uses this result, and does not read the sample again.
-    """
+    """The sample before its transform, if a thread has read it already."""
 
     @classmethod
     def of(cls, visit: Visit) -> Self:
@@ -578,56 +551,6 @@ class SampleIndex(int):
         index = cls(visit.dataset_index)
         index.visit = visit
         return index
-
-
-def may_keep_samples(dataset: VideoDataset) -> bool:
-    """Return whether samples pass through a subclass, which might keep them and their memory."""
-    return any(map(dataset.overrides, ("__getitem__", "__getitems__", "finish")))
-
-
-def begin_batch(dataset: VideoDataset, visits: Sequence[Visit]) -> Callable[[], Any]:
-    """Read the samples of `visits`; return a function that transforms them into their batch.
-
-    Reading is thread-safe. The returned function seeds the global random generators, so only one
-    thread at a time may call it. Samples still go through a subclass's `__getitem__`.
-    """
-    indices = [*map(SampleIndex.of, visits)]
-    # Each branch defines `make_samples(seeds)`, which returns the transformed samples. In the
-    # first two, the subclass decides what to read, so nothing can be read ahead.
-    if dataset.overrides("__len__"):  # its indices have another meaning: pass plain ints
-        make_samples = partial(_call_subclass, dataset, [visit.dataset_index for visit in visits])
-    elif dataset.overrides("__getitems__"):
-        make_samples = partial(_call_subclass, dataset, indices)
-    elif dataset.overrides("__getitem__"):
-        for index in indices:
-            index.read_ahead = dataset.read([index])
-        make_samples = partial(_call_subclass, dataset, indices)
-    else:
-        make_samples = partial(dataset.finish, dataset.read(indices))
-
-    def finish_batch() -> Any:
-        token = current_epoch.set(visits[0].epoch)
-        try:
-            return _collate_visits(make_samples([visit.seed for visit in visits]), visits)
-        finally:
-            current_epoch.reset(token)
-
-    return finish_batch
-
-
-def _call_subclass(
-    dataset: VideoDataset, indices: Sequence[int], seeds: Sequence[Sequence[int]]
-) -> list[Any]:
-    """Return the samples from the methods of a subclass, with seeded global generators."""
-    with keep_random_state():
-        if dataset.overrides("__getitems__"):
-            seed_generators(seeds[0])
-            return dataset.__getitems__(indices)
-        samples = []
-        for index, seed in zip(indices, seeds, strict=True):
-            seed_generators(seed)
-            samples += dataset.__getitems__([index])
-        return samples
 
 
 def _collate_visits(samples: list[Any], visits: Sequence[Visit]) -> Any:

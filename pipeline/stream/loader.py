@@ -89,7 +89,7 @@ class Clips(VideoDataset):
         valid_batch = spell_options(set=f"batch={math.ceil(stage.batch / world) * world}")
         ranks = Ranks(rank, world, batch_name="recipe key batch", remedy=f"Use {valid_batch}.")
         ranks.check_batch(stage.batch)
-        sample_count = self.count_samples(stage.data.clips_per_video)
+        sample_count = self.planner.count_epoch_samples(stage.data.clips_per_video)
         if not sample_count:
             raise DataError("the weights of the manifest leave no samples. Raise them.")
         if world > 1 and sample_count < stage.batch:
@@ -120,7 +120,7 @@ class Clips(VideoDataset):
 
     def count_by_dataset(self) -> list[int]:
         """Return how many samples of each dataset the sampler shuffles into an epoch."""
-        return self._planner.count_by_dataset(self.sampler.clips_per_video)
+        return self.planner.count_by_dataset(self.sampler.clips_per_video)
 
     def batches(self, epoch: int, start: int) -> Iterator[list[Item]]:
         """Yield which samples this rank loads at each step from `start` on; nothing is read."""
@@ -160,7 +160,7 @@ class Clips(VideoDataset):
             return None
         names = [(r.dataset, r.videos) for r in self.readers]
         window = 0 if self.shard_window is None else self.shard_window.size
-        weights = self._planner.weights
+        weights = self.planner.weights
         return self._table.hash_anchors((names, weights, window, self.sampler.batch_size))
 
     def sample(self, item: Item) -> Sample:

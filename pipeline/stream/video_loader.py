@@ -15,7 +15,7 @@ from vsodpipe.errors import UsageError, check_whole
 from vsodpipe.stream import arguments
 from vsodpipe.stream.batching import buffers
 from vsodpipe.stream.batching.workers import Workers
-from vsodpipe.stream.dataset import VideoDataset, may_keep_samples
+from vsodpipe.stream.dataset import VideoDataset
 from vsodpipe.stream.sampling.anchor_table import Visit
 from vsodpipe.stream.sampling.epoch_sampler import EpochSampler, Ranks, is_distributed
 
@@ -107,11 +107,7 @@ class VideoLoader(EpochSampler):
         **unsupported: object,
     ) -> None:
         arguments.refuse_loader_arguments(unsupported)
-        if not isinstance(dataset, VideoDataset):
-            raise UsageError(
-                f"dataset: expected a VideoDataset, got {type(dataset).__name__}. "
-                "torch's DataLoader takes other datasets."
-            )
+        _check_dataset(dataset)
         check_whole("batch_size", batch_size, 1)
         check_whole("seed", seed, 0)
         check_whole("threads", threads, 0)
@@ -126,11 +122,6 @@ class VideoLoader(EpochSampler):
         if clips_per_video is None:
             recipe_data, _ = dataset.describe_samples()
             clips_per_video = recipe_data.clips_per_video  # 0 means all clips
-        if clips_per_video and dataset.overrides("__len__"):
-            raise UsageError(
-                f"clips_per_video: {type(dataset).__name__} has its own __len__, so the video of "
-                "an index is unknown. Remove one of the two."
-            )
         super().__init__(
             dataset,
             batch_size,
@@ -199,7 +190,8 @@ class VideoLoader(EpochSampler):
 
         Transforms cannot run in parallel threads, as they share the global random generators.
         """
-        is_pinned = self.pin_memory and not may_keep_samples(self.dataset)
+        # A subclass may keep its samples, and with them the pinned memory.
+        is_pinned = self.pin_memory and not self.dataset.overrides("__getitem__")
         # A transform may keep what it gets, and its results are copied into the batch anyway.
         is_read_pinned = is_pinned and self.dataset.transform is None
         begin_batch = buffers.pin_batches(self.dataset.begin_batch, is_read_pinned)
@@ -228,3 +220,18 @@ class VideoLoader(EpochSampler):
                 "of your loop's time. Pass num_workers=2 or more to run it in other processes; "
                 "the batches stay the same."
             )
+
+
+def _check_dataset(dataset: object) -> None:
+    """Raise UsageError unless `dataset` is a VideoDataset whose indices the loader knows."""
+    name = type(dataset).__name__
+    if not isinstance(dataset, VideoDataset):
+        raise UsageError(
+            f"dataset: expected a VideoDataset, got {name}. "
+            "torch's DataLoader takes other datasets."
+        )
+    if method := next(filter(dataset.overrides, ("__len__", "__getitems__")), None):
+        raise UsageError(
+            f"dataset: {name} has its own {method}, which VideoLoader would not call. "
+            "Override only __getitem__, or use torch's DataLoader."
+        )

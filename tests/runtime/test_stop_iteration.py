@@ -71,9 +71,7 @@ def test_an_epoch_of_a_data_loader(place, options):
 
 
 @pytest.mark.filterwarnings("ignore:.*use of fork:DeprecationWarning")
-@pytest.mark.parametrize(
-    "place", ["transform", "clip_sampler", "__getitem__", "__getitems__", "read", "finish"]
-)
+@pytest.mark.parametrize("place", ["transform", "clip_sampler", "__getitem__"])
 @pytest.mark.parametrize("options", [{}, {"threads": 0}, pytest.param(FORKED, marks=IN_WORKER)])
 def test_an_epoch_of_a_video_loader(place, options):
     assert "raised StopIteration" in load_until_error(

@@ -16,6 +16,7 @@ from vsodpipe.runtime.progress import Reporter
 from vsodpipe.score import curves, evaluate, match_maps, tables
 from vsodpipe.score import frames as score_frames
 from vsodpipe.score.evaluate import EvalOptions
+from vsodpipe.score.metrics.table import METRICS
 
 Run = Callable[..., tuple[int, str, str]]
 GOOD: Columns = {"camel": [4, 4, 4, 4, 4], "goat": [4, 3, 4, 4, 3]}
@@ -70,14 +71,14 @@ def test_two_methods_in_every_format(vsodpipe: Run, made: Source) -> None:
         ("bad", "total"),
     ]
     assert float(rows[-1]["j_mean"]) == pytest.approx(total["j_mean"], abs=1e-6)
-    assert len(rows[0]) == 21 and list(rows[0])[-1] == "mae", "programs count these columns"
+    assert list(rows[0])[5:] == list(METRICS)
     out = vsodpipe(*call, "--format", "csv", "--metric", "dice")[1]
     assert out.endswith(f",{total['dice']:.6f}\n")
 
 
 def test_equal_values_share_their_rank() -> None:
     rows = [("a", {"mae": 0.10001}), ("b", {"mae": 0.1}), ("c", {"mae": 0.2}), ("d", {"mae": 1})]
-    ranks = [cells[0][1] for _, cells in tables._rank_cells(rows, [tables.METRICS["mae"]])]
+    ranks = [cells[0][1] for _, cells in tables._rank_cells(rows, [METRICS["mae"]])]
     assert ranks == [1, 1, 2, 0]
 
 

@@ -177,8 +177,21 @@ def test_the_getitem_of_a_subclass_is_used(source, kind):
     assert batch["index"].tolist() == list(range(9)) and batch["size"] == plain["size"]
     ((negated, images),) = kind(Pairs(source.file, "train"), 9)
     assert negated.equal(-plain["img"]) and images.equal(plain["img"])
-    (batch,) = kind(Twice(source.file, "train"), 18)
-    assert batch["img"].equal(plain["img"].repeat_interleave(2, 0))
+
+
+class Batched(VideoDataset):
+    def __getitems__(self, indices):
+        return list(indices)
+
+
+@pytest.mark.parametrize(
+    ("kind", "method", "length"), [(Twice, "__len__", 18), (Batched, "__getitems__", 9)]
+)
+def test_other_overrides_need_torchs_loader(source, kind, method, length):
+    data = kind(source.file, "train")
+    with pytest.raises(UsageError, match=f"has its own {method}.*use torch's DataLoader"):
+        VideoLoader(data)
+    assert len(list(DataLoader(data))) == length
 
 
 def test_a_subclass_inside_torchs_wrappers(source):

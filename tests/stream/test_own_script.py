@@ -127,13 +127,13 @@ def test_a_store_with_the_same_samples_is_read(root, source, monkeypatch, caplog
     vp.commands.manifest(NAME, hold_out=0.5, name="split", quiet=True)
     forms = [{}, {"size": (20, 28), "frames_per_clip": 2}]
     from_files = [read_all(*source, **options) for options in forms]
-    digest = vp.VideoDataset(*source).digest()
+    digest = vp.VideoDataset(*source).planner.hash_order()
     vp.commands.pack(NAME, size="native", quiet=True)
     datasets = [vp.VideoDataset(*source, **options) for options in forms]
     monkeypatch.setattr(images, "read_image", lambda path: pytest.fail(f"{path} is decoded"))
     for dataset, expected in zip(datasets, from_files, strict=True):
         assert_same(next(iter(DataLoader(dataset, len(dataset)))), expected)
-    assert datasets[0].digest() == digest and not caplog.text
+    assert datasets[0].planner.hash_order() == digest and not caplog.text
 
 
 @pytest.mark.slow

@@ -182,9 +182,8 @@ class EpochSampler:
 
     def count_pass_steps(self) -> int:
         """Return the number of batches in one pass over the dataset."""
-        full_batches, rest = divmod(
-            self.dataset.count_samples(self.clips_per_video), self.batch_size
-        )
+        sample_count = self.dataset.planner.count_epoch_samples(self.clips_per_video)
+        full_batches, rest = divmod(sample_count, self.batch_size)
         return full_batches if self.drop_last or not rest else full_batches + 1
 
     @property
@@ -194,14 +193,12 @@ class EpochSampler:
 
     def plan_epoch(self, epoch: int) -> order.EpochPlan:
         """Return the samples of `epoch` in order, over all ranks."""
-        if self.dataset.overrides("__len__"):  # the subclass knows what its indices mean
-            return order.plan_epoch(
-                [len(self.dataset)], [1], self.seed, epoch, shuffle=self.shuffle
-            )
-        # a subclass may override it with the arguments of earlier versions
-        extra_arguments = {"clips_per_video": self.clips_per_video} if self.clips_per_video else {}
-        return self.dataset.plan_epoch(
-            self.seed, epoch, shuffle=self.shuffle, batch=self._lane_batch_size, **extra_arguments
+        return self.dataset.planner.plan_epoch(
+            self.seed,
+            epoch,
+            shuffle=self.shuffle,
+            batch_size=self._lane_batch_size,
+            clips_per_video=self.clips_per_video,
         )
 
     def list_visits(self, epoch: int, start: int) -> Generator[list[Visit], None, None]:
@@ -242,7 +239,7 @@ class EpochSampler:
             for step in steps
         )
         window = self.dataset.shard_window
-        if window is None or self.dataset.overrides("__len__"):
+        if window is None:
             yield from visits
             return
         remaining = plan.samples[steps.start * batch_size : steps.stop * batch_size]
@@ -415,5 +412,5 @@ class EpochSampler:
             "batch_size": int(self.batch_size),
             "shuffle": bool(self.shuffle),
             "clips_per_video": int(self.clips_per_video) or None,
-            "data": self.dataset.digest(),
+            "data": self.dataset.planner.hash_order(),
         }

@@ -62,6 +62,10 @@ class EpochPlanner:
         pairs = zip(counts, self._balance_weights(counts), strict=True)
         return [count_samples([count], [weight]) for count, weight in pairs]
 
+    def count_epoch_samples(self, clips_per_video: int) -> int:
+        """Return the samples per epoch; `clips_per_video` 0 takes all clips."""
+        return sum(self.count_by_dataset(clips_per_video)) if clips_per_video else self.length
+
     def plan_epoch(
         self, seed: int, epoch: int, *, shuffle: bool, batch_size: int, clips_per_video: int
     ) -> EpochPlan:

@@ -84,12 +84,12 @@ def test_each_annotated_frame_is_an_anchor_with_its_shot_and_epoch():
 
 
 def test_a_subclass_with_its_own_indices_gets_the_epoch():
-    class Short(vp.VideoDataset):
-        def __len__(self):
-            return 1
+    class First(vp.VideoDataset):
+        def __getitem__(self, index):
+            return super().__getitem__(0)
 
-    loader = vp.VideoLoader(make_dataset(lambda anchor, rng: [anchor.epoch], kind=Short))
-    assert [list_clips(loader) for _ in range(3)] == [[[0]], [[1]], [[2]]]
+    loader = vp.VideoLoader(make_dataset(lambda anchor, rng: [anchor.epoch], kind=First))
+    assert [list_clips(loader)[0] for _ in range(3)] == [[0], [1], [2]]
 
 
 def test_frames_come_in_any_order_with_their_stored_flow():
@@ -179,7 +179,6 @@ def test_read_takes_slices_and_names_one_that_fits_into_memory(monkeypatch):
     dataset = make_dataset(three_frames)
     assert read_times(dataset.read("v1")) == [*range(10)]
     assert read_times(dataset.read("v1", slice(None, 4, -2))) == [9, 7, 5]
-    assert len(dataset.read(indices=[0, 1])[0]["img"]) == 2
     for arguments in (("v2",), (0,), (["v0"],), ("v0", slice(20, 30))):
         with pytest.raises(UsageError):
             dataset.read(*arguments)

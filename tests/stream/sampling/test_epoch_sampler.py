@@ -259,16 +259,6 @@ def test_rank_and_world_size_can_be_set_later():
         list(batches)
 
 
-def test_the_getitems_of_a_subclass_is_seeded_for_each_batch():
-    class Drawing(VideoDataset):
-        def __getitems__(self, indices):
-            return list(torch.rand(len(indices)))
-
-    data = make_dataset(Made((5,)), kind=Drawing)
-    first, second = (torch.cat(list(VideoLoader(data, 2))) for _ in range(2))
-    assert first.equal(second) and len(first.unique()) == 5
-
-
 def test_a_state_loads_into_a_loader_that_is_in_use():
     batches = VideoLoader(make_dataset(Made((1,) * 6)), 2, shuffle=True, threads=0)
     epochs = [list_clips(batches) for _ in range(3)]

@@ -105,7 +105,8 @@ def test_nodes_download_their_share_and_resume_with_another_number(site, tmp_pat
     whole = list_frames(single)
     data = single.dataset
     names = [(data[index]["video"], data[index]["frame"]) for index in range(9)]
-    assert sum(whole, []) == [names[index] for index in data.plan_epoch(0, 0, batch=4).samples[:8]]
+    plan = data.planner.plan_epoch(0, 0, shuffle=True, batch_size=4, clips_per_video=0)
+    assert sum(whole, []) == [names[index] for index in plan.samples[:8]]
     single.set_epoch(0)
     next(iter(single))
     for rank in range(2):
