@@ -117,7 +117,7 @@ suggest_engines = make_completer(lambda _: _import_names("flows", "names"))
 suggest_raft_weights = make_completer(
     lambda ctx: RAFT_WEIGHTS.get(ctx.params.get("engine") or "raft_large", ())
 )
-suggest_metrics = make_completer(lambda _: _import_names("score.protocols", "METRICS"))
+suggest_metrics = make_completer(lambda _: _import_names("score.metrics.table", "METRICS"))
 
 
 def _find_data_root(ctx: typer.Context) -> Path:
