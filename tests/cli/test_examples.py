@@ -1,7 +1,9 @@
 """Every program in examples/ runs on the results of `vsodpipe demo`."""
 
+import ast
 import json
 import runpy
+import shlex
 import socket
 import subprocess
 import sys
@@ -13,8 +15,8 @@ import numpy as np
 import pytest
 import torch
 
-from helpers import ROOT
-from vsodpipe import flows, models
+from helpers import ROOT, guides
+from vsodpipe import Store, VideoDataset, flows, models
 from vsodpipe.flows.colour import flow_to_picture
 from vsodpipe.models.choose import choose_stages
 from vsodpipe.models.recipe import without_backbone_weights
@@ -24,6 +26,7 @@ PROGRAMS = {
     "augment_and_resume": "4 of 14 batches were left",
     "temporal_consistency": "consistency loss of the last batch: 0.",
     "classify_clips": "accuracy on other scenes: 100%",
+    "record_episodes": "pull the door: actions [20, 30, 40, 50]",
     "flow_of_a_video": "px right",
     "predict_a_video": "of the frame is salient",
     "score_in_memory": "s_measure",
@@ -41,6 +44,8 @@ LAUNCHED = {
     ),
 }
 """Program of two processes -> its library, the arguments of Python, and a part of its output."""
+TABLE_SCRIPTS = ("label_class_folders", "label_kinetics", "make_folds")
+"""Programs with arguments, whose docstrings show their commands."""
 SMALLER = {"(96, 144)": "(24, 36)", "[96,144]": "[24,36]", "epochs=3": "epochs=1"}
 """Sizes and epochs in programs -> those in the tests."""
 
@@ -54,7 +59,7 @@ def smaller(text: str) -> str:
 def test_every_program_is_listed() -> None:
     files = {file.stem for file in (ROOT / "examples").glob("*.py")}
     others = ("ptlflow_engine", "augment_with_albumentations", "propagate_objects")
-    assert files == {*PROGRAMS, *LAUNCHED, *others}
+    assert files == {*PROGRAMS, *LAUNCHED, *TABLE_SCRIPTS, *others}
     table = (ROOT / "examples/README.md").read_text(encoding="utf-8")
     assert all(f"({name}.py)" in table for name in files)
 
@@ -119,6 +124,50 @@ def test_a_program_of_two_processes_runs_and_continues(name, made, tmp_path):
         ended = subprocess.run(call, cwd=tmp_path, capture_output=True, text=True)
         assert ended.returncode == 0 and words in ended.stdout, ended.stdout + ended.stderr
         assert is_continued or "each of the 2 ranks" in ended.stderr
+
+
+@pytest.fixture
+def follow_script(vsodpipe, monkeypatch):
+    """Return a function that runs the commands in the docstring of one of `TABLE_SCRIPTS`."""
+
+    def follow(name):
+        script = ROOT / "examples" / f"{name}.py"
+        docstring = ast.get_docstring(ast.parse(script.read_text(encoding="utf-8")))
+        (block,) = guides.blocks(docstring)
+        call, *commands = (shlex.split(line)[1:] for line in block.text.splitlines())
+        assert call[0] == script.name
+        monkeypatch.setattr(sys, "argv", call)
+        runpy.run_path(str(script), run_name="__main__")
+        for command in commands:
+            code, _, errors = vsodpipe(*command)
+            assert code == 0, errors
+
+    return follow
+
+
+@pytest.mark.slow
+def test_the_clips_of_kinetics_get_their_labels(follow_script, tmp_path):
+    guides.write_mp4(tmp_path / "k400/-a_1_000417_000427.mp4", 30)
+    guides.write_mp4(tmp_path / "k400/b2_000000_000010.mp4", 31)
+    (tmp_path / "val.csv").write_text(
+        "label,youtube_id,time_start,time_end,split\n"
+        "juggling balls,b2,0,10,val\nsurfing,-a_1,417,427,val\n"
+    )
+    follow_script("label_kinetics")
+    assert Store("k400.zarr").read_attributes()["label"] == ["surfing", "juggling balls"]
+
+
+@pytest.mark.slow
+def test_class_folders_get_labels_and_a_stratified_split(follow_script, tmp_path):
+    (tmp_path / "actions").mkdir()
+    for seed, name in enumerate(("jump/1", "jump/2", "jump/3", "run/1", "run/2"), 20):
+        guides.write_mp4(tmp_path / f"actions/{name}.mp4", seed)
+    follow_script("label_class_folders")
+    follow_script("make_folds")
+    assert Store("actions.zarr").read_attributes()["label"] == [0, 0, 0, 1, 1]
+    for split in ("train", "val"):
+        clips = VideoDataset("manifests/stratified.json", split, keys=("img", "label"))
+        assert set(clips.read_attributes()["label"]) == {0, 1}
 
 
 @pytest.mark.slow

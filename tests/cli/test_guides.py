@@ -20,7 +20,7 @@ from pathlib import Path
 import pytest
 
 from helpers import ROOT, guides
-from vsodpipe import Store, models
+from vsodpipe import models
 from vsodpipe.__main__ import main
 from vsodpipe.manifest.source import read_manifest
 
@@ -152,18 +152,6 @@ def test_the_tutorial_leads_from_an_empty_folder_to_a_report(tmp_path, monkeypat
     report = (tmp_path / "report.html").read_text(encoding="utf-8")
     assert "toy_val" in report and "optimistic" in report
     assert (tmp_path / "flow.jpg").is_file() and (tmp_path / "results/clip0.vsod.mp4").is_file()
-
-
-@pytest.mark.slow
-def test_the_guide_to_attributes_labels_and_splits_class_folders(tmp_path, monkeypatch) -> None:
-    read("docs/attributes.md", tmp_path, monkeypatch)
-    assert Store("k400.zarr").read_attributes()["label"] == ["surfing", "juggling balls"]
-    actions = Store("actions.zarr").read_attributes()
-    assert actions["label"] == [0, 0, 0, 1, 1]
-    sides = {
-        (label, fold == 0) for label, fold in zip(actions["label"], actions["fold"], strict=True)
-    }
-    assert sides == {(0, True), (0, False), (1, True), (1, False)}
 
 
 @pytest.mark.slow

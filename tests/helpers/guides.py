@@ -206,22 +206,6 @@ def write_clips(folder: Path) -> None:
         write_mp4(folder / f"{name}.mp4", seed)
 
 
-def write_class_folders(folder: Path) -> None:
-    folder.mkdir()
-    for seed, name in enumerate(("jump/1", "jump/2", "jump/3", "run/1", "run/2"), 20):
-        write_mp4(folder / f"{name}.mp4", seed)
-
-
-def write_kinetics(folder: Path) -> None:
-    """Write trimmed clips, and their table beside the folder."""
-    write_mp4(folder / "-a_1_000417_000427.mp4", 30)
-    write_mp4(folder / "b2_000000_000010.mp4", 31)
-    (folder.parent / "val.csv").write_text(
-        "label,youtube_id,time_start,time_end,split\n"
-        "juggling balls,b2,0,10,val\nsurfing,-a_1,417,427,val\n"
-    )
-
-
 def write_masks_of_clips(folder: Path) -> None:
     for name, seed in CLIP_SEEDS.items():
         (folder / name).mkdir(parents=True)
@@ -270,8 +254,6 @@ MATERIAL = {
     "vsodpipe-demo/video.mp4": partial(write_mp4, size=demo.SIZE),
     "raft-small.pth": lambda file: torch.save(raft_small().state_dict(), file),
     "clips/": write_clips,
-    "actions/": write_class_folders,
-    "k400/": write_kinetics,
     "masks/": write_masks_of_clips,
     "labels.json": write_labels,
 }
