@@ -51,7 +51,6 @@ nav:  # hooks.py adds the pages that lie outside of docs/
           - developers/add_engine.md
           - developers/add_network.md
           - developers/weights.md
-not_in_nav: upgrading_earlier.md  # only upgrading.md links to it
 theme:
   name: material
   custom_dir: theme

@@ -198,8 +198,7 @@ def test_site_has_every_page_and_the_api(site: Path) -> None:
         name = page.relative_to(ROOT / "docs").with_suffix(".html").as_posix()
         name = name.replace("README.html", "index.html")
         assert "<h1" in (site / name).read_text(encoding="utf-8"), f"a redirect replaces {name}"
-        is_in_menu = f'href="{name}"' in start
-        assert is_in_menu == (page.stem != "upgrading_earlier"), f"check the menu for {name}"
+        assert f'href="{name}"' in start, f"add {name} to the menu"
     assert (site / "page.webp").is_file() and "vsodpipe demo" in start
     assert "url=stores.html" in (site / "videos.html").read_text(encoding="utf-8")
     assert 'src="pipeline.svg"' in start and (site / "pipeline.svg").is_file()
