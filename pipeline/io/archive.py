@@ -13,6 +13,8 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Self
 
+from rich import filesize
+
 from vsodpipe import record_files
 from vsodpipe.errors import DataError, VsodpipeError, has_drive
 from vsodpipe.io import derived
@@ -173,9 +175,9 @@ def extract_archive(path: Path, target: Path, reporter: Reporter, *, force: bool
             free = measure_free_bytes(folder)
             if free is not None and total > free:
                 raise VsodpipeError(
-                    f"{path}: needs {total / 2**30:.1f} GiB unpacked, but only "
-                    f"{free / 2**30:.1f} GiB are free in {target.parent}. Free some space, or use "
-                    "another data root."
+                    f"{path}: needs {filesize.decimal(total)} unpacked, but only "
+                    f"{filesize.decimal(free)} are free in {target.parent}. Free some space, or "
+                    "use another data root."
                 )
             with reporter.task(f"unpack {path.name}", len(files), "file") as counter:
                 open_member: Any = getattr(archive, "extractfile", archive.open)  # of tar, of zip

@@ -13,6 +13,8 @@ from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from pathlib import Path
 
+from rich import filesize
+
 from vsodpipe.errors import DataError, UsageError, few, unwritable, use_slashes
 from vsodpipe.io.files import make_relative, remove, replace_atomically
 from vsodpipe.io.sync import make_folders
@@ -63,8 +65,8 @@ def write_into_locked_folder(
         frame_count = sum(split.frames for split in manifest.datasets)
         raise UsageError(
             f"{file}: {frame_count} frames are too many for a manifest, which holds "
-            f"{schema.MAX_BYTES // 2**20} MB. Select fewer, or pack those that are files, and "
-            "name their stores."
+            f"{filesize.decimal(schema.MAX_BYTES)}. Select fewer, or pack those that are files, "
+            "and name their stores."
         )
     keeper = keeper or ManifestKeeper(out)
     txt_files = locate_txt_lists(manifest, out)

@@ -5,6 +5,8 @@ from dataclasses import asdict
 from pathlib import Path
 from typing import Any
 
+from rich import filesize
+
 from vsodpipe.errors import counted, few, shell
 from vsodpipe.flows import shots
 from vsodpipe.pack.estimate import PackEstimate
@@ -29,7 +31,7 @@ def summarize_estimate(url: str, estimate: PackEstimate) -> Summary:
     """Return the summary of a dry run."""
     line = (
         f"{url}: {counted(estimate.frames, 'frame')} of {', '.join(estimate.arrays)}, about "
-        f"{estimate.bytes / 1e6:.0f} MB in {counted(estimate.files, 'file')}, "
+        f"{filesize.decimal(estimate.bytes)} in {counted(estimate.files, 'file')}, "
         f"{format_duration(estimate.seconds)} in one process "
         f"(measured on {counted(estimate.measured, 'frame')})"
     )
@@ -40,7 +42,7 @@ def summarize_removal(url: str, update: UpdatePreview) -> Summary:
     """Return the summary of a dry run that adds nothing."""
     line = (
         f"{url}: would keep {counted(update.frames, 'frame')} of "
-        f"{counted(update.videos, 'video')}, and copy about {update.copied_bytes / 1e6:.0f} MB"
+        f"{counted(update.videos, 'video')}, and copy about {filesize.decimal(update.copied_bytes)}"
     )
     return {"videos": update.videos, "frames": update.frames}, [line]
 
@@ -52,7 +54,7 @@ def format_line(result: PackResult, manifest: Path | None) -> str:
     parts = [
         f"{result.path}: {counted(result.frames, 'frame')} at {sizes} of "
         f"{counted(len(layout.videos), 'video')}{' (already up to date)' if result.kept else ''}",
-        f"{result.bytes / 1e6:.0f} MB of {', '.join(result.metadata['arrays'])}",
+        f"{filesize.decimal(result.bytes)} of {', '.join(result.metadata['arrays'])}",
     ]
     added = result.added if len(result.added) < len(layout.videos) else ()
     changes = {"new": added, "changed": result.changed, "removed": result.removed}

@@ -11,6 +11,8 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
+from rich import filesize
+
 from vsodpipe import models
 from vsodpipe.errors import WeightsError, shell, unknown
 from vsodpipe.flows.engines.raft import weights as raft_weights
@@ -52,7 +54,7 @@ def run(options: DownloadOptions, reporter: Reporter) -> Outcome:
             "bytes": file.stat().st_size,
             "sha256": compute_sha256(file),
         }
-        reporter.say(f"{item}: {file} ({file.stat().st_size / 1e6:.0f} MB)")
+        reporter.say(f"{item}: {file} ({filesize.decimal(file.stat().st_size)})")
     value = {"files": files, "failed": failures}
     if failures:
         fault = f"cannot download {', '.join(failures)}. The other files are kept: run again."

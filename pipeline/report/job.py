@@ -9,6 +9,8 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any
 
+from rich import filesize
+
 from vsodpipe import __version__
 from vsodpipe.datasets.naming.folders import find_run_folder
 from vsodpipe.errors import DataError, check_suffix, few
@@ -118,7 +120,7 @@ def run(options: ReportOptions, reporter: Reporter) -> Outcome:
         "videos_shown": len(thumbnails),
         "notes": [*notes, *warnings],
     }
-    message = f"wrote {out} ({len(content) / 1e6:.1f} MB). Open it in a browser."
+    message = f"wrote {out} ({filesize.decimal(len(content))}). Open it in a browser."
     return Outcome(summary, (*(f"note: {note}" for note in notes), message))
 
 

@@ -16,6 +16,7 @@ import cv2
 import numpy as np
 from numpy.typing import NDArray
 from PIL import Image as PILImage
+from rich import filesize
 
 from vsodpipe import record_files
 from vsodpipe.datasets.masks import mask_survey
@@ -119,7 +120,7 @@ def build_strips(
             strip_bytes = sum(len(text) for frame in strip_thumbnails for text in frame)
             if total_bytes + strip_bytes > MAX_THUMBNAIL_BYTES:
                 remaining = len(choices) - number
-                limit = f"{MAX_THUMBNAIL_BYTES // 10**6} MB per page"
+                limit = f"{filesize.decimal(MAX_THUMBNAIL_BYTES)} per page"
                 notes.append(
                     f"{counted(remaining, 'more video', 'are')} not shown (limit: {limit})."
                 )

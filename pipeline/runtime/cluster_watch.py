@@ -14,6 +14,8 @@ from importlib.util import find_spec
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
+from rich import filesize
+
 from vsodpipe.errors import VsodpipeError, counted, few
 
 if TYPE_CHECKING:
@@ -157,7 +159,8 @@ def _describe_stall(workers: Mapping[str, Any], address: str) -> str:
     effect = ", so the job waits" if len(paused) == len(workers) else ""
     return (
         f"cluster: dask has paused {len(paused)} of {counted(len(workers), 'worker')} near the "
-        f"memory limit of {limit / 1e6:.0f} MB{effect}. Start workers without a limit: {command}"
+        f"memory limit of {filesize.decimal(limit)}{effect}. Start workers without a limit: "
+        f"{command}"
     )
 
 

@@ -18,6 +18,8 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import quote, unquote, urlencode
 
+from rich import filesize
+
 from vsodpipe import errors, record_files
 from vsodpipe.datasets import keeping
 from vsodpipe.datasets.discovery import video_lists
@@ -290,7 +292,7 @@ class _InputFolder:
         counts[Kind.NAME] = len(only_named - kept)
         contents = ", ".join(counted(counts[kind], kind) for kind in Kind if counts[kind])
         self.reporter.say(
-            f"sending {counted(len(missing), 'file')} ({total / 1e6:.1f} MB) to "
+            f"sending {counted(len(missing), 'file')} ({filesize.decimal(total)}) to "
             f"{self.server.url}: {contents}"
         )
         with self.reporter.task("send", total, "byte") as counter:

@@ -15,6 +15,7 @@ from pathlib import Path
 from typing import Any
 
 from numpy.typing import NDArray
+from rich import filesize
 
 from vsodpipe.errors import DataError, unwritable
 from vsodpipe.io.files import remove, summarise_error
@@ -58,7 +59,7 @@ class ZipFiles(Files):
         self._extracted = Files(str(make_temporary_folder(self)), None, 0)
         if size > SMALL_BYTES:
             log.warning(
-                f"{redact(url)}: is compressed, so up to {size / 2**30:.1f} GB are extracted to "
+                f"{redact(url)}: is compressed, so up to {filesize.decimal(size)} are extracted to "
                 "a temporary folder. An archive made with zip -0 is read in place."
             )
 

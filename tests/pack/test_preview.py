@@ -17,7 +17,7 @@ from vsodpipe.pack.sources.decoded.decoded_source import DecodedSource
 from vsodpipe.store import settings
 
 SIZE = (32, 40)
-NOTICE = re.compile(r"this update writes (\d+ of \d+) frames again, about 1 MB, (\w+ \w+)")
+NOTICE = re.compile(r"this update writes (\d+ of \d+) frames again, about \S+ kB, (\w+ \w+)")
 
 
 @pytest.fixture(autouse=True)

@@ -11,6 +11,7 @@ from pathlib import Path
 from typing import Any, NotRequired, TypedDict, cast
 
 import numpy as np
+from rich import filesize
 
 from vsodpipe import record_files
 from vsodpipe.arrays import SOFT_MASKS, STEPS, sort_names
@@ -193,8 +194,8 @@ def format_description(description: StoreDescription) -> list[str]:
     if description["cuts"]:
         lines.append(f"{counted(description['cuts'], 'cut')} between shots")
     lines += [f"skipped: {bad.get('reason')}" for bad in description["skipped"]]
-    kb_per_frame = description["bytes"] / description["frames"] / 1000
-    size = f"{description['bytes'] / 1e6:.0f} MB, {kb_per_frame:.0f} kB per frame"
+    frame_size = filesize.decimal(description["bytes"] // description["frames"])
+    size = f"{filesize.decimal(description['bytes'])}, {frame_size} per frame"
     shards = f"{counted(description['shards'], 'shard')} per array"
     lines.append(f"{size}, {shards}, fingerprint {description['fingerprint']}")
     return lines

@@ -3,10 +3,11 @@
 Frames have a dense axis, so a video that leaves or gets another length moves all that follow.
 """
 
-import math
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any
+
+from rich import filesize
 
 from vsodpipe.errors import counted, shell
 from vsodpipe.pack.writer.layout import ShardChange, ShardLayout, StoredState
@@ -50,17 +51,17 @@ def report_copies(
             for group in groups
         )
 
-    copied_bytes = estimate_bytes(copied_frames)
+    copied_bytes = round(estimate_bytes(copied_frames))
     shard_bytes = max(sum(map(max, group["bytes"].values())) for group in groups)
     if copied_bytes > max(shard_bytes, MAX_COPIES_PER_CHANGE * estimate_bytes(read_frames)):
         frames = f"{max(copied_frames.values())} of {counted(total_frames, 'frame')}"
         if "img" not in copied_frames:
             frames = f"{' and '.join(copied_frames)} of {frames}"
         reporter.say(
-            f"{store}: this update writes {frames} again, about {math.ceil(copied_bytes / 1e6)} "
-            f"MB, {_explain_copies(store, stored.layout, layout)}"
+            f"{store}: this update writes {frames} again, about {filesize.decimal(copied_bytes)}, "
+            f"{_explain_copies(store, stored.layout, layout)}"
         )
-    return round(copied_bytes)
+    return copied_bytes
 
 
 def _explain_copies(store: str, old: ShardLayout[Any], new: ShardLayout[Any]) -> str:

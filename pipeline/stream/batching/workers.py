@@ -22,6 +22,7 @@ from typing import Any
 from weakref import WeakSet
 
 import torch
+from rich import filesize
 from torch.utils.data import DataLoader, Dataset
 
 from vsodpipe.errors import UsageError, VsodpipeError
@@ -223,8 +224,9 @@ def _explain_full_memory(batch_bytes: int, workers: int) -> VsodpipeError:
     needed_mb = math.ceil(workers * (BATCHES_AHEAD + 2 + MAX_VIEWED_BATCHES) * batch_bytes / 2**20)
     return VsodpipeError(
         f"VideoLoader: {SHARED_FOLDER} is full. With num_workers={workers}, batches of "
-        f"{batch_bytes / 2**20:.1f} MB need up to {needed_mb} MB of it. Enlarge it, as with docker "
-        f"run --shm-size={needed_mb}m for this loader alone, or use num_workers=0."
+        f"{filesize.decimal(batch_bytes)} need up to {filesize.decimal(needed_mb * 2**20)} of it. "
+        f"Enlarge it, as with docker run --shm-size={needed_mb}m for this loader alone, or use "
+        "num_workers=0."
     )
 
 

@@ -289,9 +289,9 @@ class StoreReader(Reader):
         limit_gb = store.cache_bytes / 2**30
         if limit_gb < needed_gb:
             log.warning(
-                f"{redact(store.url)}: the cache of {limit_gb:.1f} GB is smaller than three "
-                f"windows of shards ({needed_gb:.1f} GB), which will be downloaded several times. "
-                f"Use {spell_options(cache_size=round(needed_gb + 0.1, 1))} or more."
+                f"{redact(store.url)}: the cache of {limit_gb:.1f} GiB is smaller than three "
+                f"windows of shards ({needed_gb:.1f} GiB), which will be downloaded several "
+                f"times. Use {spell_options(cache_size=round(needed_gb + 0.1, 1))} or more."
             )
 
     def check_flow(self, flow: str) -> None:

@@ -7,6 +7,7 @@ chunk. The result is a batch of size 1, so its tensors are (1, frames, ...).
 from collections.abc import Iterable
 from typing import SupportsIndex
 
+from rich import filesize
 from torch import Tensor
 
 from vsodpipe.errors import UsageError, counted
@@ -104,9 +105,9 @@ def _check_memory(name: str, frame_count: int, frame_bytes: int) -> None:
         # a third, as a loop still holds one part while it reads the next
         frames_per_part = max(1, free_bytes // frame_bytes // 3)
         raise UsageError(
-            f"{name}: {counted(frame_count, 'frame')} would take {needed_bytes / 2**30:.1f} GB of "
-            f"memory, but {free_bytes / 2**30:.1f} GB are free. Give the dataset a smaller size, "
-            f"or read the video in parts: read({name!r}, slice(0, {frames_per_part}))"
+            f"{name}: {counted(frame_count, 'frame')} would take {filesize.decimal(needed_bytes)} "
+            f"of memory, but {filesize.decimal(free_bytes)} are free. Give the dataset a smaller "
+            f"size, or read the video in parts: read({name!r}, slice(0, {frames_per_part}))"
         )
 
 

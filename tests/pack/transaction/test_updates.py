@@ -498,7 +498,7 @@ def test_remove_says_what_it_copies_and_how_to_do_without(vsodpipe, monkeypatch)
     project.pack("--size", "32x40")
     shutil.copytree("s.zarr", "copy.zarr")
     code, _, err = vsodpipe("pack", "s.zarr", "--remove", "a")
-    assert code == 0 and "s.zarr: this update writes 6 of 11 frames again, about 1 MB," in err
+    assert code == 0 and "s.zarr: this update writes 6 of 11 frames again, about " in err
     command = err.partition("out of a manifest instead: ")[2].splitlines()[0]
     monkeypatch.delattr(measure, "measure_video")
     assert vsodpipe(*shlex.split(command.replace("s.zarr", "copy.zarr"))[1:])[0] == 0

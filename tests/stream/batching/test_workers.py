@@ -223,7 +223,7 @@ def test_a_full_dev_shm_gives_one_error_with_the_size(source, monkeypatch, tmp_p
         monkeypatch.setattr(shutil, "disk_usage", lambda _: (2**16, 0, 2**16))
     else:
         monkeypatch.setattr(torch.Tensor, "share_memory_", refuse)
-    with pytest.raises(VsodpipeError, match=r"^[^\n]*/dev/shm is full.*0.2 MB.*--shm-size=3m.*$"):
+    with pytest.raises(VsodpipeError, match=r"^.*/dev/shm is full.* kB .*3.1 MB.*-size=3m.*$"):
         list(load(train(source), 2))
 
 

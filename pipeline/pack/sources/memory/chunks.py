@@ -8,6 +8,8 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import IO
 
+from rich import filesize
+
 from vsodpipe.errors import DataError, VsodpipeError
 from vsodpipe.flows.still_frames import StillFrames
 from vsodpipe.store import shards
@@ -40,8 +42,8 @@ class ChunkFile:
             except OSError as error:
                 raise VsodpipeError(
                     f"{self._folder}: cannot keep the frames of iterators until they are stored: "
-                    f"{error.strerror} after {self.size / 1e9:.1f} GB. Choose a smaller size, a "
-                    "compression, or another folder."
+                    f"{error.strerror} after {filesize.decimal(self.size)}. Choose a smaller size, "
+                    "a compression, or another folder."
                 ) from error
             self.size += len(data)
             return offset
