@@ -108,7 +108,10 @@ def _list_rows(table: Table) -> list[tuple[Any, ...]]:
 
 
 def _render_table(table: Table) -> str:
-    """Return a table of the terminal as HTML, between its title and its caption."""
+    """Return a table of the terminal as HTML, between its title and its caption.
+
+    Rich would export preformatted text, in which a cell cannot hold a plot.
+    """
 
     def render_row(tag: str, cells: Sequence[Any]) -> str:
         sides = ("right" if column.justify == "right" else "left" for column in table.columns)

@@ -1,4 +1,7 @@
-"""Safe unpacking of zip and tar archives: no links, no paths outside the folder, bounded size."""
+"""Safe unpacking of zip and tar archives: no links, no paths outside the folder, bounded size.
+
+The filters of `tarfile` and `zipfile` limit neither the size nor the number of files.
+"""
 
 import os
 import shutil

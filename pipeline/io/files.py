@@ -1,6 +1,8 @@
 """Reading files and URLs, and atomic writing.
 
 What is written here survives a power failure: its data is synced, then renamed, then its folder.
+
+Libraries for atomic writing cover neither folders nor drafts that a later run continues.
 """
 
 import errno

@@ -2,6 +2,8 @@
 
 Each function limits the tasks in flight and re-raises errors in the caller's thread. The threads
 end with the block or iterator.
+
+`Executor.map` has such a limit only from Python 3.14 on.
 """
 
 import threading

@@ -1,4 +1,7 @@
-"""The limits that Linux control groups put on this process, in a container or a batch job."""
+"""The limits that Linux control groups put on this process, in a container or a batch job.
+
+Dask reads them too, but ignores parent groups, and the memory limit of a Slurm job.
+"""
 
 import math
 from collections.abc import Iterator

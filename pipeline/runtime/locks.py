@@ -3,6 +3,9 @@
 Every lock is held on a file, because NFS and Lustre grant the lock of a folder on each node
 separately. A folder is locked through a hidden file in it, which is deleted on release. A lock ends
 with its process, so the file that a killed process leaves behind stops nobody.
+
+`filelock` serves only on Windows. It has to write its lock file, so it could lock neither a data
+file nor anything for a user who may only read.
 """
 
 import errno

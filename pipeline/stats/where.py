@@ -6,6 +6,8 @@
 
 The syntax is a small part of Python's, and so its parser reads it. Nothing is ever executed: the
 tree is checked and translated node by node. A comparison with an undefined value is false.
+
+`pandas.query` would run code, and the server takes these expressions from a URL.
 """
 
 import ast

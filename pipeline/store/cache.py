@@ -2,6 +2,8 @@
 
 Several threads and processes may share one folder: one of them downloads a file, which appears by
 atomic rename. A deleted file is downloaded again, and an open one stays readable.
+
+The caches of fsspec have no size limit.
 """
 
 import hashlib

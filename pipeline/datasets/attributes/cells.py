@@ -1,4 +1,7 @@
-"""From the cells of a column to values of one kind."""
+"""From the cells of a column to values of one kind.
+
+pandas would turn IDs such as 007 into numbers.
+"""
 
 import json
 import math

@@ -101,6 +101,7 @@ def _read_animation_once(path: str, _stamp: Stamp) -> bool | None:
 
 def natural_key(text: str) -> list[tuple[int, str]]:
     """Return a sort key for `text` that puts frame2 before frame10."""
+    # Not natsort, which puts 10 before B: the order of videos and samples would change.
     parts = re.findall(r"\d+|\D+", text)
     return [(int(p), "") if p.isascii() and p.isdigit() else (-1, p) for p in parts]
 

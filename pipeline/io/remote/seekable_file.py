@@ -1,4 +1,8 @@
-"""A file at a URL, for libraries that want to seek in it."""
+"""A file at a URL, for libraries that want to seek in it.
+
+Unlike fsspec's buffered files, it stops if the file changes between two reads, works on servers
+without ranges, and hashes what it reads, so that a checksum needs no second download.
+"""
 
 import hashlib
 import io

@@ -4,6 +4,8 @@ Two things break this without a trace in the timestamps: a frame that is coded a
 lossless cut in an open group of pictures, after which the decoder drops frames. The headers tell
 both, by the flag for fields and by the picture order count (POC). Sections are those of the
 standards, H.264 and H.265.
+
+With FFmpeg, the check would have to decode the whole recording.
 """
 
 from array import array

@@ -6,6 +6,8 @@
 
 If requests include `crc32c`, the same file always has the same id, so an interrupted upload can be
 resumed by repeating the request. Uploads are kept in a separate folder until they are imported.
+
+The requests resemble those of tus, whose servers would not check the files or start their jobs.
 """
 
 import asyncio

@@ -1,6 +1,7 @@
 """The OpenAPI document as a web page.
 
-The page is plain HTML without scripts or external files.
+It is plain HTML. Swagger UI and ReDoc need inline scripts or styles, which the content security
+policy of the server forbids.
 """
 
 from html import escape

@@ -2,6 +2,9 @@
 
 Pages of other sites cannot access the service: they lack the token, changes require the same
 origin, and no CORS headers are sent.
+
+Starlette can limit the size of a body too, but answers with plain text. Clients would take that for
+the refusal of a proxy.
 """
 
 import asyncio

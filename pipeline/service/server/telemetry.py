@@ -1,4 +1,7 @@
-"""Metrics in the Prometheus format, and the log as JSON or plain text."""
+"""Metrics in the Prometheus format, and the log as JSON or plain text.
+
+Each metric is read when it is asked for, so a client library would only format the lines.
+"""
 
 import asyncio
 import json
