@@ -6,7 +6,8 @@ python docs/site/reference.py
 import inspect
 import re
 import runpy
-from collections.abc import Iterable, Sequence
+from collections import Counter
+from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
@@ -19,6 +20,8 @@ from vsodpipe.runtime import environment
 
 DOCS = Path(__file__).resolve().parents[1]
 GENERATED = "<!-- Written by docs/site/reference.py. Do not edit. -->"
+SHARED_BY = 3
+"""An option that so many commands describe in the same words is explained once, at the end."""
 
 
 def format_pages() -> dict[str, str]:
@@ -34,6 +37,7 @@ def format_pages() -> dict[str, str]:
 def format_commands() -> str:
     """Return the page of all commands, in the order of `vsodpipe --help`."""
     program: Any = typer.main.get_command(app)
+    shared_options = _find_shared_options(program.commands.values())
     introduction = "The `--help` of each command prints the same, and `-h` only the main options."
     lines = ["# Commands and options", "", introduction, ""]
     for title, names in GROUPS.items():
@@ -42,7 +46,8 @@ def format_commands() -> str:
     for title, names in GROUPS.items():
         lines += [f"## {title}", ""]
         for name in names:
-            lines += _format_command(name, program.commands[name])
+            lines += _format_command(name, program.commands[name], shared_options)
+    lines += ["## Shared options", "", *_format_table("Options", sorted(shared_options.items()))]
     return "\n".join(lines)
 
 
@@ -52,7 +57,26 @@ def format_environment() -> str:
     return "\n".join(["# Environment variables", "", *_format_table("variable", rows)])
 
 
-def _format_command(name: str, command: Any) -> list[str]:
+def _find_shared_options(commands: Iterable[Any]) -> dict[str, str]:
+    """Return option -> description. Of several descriptions, it is the most frequent one."""
+    counts = Counter(
+        (_format_parameter(parameter), _describe_parameter(parameter))
+        for command in commands
+        for parameter in help_page.describe_parameters(command)
+        if not help_page.is_argument(parameter) and not _is_main_option(parameter, command.name)
+    )
+    shared_options: dict[str, str] = {}
+    for (option, description), count in counts.most_common():
+        if count >= SHARED_BY:
+            shared_options.setdefault(option, description)
+    return shared_options
+
+
+def _is_main_option(parameter: Any, command_name: str) -> bool:
+    return parameter.opts[0] in help_page.MAIN_OPTIONS.get(command_name, ())
+
+
+def _format_command(name: str, command: Any, shared_options: Mapping[str, str]) -> list[str]:
     parameters = help_page.describe_parameters(command)
     arguments = map(_format_parameter, filter(help_page.is_argument, parameters))
     usage = " ".join(["vsodpipe", name, "[OPTIONS]", *arguments])
@@ -60,13 +84,19 @@ def _format_command(name: str, command: Any) -> list[str]:
     if command.epilog:
         lines += [f"    {command.epilog}", ""]
     sections: dict[str, list[tuple[str, str]]] = {"Arguments": [], "Options": []}
+    shared_flags = []
     for parameter in parameters:
-        kind = "Arguments" if help_page.is_argument(parameter) else "Options"
-        row = (_format_parameter(parameter), _describe_parameter(parameter))
-        sections.setdefault(parameter.rich_help_panel or kind, []).append(row)
+        term, description = _format_parameter(parameter), _describe_parameter(parameter)
+        if shared_options.get(term) == description and not _is_main_option(parameter, name):
+            shared_flags.append(f"`{parameter.opts[0]}`")
+        else:
+            kind = "Arguments" if help_page.is_argument(parameter) else "Options"
+            sections.setdefault(parameter.rich_help_panel or kind, []).append((term, description))
     for title, rows in sections.items():
         if rows:
             lines += _format_table(title, rows)
+    if shared_flags:
+        lines += [f"[Shared options](#shared-options): {', '.join(shared_flags)}.", ""]
     return lines
 
 
