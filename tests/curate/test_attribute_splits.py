@@ -214,6 +214,12 @@ def test_two_spellings_of_a_subject_are_one_subject(first, second, is_alike):
     assert is_parted != is_alike
 
 
+def test_subjects_that_differ_in_their_decimals_may_be_parted():
+    write_store("s.zarr", range(4), lambda n: {"patient": (1.1, 1.2, 2.0, 2.0)[n]})
+    succeed("manifest s.zarr --name part --by patient --hold-out \"video == 'aw'\"")
+    assert list_numbers() == [[1, 2, 3], [0]]
+
+
 def test_a_subject_keeps_its_side_if_its_column_becomes_float():
     sides = []
     for kind in (int, float):
