@@ -11,7 +11,7 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 from numbers import Real
 from pathlib import Path
-from typing import Any
+from typing import Any, NamedTuple
 
 from torch import Tensor, nn
 
@@ -46,6 +46,15 @@ DEFAULT_SIZE = (384, 384)
 """Training size of frames, unless an argument or a VideoDataset has another."""
 
 DataArgument = str | os.PathLike[str] | Store | VideoDataset
+
+
+class _TrainingData(NamedTuple):
+    """The data of a call of `fit`."""
+
+    manifest: str | Source
+    stage: recipe.Stage
+    """The network's stage, with the sampling settings of any training VideoDataset."""
+    size: tuple[int, int]
 
 
 @name_keywords(set="settings", manifest="source")
@@ -121,6 +130,31 @@ def fit(
     check_whole("threads", threads, 0)
     settings = list_assignments(settings)
     name = _register_network(network, loss)
+    data = _choose_data(name, source, validation, size)
+    assignments = [f"data.size=[{data.size[0]}, {data.size[1]}]", f"optim.lr={float(lr)}"]
+    assignments += [f"epochs={epochs}", f"batch={batch_size}", *settings]
+    check_losses_and_metric(name, [recipe.override(data.stage, assignments)])
+    options = job.TrainOptions(
+        model=name,
+        manifest=data.manifest,
+        recipe=(data.stage,),
+        assignments=assignments,
+        run=None if run is None else Path(run),
+        from_python=True,
+        workers=threads,
+        device=device,
+        allow_outdated=allow_outdated,
+    )
+    return _run_training(options, quiet)
+
+
+def _choose_data(
+    name: str,
+    source: DataArgument | Sequence[DataArgument],
+    validation: DataArgument | Sequence[DataArgument] | None,
+    size: tuple[int, int] | None,
+) -> _TrainingData:
+    """Turn the data arguments of `fit` into what the job of the network `name` takes."""
     stage = models.stages(name)["train"]
     training_data = _list_data("source", source)
     validation_data = [] if validation is None else _list_data("validation", validation)
@@ -130,22 +164,11 @@ def fit(
         manifest = os.fspath(source)
     else:
         manifest, stage = _join_data(training_data, validation_data, stage)
-    size = size or _choose_size([*training_data, *validation_data])
-    assignments = [f"data.size=[{size[0]}, {size[1]}]", f"optim.lr={float(lr)}"]
-    assignments += [f"epochs={epochs}", f"batch={batch_size}"]
-    assignments += settings
-    check_losses_and_metric(name, [recipe.override(stage, assignments)])
-    options = job.TrainOptions(
-        model=name,
-        manifest=manifest,
-        recipe=(stage,),
-        assignments=assignments,
-        run=None if run is None else Path(run),
-        from_python=True,
-        workers=threads,
-        device=device,
-        allow_outdated=allow_outdated,
-    )
+    return _TrainingData(manifest, stage, size or _choose_size([*training_data, *validation_data]))
+
+
+def _run_training(options: job.TrainOptions, quiet: bool) -> Path:
+    """Run the job and return its folder. An interruption reaches the caller as Ctrl-C."""
     reporter = Reporter(quiet or read_launch().rank > 0)
     try:
         return Path(job.run(options, reporter).value["run"])
