@@ -3,7 +3,6 @@
 import logging
 import threading
 from collections.abc import Iterable, Mapping
-from difflib import get_close_matches
 from pathlib import Path
 from typing import Any
 
@@ -12,7 +11,7 @@ import torch.nn.functional as F
 from torch import Tensor, nn
 from torch.nn.modules.module import register_module_module_registration_hook
 
-from vsodpipe.errors import UsageError, WeightsError
+from vsodpipe.errors import UsageError, WeightsError, similar
 from vsodpipe.models.networks._backbones import CLASSIFIER_KEYS, MOBILEVITS, fetch_timm
 from vsodpipe.models.networks._hub import load_strictly, read_state_dict
 from vsodpipe.models.networks._strided_convolutions import protect_layers
@@ -61,8 +60,7 @@ def check_name(name: str) -> None:
 
     known = timm.list_pretrained() if "." in name else timm.list_models()
     if name not in known:
-        hint = "".join(f" Did you mean {close}?" for close in get_close_matches(name, known, 1))
-        raise UsageError(f"unknown backbone {name!r}.{hint} {_REMEDY}")
+        raise UsageError(f"unknown backbone {name!r}.{similar(name, known)} {_REMEDY}")
 
 
 def build_encoder(name: str) -> nn.Module:

@@ -4,7 +4,6 @@ They are repeated here because importing the modules that define them would slow
 test compares both. Repeatable options need an enum, since typer does not accept lists of literals.
 """
 
-from collections.abc import Sequence
 from enum import StrEnum
 from typing import Literal
 
@@ -25,9 +24,6 @@ Frames = Literal["trim", "inner", "all", "non-empty"]
 MasksAs = Literal["white", "black", "objects", "alpha", "auto"]
 Table = Literal["table", "json", "csv", "markdown", "latex"]
 
-OLD_WORDS = {"picture": "images", "raw": "vectors"}
-"""Earlier words that options still accept, and the terms that are shown instead."""
-
 
 class FlowFormat(StrEnum):
     """File formats of `flow --format`."""
@@ -45,8 +41,3 @@ class Log(StrEnum):
     TENSORBOARD = "tensorboard"
     WANDB = "wandb"
     MLFLOW = "mlflow"
-
-
-def hide_old_words(values: Sequence[str]) -> list[str]:
-    """Return the choices of an option without the old words whose terms are among them."""
-    return [value for value in values if OLD_WORDS.get(value) not in values]

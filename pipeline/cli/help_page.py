@@ -11,7 +11,6 @@ from typing import Any
 
 from typer.core import TyperCommand
 
-from vsodpipe.cli.choices import hide_old_words
 from vsodpipe.cli.parameter_types import list_choices, read_types, walk_type
 
 PLACEHOLDERS = {Path: "PATH", int: "N", float: "NUMBER"}
@@ -104,7 +103,7 @@ def _choose_placeholder(option: Any, annotation: Any) -> str:
 def _add_choices(parameter: Any, annotation: Any) -> str:
     """Return the help text of a parameter, with the names that it takes."""
     text = parameter.help or ""
-    if choices := hide_old_words(list_choices(annotation)):
+    if choices := list_choices(annotation):
         text += f" Choices: {', '.join(choices)}."
     if parameter.name == "engine":
         from vsodpipe import flows  # imports NumPy, which the other pages do not need

@@ -6,7 +6,6 @@ from collections.abc import Iterable, Mapping
 from numbers import Integral, Real
 from typing import Any
 
-from vsodpipe.cli.choices import hide_old_words
 from vsodpipe.cli.parameter_types import list_choices, walk_type
 from vsodpipe.cli.parameters import Parameter
 from vsodpipe.errors import UsageError
@@ -44,7 +43,7 @@ def format_type(parameter: Parameter, *, is_list: bool) -> str:
     parts = list(walk_type(parameter.annotation))
     plain_types = (kind.__name__ for kind in (bool, int, float) if kind in parts)
     text = next(plain_types, "str | Path")
-    if choices := hide_old_words(list_choices(parameter.annotation)):
+    if choices := list_choices(parameter.annotation):
         text = f"Literal{choices}"
     if _is_size(parameter):
         return "tuple[int, int] | int | str"

@@ -28,7 +28,6 @@ from vsodpipe import record_files
 from vsodpipe.arrays import TABLE
 from vsodpipe.datasets.importing import frame_times
 from vsodpipe.datasets.naming.neighbours import NeighbourIndex
-from vsodpipe.errors import RefusedError
 from vsodpipe.io import remote
 from vsodpipe.io.files import read_json
 from vsodpipe.io.validation import valid
@@ -188,17 +187,10 @@ def make_folder_record(
 def read_folder_record(folder: Path | str) -> FolderRecord:
     """Return the record of a folder of frames; an empty one if it has none. Raises DataError."""
     file = f"{folder}/{record_files.INHERITED}"
-    if not _is_readable(file):
+    if not remote.is_visible_file(file):
         return FolderRecord()
     with valid(f"{file}: corrupt", "Delete it."):
         return FolderRecord.model_validate(read_json(file, "Delete it."))
-
-
-def _is_readable(file: str) -> bool:
-    try:
-        return remote.is_file(file) if "://" in file else os.path.isfile(file)
-    except RefusedError:  # which many servers answer for every hidden or missing file
-        return False
 
 
 def list_time_folders(image: str) -> list[str]:

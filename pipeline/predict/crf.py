@@ -21,6 +21,11 @@ __all__ = ["refine"]
 
 Floats = NDArray[np.float32]
 
+TEMPERATURE = 1.05
+"""Divides the energies of probabilities; a larger value trusts the saliency map less."""
+CERTAINTY = 0.7
+"""The probability that a label of the binarised map is correct."""
+
 
 @dataclass(frozen=True, kw_only=True)
 class Parameters:
@@ -119,11 +124,11 @@ def mask(labels: Floats, size: tuple[int, int]) -> NDArray[np.uint8]:
     return np.asarray(cv2.resize(labels.astype(np.uint8), size[::-1]) * 255, np.uint8)
 
 
-def soft_energy(probability: NDArray[np.floating], temperature: float = 1.05) -> Floats:
+def soft_energy(probability: NDArray[np.floating]) -> Floats:
     """Return the energy of background minus that of foreground, for probabilities (H, W)."""
 
     def energy(p: NDArray[np.floating]) -> NDArray[np.floating]:
-        return -np.log(p + 1e-8) * (1 + np.exp(-p)) / temperature
+        return -np.log(p + 1e-8) * (1 + np.exp(-p)) / TEMPERATURE
 
     p = probability.astype(np.float64)
     return (energy(1 - p) - energy(p)).astype(np.float32)
@@ -135,9 +140,9 @@ def otsu_labels(grey: NDArray[np.uint8]) -> NDArray[np.bool_]:
     return grey > threshold
 
 
-def label_energy(labels: NDArray[np.bool_], certainty: float = 0.7) -> Floats:
-    """Like `soft_energy`, for labels that are correct with probability `certainty`."""
-    odds = np.float32(np.log(certainty / (1 - certainty)))
+def label_energy(labels: NDArray[np.bool_]) -> Floats:
+    """Like `soft_energy`, for labels that are correct with probability `CERTAINTY`."""
+    odds = np.float32(np.log(CERTAINTY / (1 - CERTAINTY)))
     return np.where(labels, odds, -odds)
 
 

@@ -167,8 +167,8 @@ def _measure_flow_error(
     for video in dataset.videos:
         exact = clips[video.name].flow[:-1]
         for flow, truth in zip(engine.clip(video.images()), exact, strict=True):
-            errors.append(flow_error.end_point_error(flow, truth))
-            lengths.append(flow_error.end_point_error(np.zeros_like(truth), truth))
+            errors.append(flow_error.measure_flow_error(flow, truth).epe)
+            lengths.append(flow_error.measure_flow_error(np.zeros_like(truth), truth).epe)
     return float(np.mean(errors)), float(np.mean(lengths))
 
 

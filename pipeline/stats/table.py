@@ -22,6 +22,8 @@ from vsodpipe.stats.inputs import FlowChoice
 from vsodpipe.stats.measure import Arrays
 from vsodpipe.stats.results import VideoResults
 
+MAX_RANGES = 3
+"""The ranges of frames that a message names; the frames of further ones are counted."""
 _OF_PAIRS = (
     *("motion", "camera_motion", "object_motion", "warp_error", "mask_jump"),
     "change_beside_camera",
@@ -191,12 +193,13 @@ def _find_originals(overlaps: Sequence[Overlap], offsets: NDArray[Any]) -> NDArr
     return originals
 
 
-def format_ranges(video: Video, frames: NDArray[Any], most: int = 3) -> str:
+def format_ranges(video: Video, frames: NDArray[Any]) -> str:
     """Return some frames of a video, given by position, as `frames 00003 to 00007, 00012`."""
     runs = list(_split_runs(frames))
-    names = [(video.frames[first].name, video.frames[last].name) for first, last in runs[:most]]
+    shown = runs[:MAX_RANGES]
+    names = [(video.frames[first].name, video.frames[last].name) for first, last in shown]
     text = ", ".join(first if first == last else f"{first} to {last}" for first, last in names)
-    rest = sum(last - first + 1 for first, last in runs[most:])
+    rest = sum(last - first + 1 for first, last in runs[MAX_RANGES:])
     noun = "frames" if len(frames) > 1 else "frame"
     return f"{noun} {text}{f' and {rest} more' if rest else ''}"
 

@@ -22,7 +22,7 @@ from vsodpipe.score.metrics.boundary import (
     dilate_boundary,
     region_similarity,
 )
-from vsodpipe.score.metrics.flow_error import end_point_error, measure_flow_error
+from vsodpipe.score.metrics.flow_error import measure_flow_error
 from vsodpipe.score.metrics.frame import ALL, FrameScores, frame_scores
 from vsodpipe.score.metrics.grey_levels import count_levels, mae
 
@@ -314,15 +314,15 @@ def test_end_point_error() -> None:
     truth = np.zeros((4, 5, 2), np.float32)
     flow = truth + np.array([3, 4], np.float32)
     flow[0] = 0
-    assert end_point_error(flow, truth) == pytest.approx(5 * 3 / 4)
+    assert measure_flow_error(flow, truth).epe == pytest.approx(5 * 3 / 4)
     valid = np.ones((4, 5), bool)
     valid[0] = False
-    assert end_point_error(flow, truth, valid) == pytest.approx(5)
-    assert math.isnan(end_point_error(flow, truth, np.zeros((4, 5), bool)))
+    assert measure_flow_error(flow, truth, valid).epe == pytest.approx(5)
+    assert math.isnan(measure_flow_error(flow, truth, np.zeros((4, 5), bool)).epe)
     with pytest.raises(DataError, match=r"\(4, 5, 2\) and \(4, 4, 2\)"):
-        end_point_error(flow, truth[:, :4])
+        measure_flow_error(flow, truth[:, :4])
     with pytest.raises(DataError, match=r"bool \(4, 5\), got bool \(5, 4\)"):
-        end_point_error(flow, truth, valid.T)
+        measure_flow_error(flow, truth, valid.T)
 
 
 @pytest.mark.parametrize(

@@ -32,6 +32,12 @@ def test_a_training_holds_up_only_what_would_harm_it(tmp_path, monkeypatch):
     assert waits(train, listing) and waits(listing, add) and waits(train, train)
 
 
+@pytest.mark.parametrize(("name", "lock"), [("TINY_train", "tiny"), ("", "*")])
+def test_a_job_locks_the_group_of_its_dataset_or_the_whole_root(data_root, name, lock):
+    values = {"names": [str(data_root / name)], "engine": "dis"}
+    assert list(conflicts.list_locks("flow", values, data_root)) == [lock]
+
+
 def test_a_job_on_all_datasets_is_passed_only_while_an_earlier_job_holds_it_up():
     everything = OpenJob(2, {"*": ADD})
     jobs = [OpenJob(1, {"a": ADD}, True), everything, OpenJob(3, {"b": ADD})]

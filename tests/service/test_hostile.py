@@ -103,11 +103,9 @@ def list_job_ids(server: Server) -> list[int]:
     return [job["id"] for job in server.get("/api/jobs").json["jobs"]]
 
 
-def test_numbers_and_roots(server: Server) -> None:
+def test_hostile_numbers_and_names(server: Server) -> None:
     for number in ("9" * 5000, "9" * 19, "-1", "1e3", "%D9%A1"):
         assert server.get(f"/api/jobs/{number}").status == 404, number[:20]
-    job = server.submit("flow", names=[str(server.log.parent / "datasets")], engine="dis")
-    assert job["data_set"] == "*", "a job on the data root must lock all data sets"
     smuggled = {"names": ["TINY_test"], "engine": "--out=/tmp/x"}
     answer = server.post("/api/jobs", {"kind": "flow", "arguments": smuggled})
     assert answer.status == 400 and b"expected the name of a network or engine" in answer.body

@@ -52,7 +52,7 @@ def events(text: str) -> list[tuple[str, dict[str, Any]]]:
 def test_a_job_from_its_request_to_its_result(server: Server, root: Path) -> None:
     job = server.submit("flow", names=["TINY_train"], engine="dis", preset="ultrafast")
     assert job["command"] == "vsodpipe flow --engine=dis --preset=ultrafast TINY_train"
-    assert job["data_set"] == "tiny" and job["state"] in ("queued", "running")
+    assert job["state"] in ("queued", "running")
     said = events(server.get(f"/api/events?job={job['id']}").body.decode())
     progress = [data for kind, data in said if kind == "progress"]
     assert progress[-1]["label"] == "flow TINY_train" and progress[-1]["unit"] == "frame"
@@ -265,7 +265,7 @@ def test_a_killed_server_continues_its_jobs(tmp_path: Path) -> None:
         assert first.get("/api/jobs").status == 401 and first.get("/metrics").status == 401
         assert first.get("/api/jobs", Authorization="Bearer wrong").status == 401
         assert first.get("/healthz").status == 200
-        assert first.get("/api/me").json == {"token": True, "ok": False}
+        assert first.get("/api/me").json == {"ok": False}
         assert first.post("/login", {"token": "wrong"}).status == 401
         cookie = first.post("/login", {"token": TOKEN}).headers["set-cookie"]
         assert "HttpOnly" in cookie and "SameSite=strict" in cookie and TOKEN not in cookie

@@ -6,7 +6,7 @@ import pytest
 from numpy.typing import NDArray
 
 from vsodpipe.errors import UsageError
-from vsodpipe.score.metrics.flow_error import end_point_error
+from vsodpipe.score.metrics.flow_error import measure_flow_error
 from vsodpipe.score.metrics.frame import frame_scores
 from vsodpipe.synthetic import SCENES, MadeClip, make_clip
 from vsodpipe.synthetic.clips import render_clip
@@ -114,8 +114,8 @@ def test_flow_can_be_estimated(clip: MadeClip) -> None:
     estimate = np.asarray(engine.calc(first, second, None))  # type: ignore[call-overload]
     length = float(np.linalg.norm(clip.flow[0], axis=-1).mean())
     assert length > 1.0
-    assert end_point_error(estimate, clip.flow[0], clip.gt[0]) < 1.5
-    assert end_point_error(estimate, clip.flow[0]) < 0.5 * length
+    assert measure_flow_error(estimate, clip.flow[0], clip.gt[0]).epe < 1.5
+    assert measure_flow_error(estimate, clip.flow[0]).epe < 0.5 * length
 
 
 def test_the_object_moves_against_its_surroundings(clip: MadeClip) -> None:

@@ -49,7 +49,7 @@ class PairProcessor:
     keeps_iterations: bool = False
     """Whether a pair gives a tuple with the flow of each iteration; not with a `tolerance`."""
     volume_kind: str = "full"
-    """One of `volume.KINDS`."""
+    """The kind of the correlation volume: "full" or "on demand"."""
     encoder_batch: int = 1
     """Frames that an encoder takes at once."""
 

@@ -141,7 +141,7 @@ class StreamingRaft:
     ) -> CorrelationVolume:
         """Allocate the correlation volume for that many pairs of frames of one size.
 
-        `kind` is one of `volume.KINDS`.
+        `kind` is "full" or "on demand".
         """
         corr_block = self._network.corr_block
         levels = corr_block.num_levels

@@ -25,8 +25,6 @@ from vsodpipe.flows.engines.raft.cells import CellGrid, multiply_into
 from vsodpipe.runtime.devices import copy_to_device
 from vsodpipe.runtime.products import apply_linear
 
-KINDS = ("full", "on demand")
-
 _MAX_GRID_SAMPLE_BATCH = 2**16 - 1
 """Batch limit of cuDNN's grid_sample (pytorch issue 88380): two pairs at 1080p."""
 
@@ -65,7 +63,7 @@ class CorrelationVolume(Protocol):
 def create_volume(
     kind: str, pairs: int, size: tuple[int, int], levels: int, radius: int, like: Tensor
 ) -> CorrelationVolume:
-    """Allocate a volume of one of `KINDS` for `pairs` pairs with features of `size` (h, w)."""
+    """Allocate a volume, "full" or "on demand", for `pairs` pairs with features of `size`."""
     is_cpu = like.device.type == "cpu"
     if kind == "on demand":
         if is_cpu:

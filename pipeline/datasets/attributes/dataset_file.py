@@ -13,7 +13,6 @@ from vsodpipe.datasets import owners
 from vsodpipe.datasets.attributes import cells, matching, table_file
 from vsodpipe.datasets.attributes.matching import TableMatch, VideoList
 from vsodpipe.datasets.owners import VideoPlace
-from vsodpipe.errors import RefusedError
 from vsodpipe.io import remote
 from vsodpipe.io.files import shorten_location, write_bytes
 from vsodpipe.runtime.progress import Reporter
@@ -34,7 +33,8 @@ def find_files(
     pairs = zip(min(paths.values()), max(paths.values()), strict=False)
     shared = [first for first, _ in takewhile(lambda pair: pair[0] == pair[1], pairs)]
     for length in reversed(range(len(shared) + 1)):
-        if _is_file(file := locate("/".join((*shared[:length], record_files.ATTRIBUTES)))):
+        file = locate("/".join((*shared[:length], record_files.ATTRIBUTES)))
+        if remote.is_visible_file(file):
             return {file: list(paths)}
     if shared:
         return {}
@@ -44,14 +44,7 @@ def find_files(
     if len(videos_by_top) > _MAX_DATASETS:  # these are the folders of videos
         return {}
     files = {locate(relative): videos for relative, videos in videos_by_top.items()}
-    return {file: videos for file, videos in files.items() if _is_file(file)}
-
-
-def _is_file(file: str) -> bool:
-    try:
-        return remote.is_file(file) if "://" in file else os.path.isfile(file)
-    except RefusedError:  # which many servers answer for every missing file
-        return False
+    return {file: videos for file, videos in files.items() if remote.is_visible_file(file)}
 
 
 def read_files(videos_by_file: Mapping[str, Sequence[str]]) -> AttributeTable:

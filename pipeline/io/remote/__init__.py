@@ -8,6 +8,7 @@ Read this file first.
 
 import glob
 import io
+import os
 import re
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
@@ -173,6 +174,14 @@ def is_file(url: str) -> bool:
     except MissingFileError:
         return False
     return True
+
+
+def is_visible_file(location: str) -> bool:
+    """Return whether there is a file at a path or URL; False also if a server refuses to tell."""
+    try:
+        return is_file(location) if "://" in location else os.path.isfile(location)
+    except RefusedError:  # which many servers answer for every hidden or missing file
+        return False
 
 
 def read_file(url: str, max_bytes: int | None = None) -> bytes:

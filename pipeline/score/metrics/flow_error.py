@@ -25,20 +25,13 @@ class FlowError:
     """Pixels with ground truth."""
 
 
-def end_point_error(
-    flow: NDArray[np.floating], truth: NDArray[np.floating], valid: NDArray[np.bool_] | None = None
-) -> float:
-    """Return the EPE in pixels of `flow` against the ground truth `truth`, both (H, W, 2).
-
-    `valid` is bool (H, W); by default, all pixels count. The EPE is NaN if none is valid.
-    """
-    return measure_flow_error(flow, truth, valid).epe
-
-
 def measure_flow_error(
     flow: NDArray[np.floating], truth: NDArray[np.floating], valid: NDArray[np.bool_] | None = None
 ) -> FlowError:
-    """Return the end-point error and the outliers; arguments as for `end_point_error`."""
+    """Return the EPE in pixels and the outliers of `flow` against `truth`, both (H, W, 2).
+
+    `valid` is bool (H, W); by default, all pixels count. The EPE is NaN if none is valid.
+    """
     if flow.shape != truth.shape or flow.ndim != 3 or flow.shape[2] != 2:
         raise DataError(
             f"end-point error: expected two flows of the same size (H, W, 2), "

@@ -82,9 +82,9 @@ def find_blockers(jobs: Iterable[OpenJob]) -> dict[int, list[int]]:
 
 def _find_holders(job: OpenJob, holders: dict[str, dict[Mode, int]]) -> Iterator[int]:
     for name, mode in job.locks.items():
-        names = [name, ALL_DATASETS] if is_dataset(name) else [name]
+        names = [name, ALL_DATASETS] if _is_dataset(name) else [name]
         if name == ALL_DATASETS:
-            names = list(filter(is_dataset, holders))
+            names = list(filter(_is_dataset, holders))
         for other_name in names:
             for other_mode, other in holders[other_name].items():
                 # A reader needs nothing of what a later job adds.
@@ -93,7 +93,7 @@ def _find_holders(job: OpenJob, holders: dict[str, dict[Mode, int]]) -> Iterator
                     yield other
 
 
-def is_dataset(lock: str) -> bool:
+def _is_dataset(lock: str) -> bool:
     """Return whether the name of a lock stands for datasets, and not for a device or uploads."""
     others = ("device ", _NEW_MANIFESTS, TEMPORARY, PREDICTED, record_files.SERVICE_FOLDER)
     return not lock.startswith(others)

@@ -25,8 +25,6 @@ class JobRecord(TypedDict):
     """Who has submitted it, as that client has stated."""
     waits_for: list[int]
     """The jobs directly ahead of it, while its state is `waiting`."""
-    data_set: str | None
-    """The first dataset that the job locks; None if it locks none."""
     state: str
     """One of `queue.STATES`."""
     code: int | None

@@ -167,7 +167,7 @@ class Queue:
         job = dict(row)
         for key in _JSON_COLUMNS:
             job[key] = None if job[key] is None else json.loads(job[key])
-        job["data_set"] = next(filter(conflicts.is_dataset, job.pop("locks")), None)
+        del job["locks"]
         job["title"] = format_title(job["kind"], job["arguments"])
         job["waits_for"] = self._blockers.get(job["id"], []) if job["state"] == "waiting" else []
         return cast(JobRecord, job | reword_job(job))

@@ -17,7 +17,6 @@ from typing import Any, Literal, get_args, get_origin
 from pydantic import BaseModel, ConfigDict, Field, ValidationError, create_model
 
 from vsodpipe import flows, models
-from vsodpipe.cli.choices import hide_old_words
 from vsodpipe.cli.parameter_types import list_choices
 from vsodpipe.cli.parameters import REQUIRED, Parameter, format_command_line, list_parameters
 from vsodpipe.errors import UsageError, shell, unknown, use_slashes
@@ -137,7 +136,7 @@ def describe_validation_error(location: Sequence[int | str], message: str) -> st
 def _build_field(kind: str, name: str, parameter: Parameter) -> tuple[Any, Any]:
     """Return the type and the pydantic field of a parameter; `examples` are for forms to offer."""
     about = KINDS[kind]
-    examples = hide_old_words(list_choices(parameter.annotation))
+    examples = list_choices(parameter.annotation)
     if about.rules.get(name) is Rule.KNOWN:
         examples = list(flows.names() if name == "engine" else models.names())
     settings: dict[str, Any] = {

@@ -36,9 +36,8 @@ class Health(_Body):
 
 
 class AuthStatus(_Body):
-    """Whether the request has the token (`ok`). A token is always required."""
+    """Whether the request has the token."""
 
-    token: bool
     ok: bool
 
 
@@ -52,7 +51,6 @@ class Job(_Body):
     title: str
     sender: str | None
     """What the client has stated in the header X-Sender, such as USER@MACHINE."""
-    data_set: str | None
     state: JobState
     waits_for: list[int]
     """The jobs directly ahead of a waiting job. A queued job waits only for a free slot."""

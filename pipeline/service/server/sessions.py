@@ -27,7 +27,7 @@ class Login(BaseModel):
 @router.get("/api/me", response_model=schemas.AuthStatus)
 async def get_auth_status(request: Request) -> dict[str, Any]:
     """Return whether this request has the token."""
-    return {"token": True, "ok": guard.is_authenticated(request, request.app.state.settings)}
+    return {"ok": guard.is_authenticated(request, request.app.state.settings)}
 
 
 @router.post("/login", status_code=204)

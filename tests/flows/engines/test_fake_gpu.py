@@ -12,7 +12,7 @@ from torchvision.models import optical_flow
 
 from helpers.fake_gpu import GPU, watched
 from vsodpipe.flows.engines.raft import refinement, stream
-from vsodpipe.flows.engines.raft.volume import KINDS, create_volume
+from vsodpipe.flows.engines.raft.volume import create_volume
 from vsodpipe.runtime.torch_precision import convolution_precision
 
 
@@ -20,9 +20,9 @@ from vsodpipe.runtime.torch_precision import convolution_precision
 @pytest.mark.parametrize(
     ("name", "dtype", "kind"),
     [
-        ("raft_large", torch.float32, KINDS[0]),
-        ("raft_large", torch.bfloat16, KINDS[1]),
-        ("raft_small", torch.float32, KINDS[1]),
+        ("raft_large", torch.float32, "full"),
+        ("raft_large", torch.bfloat16, "on demand"),
+        ("raft_small", torch.float32, "on demand"),
     ],
 )
 def test_a_pair_has_one_device_and_no_waiting(

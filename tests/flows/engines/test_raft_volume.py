@@ -16,7 +16,7 @@ SIZE = (9, 14)
 CHANNELS = 5
 LEVELS = 3
 RADIUS = 4
-KINDS = {kind: partial(volumes.create_volume, kind) for kind in volumes.KINDS}
+KINDS = {kind: partial(volumes.create_volume, kind) for kind in ("full", "on demand")}
 KINDS["full on a GPU"] = volumes.FullVolume
 
 
