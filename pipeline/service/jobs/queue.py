@@ -2,6 +2,8 @@
 
 A job is queued (for a free slot), waiting (for a job that it follows or conflicts with),
 running, done, failed or cancelled. Identical requests share one job until it has ended.
+
+Task queues such as huey have neither shared jobs nor the locks by dataset of `conflicts`.
 """
 
 import json
