@@ -69,7 +69,8 @@ def _import_and_summarize(options: ImportOptions, root: Path, reporter: Reporter
             imported = [
                 import_own(name, options.source, root, reporter, options, options.attributes)
             ]
-        read_back.verify_or_roll_back(imported[0], reporter)
+        if imported[0].written:
+            read_back.verify_or_roll_back(imported[0], reporter)
     else:
         _check_official(options)
         attributes = AttributeImport(options.attributes, reporter, force=options.force)

@@ -5,7 +5,8 @@ depend on `pack`. Read `outdated` first.
 
     outdated            stops a command or loader that would read outdated data
     results             each result with its inputs, its changes, and the command that updates it
-    store_plan          plans the update of a store, with `map_changes` and `table_changes`
+    store_plan          plans the update of a store, with `map_changes`, `table_changes` and
+                        `segment_masks`
     copy_changes        compares a store with its dataset, list or manifest; see `store_origin`
     manifest_changes    compares a manifest with what has decided its content
     stale_flow          compares the flow of a dataset with its frames

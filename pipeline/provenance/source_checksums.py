@@ -7,7 +7,7 @@ their own, so `VectorFiles` reads them to get their checksum.
 """
 
 import os
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path
 
 import numpy as np
@@ -27,6 +27,11 @@ FrameFile = str | Sequence[str] | Mapping[str, int] | None
 - mapping: mask file -> object ID, for arrays that follow from masks; see `objects.join_objects`.
 - None: the frame lacks the array.
 """
+
+
+def list_paths(files: Iterable[FrameFile]) -> list[str]:
+    """Return all paths and URLs in the sources of some frames."""
+    return [path for file in files if file for path in ([file] if isinstance(file, str) else file)]
 
 
 def compute_source_crc(array: str, file: FrameFile, name: str, vectors: VectorFiles) -> int:

@@ -15,8 +15,11 @@ from vsodpipe.errors import DataError, UsageError
 from vsodpipe.io.files import shorten_path
 from vsodpipe.manifest import inheritance
 from vsodpipe.provenance import copy_changes
+from vsodpipe.provenance.records.mask_choices import contains
+from vsodpipe.provenance.records.relocation import Relocator
 from vsodpipe.provenance.records.segment_tables import read_tables
 from vsodpipe.provenance.records.source_arguments import read_arguments
+from vsodpipe.provenance.records.source_list import load_videos
 from vsodpipe.provenance.records.store_record import ORIGIN, is_copy
 from vsodpipe.resolve import names
 from vsodpipe.resolve.dataset import Dataset
@@ -95,10 +98,15 @@ def _has_recorded_folder(store: Store) -> bool:
 
 def mirrors_folder(store: Store) -> bool:
     """Return whether a store was packed from a whole dataset, which was given by its name."""
-    has_own_sources = read_arguments(store.url, store.metadata) or read_tables(
-        store.url, store.metadata
-    )
-    return is_whole(store) and not has_own_sources
+    if not is_whole(store) or read_tables(store.url, store.metadata):
+        return False
+    if not (arguments := read_arguments(store.url, store.metadata)):
+        return True
+    # These may have added video files, which leaves the folders of frames to the dataset.
+    videos = Relocator(store.url).locate_videos(load_videos(store.url))
+    folders = [video for video in videos if video.frames.files]
+    are_named = (v.pattern or contains(name, v.url) for v in folders for name in arguments)
+    return bool(folders) and not any(are_named)
 
 
 def is_whole(store: Store) -> bool:

@@ -22,7 +22,13 @@ from vsodpipe.datasets.found_labels import (
 )
 from vsodpipe.errors import DataError, UsageError
 from vsodpipe.io import archive
-from vsodpipe.provenance import map_changes, table_changes, video_places, video_search
+from vsodpipe.provenance import (
+    map_changes,
+    segment_masks,
+    table_changes,
+    video_places,
+    video_search,
+)
 from vsodpipe.provenance.records import (
     converted_labels,
     mask_choices,
@@ -61,36 +67,90 @@ def _plan_videos(store: Store, videos: Sequence[ScannedVideo]) -> UpdatePlan:
         ),
         *(store_entries.describe_removed(video) for video in removed if video.url),
     ]
-    older_groups = {group[0].url: group for group in groups if not group[0].labels.hashes}
-
-    found: dict[str, VideoEntry] = {}
-    files = _list_changed_archives(videos)
+    search = _SourceSearch(store, videos, groups, recorded)
     for source in list_sources(store.url, store.metadata, videos):
-        # These can be found without a request, and without unpacking.
-        names = [n for n in source.names if "://" not in n and not video_search.is_archive(n)]
-        if (discovery := _discover_videos(names)) is None:  # `pack` says what is wrong
-            files += (name for name in names if _has_stored_video(name, videos))
-            continue
-        entries = store_entries.describe_found(discovery.videos, recorded)
-        try:
-            labels = _hash_labels(store, source, discovery, videos, older_groups)
-        except (DataError, UsageError):  # `pack` says what is wrong
-            labels = [{}] * len(entries)
-            files.append(source.masks or source.names[0])
-        for entry, hashes in zip(entries, labels, strict=True):
-            if entry.stamp and (entry.path not in found or hashes.get(MASKS)):
-                found[entry.path] = replace(entry, labels=hashes)
+        search.add_source(source)
 
-    unread = store_entries.list_unread(recorded, found.values())
-    plan = plan_update(recorded, list(found.values()), unread)
-    for name in (group[0].recording for group in older_groups.values()):
+    found = list(search.found.values())
+    plan = plan_update(recorded, found, store_entries.list_unread(recorded, found))
+    for name in (group[0].recording for group in search.older_groups.values()):
         if name in plan.moved:  # only `pack` can compare its labels under another path
             plan.changed.pop(name, None)
             plan.parted.pop(name, None)
     skipped = {locate(entry["video"]) for entry in store.metadata.get("skipped") or ()}
     has_segments = any(video.segment for video in videos)  # only a row adds a recording
     added = [] if has_segments else [path for path in plan.added if path not in skipped]
-    return _name_segments(replace(plan, added=added, files=files), groups)
+    files = [*_list_changed_archives(videos), *search.unreadable]
+    plan = _name_segments(replace(plan, added=added, files=files), groups)
+    for name in search.unaffected.difference(plan.moved):
+        if plan.changed.get(name) == (MASKS,):
+            del plan.changed[name]
+    return plan
+
+
+class _SourceSearch:
+    """Collects what the sources of a store have now. `groups` are its `videos` by recording."""
+
+    def __init__(
+        self,
+        store: Store,
+        videos: Sequence[ScannedVideo],
+        groups: Sequence[Sequence[ScannedVideo]],
+        recorded: Sequence[VideoEntry],
+    ) -> None:
+        self._store = store
+        self._videos = videos
+        self._recorded = recorded
+        self._segments = {group[0].url: group for group in groups if group[0].segment}
+        self.older_groups = {group[0].url: group for group in groups if not group[0].labels.hashes}
+        """The recordings whose labels have no hash, by their URLs."""
+        self.found: dict[str, VideoEntry] = {}
+        self.unreadable: list[str] = []
+        """The sources of which `pack` says what is wrong."""
+        self.unaffected: set[str] = set()
+        """The segments outside of which the masks of their recording have changed."""
+
+    def add_source(self, source: RecordedSource) -> None:
+        """Add the videos that can be found without a request, and without unpacking."""
+        names = [n for n in source.names if "://" not in n and not video_search.is_archive(n)]
+        if (discovery := _discover_videos(names)) is None:
+            self.unreadable += (name for name in names if _has_stored_video(name, self._videos))
+            return
+        entries = store_entries.describe_found(discovery.videos, self._recorded)
+        try:
+            labels = self._hash_labels(source, discovery)
+        except (DataError, UsageError):
+            labels = [{}] * len(entries)
+            self.unreadable.append(source.masks or source.names[0])
+        for entry, hashes in zip(entries, labels, strict=True):
+            if entry.stamp and (entry.path not in self.found or hashes.get(MASKS)):
+                self.found[entry.path] = replace(entry, labels=hashes)
+
+    def _hash_labels(self, source: RecordedSource, discovery: Discovery) -> list[dict[str, str]]:
+        """Return `VideoEntry.labels` for each video of a `discovery`."""
+        store, stored = self._store, self._videos
+        listed = {video.url for video in discovery.videos}
+        choices = mask_choices.read_choices(store.url, store.metadata)
+        if not _needs_search(source, [video for video in stored if video.url in listed], choices):
+            return [{}] * len(discovery.videos)
+
+        conventions = {v.url: v.labels.convention for v in stored if v.labels.convention}
+        classes = next((c.reading.classes for c in choices[::-1] if c.masks == source.masks), ())
+        if absent_paths := list({video.url for video in stored} - listed):
+            discovery = replace(discovery, absent_paths=absent_paths)
+        all_labels = []
+        with discovery.peek_masks(source.masks, classes, set(conventions.values())) as videos:
+            read = list_mask_sources(videos)
+            for video, labels in zip(videos, hash_found_labels(videos), strict=True):
+                if group := self.older_groups.get(video.url):
+                    labels = dict(_compare_older_labels(store, group, video, labels))
+                elif convention := conventions.get(video.url):
+                    labels = drop_unread_labels(labels, {MASKS: convention.shared_source}, read)
+                segments = self._segments.get(video.url)
+                if segments and labels.get(MASKS) != dict(segments[0].labels.hashes).get(MASKS):
+                    self.unaffected.update(segment_masks.list_unaffected(store, segments, video))
+                all_labels.append(labels)
+        return all_labels
 
 
 def _has_stored_video(argument: str, videos: Sequence[ScannedVideo]) -> bool:
@@ -111,38 +171,6 @@ def _discover_videos(names: Sequence[str]) -> Discovery | None:
     return None
 
 
-def _hash_labels(
-    store: Store,
-    source: RecordedSource,
-    discovery: Discovery,
-    stored: Sequence[ScannedVideo],
-    older_groups: Mapping[str, Sequence[ScannedVideo]],
-) -> list[dict[str, str]]:
-    """Return `VideoEntry.labels` for each video of a `discovery`."""
-    listed = {video.url for video in discovery.videos}
-    own_videos = [video for video in stored if video.url in listed]
-    choices = mask_choices.read_choices(store.url, store.metadata)
-    if not _needs_search(source, own_videos, choices):
-        return [{}] * len(discovery.videos)
-
-    conventions = {video.labels.convention for video in stored if video.labels.convention}
-    classes = next((c.reading.classes for c in choices[::-1] if c.masks == source.masks), ())
-    if absent_paths := list({video.url for video in stored} - listed):
-        discovery = replace(discovery, absent_paths=absent_paths)
-    with discovery.peek_masks(source.masks, classes, conventions) as videos:
-        read = list_mask_sources(videos)
-        sources = {
-            v.url: {MASKS: v.labels.convention.shared_source} for v in stored if v.labels.convention
-        }
-        all_labels = hash_found_labels(videos)
-        for position, (video, labels) in enumerate(zip(videos, all_labels, strict=True)):
-            if group := older_groups.get(video.url):
-                all_labels[position] = dict(_compare_older_labels(store, group, video, labels))
-            elif video.url in sources:
-                all_labels[position] = drop_unread_labels(labels, sources[video.url], read)
-    return all_labels
-
-
 def _needs_search(
     source: RecordedSource,
     videos: Sequence[ScannedVideo],
@@ -157,10 +185,7 @@ def _needs_search(
     first = next((video for video in videos if MASKS in video.labels.arrays), None)
     if first is None or _find_converted(first) is None:
         return True
-    exports = converted_labels.ExportChanges()
-    for folder in filter(None, map(_find_converted, videos)):
-        exports.check_video(folder)
-    return bool(exports.outdated)
+    return converted_labels.has_changed_export(filter(None, map(_find_converted, videos)))
 
 
 def _find_converted(video: ScannedVideo) -> Path | None:

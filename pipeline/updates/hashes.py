@@ -3,15 +3,22 @@
 import hashlib
 import os
 import re
+import zlib
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
+from contextlib import suppress
 from pathlib import Path
 
+import numpy as np
+
 from vsodpipe.errors import DataError
+from vsodpipe.io import images
 from vsodpipe.io.fingerprints import combine_digests, compute_digests
 
 MARKS = 32
 """The files of a label by which it is recognised after others have changed."""
+SAMPLED_LABELS = 3
+"""The files of a label, besides its first, that are recognised after they were saved again."""
 _LAST_NUMBER = re.compile(r"([0-9]+)[^0-9]*$")
 
 
@@ -56,6 +63,23 @@ def _hash_label(files: Sequence[str], digests: Sequence[str]) -> str:
 def _read_number(file: str) -> str:
     number = _LAST_NUMBER.search(os.path.splitext(os.path.basename(file))[0])
     return number[1] if number else ""
+
+
+def hash_pixels(files: Iterable[str]) -> str:
+    """Return a word for the pixels of each of a few local masks or maps, unless it is blank."""
+    local = sorted(file for file in files if "://" not in file)
+    sample = dict.fromkeys([*local[:1], *images.sample_evenly(local, SAMPLED_LABELS)])
+    return " ".join(filter(None, map(_hash_image, sample)))
+
+
+def _hash_image(file: str) -> str:
+    # Files of arrays are saved in one way only, and a bad image is reported once it is read.
+    with suppress(DataError), images.opened(file, Path(file)) as image:
+        is_deep = image.mode.startswith(("I", "F"))
+        pixels = np.asarray(image.convert("F" if is_deep else "RGBA")).view(np.uint32)
+        if pixels.min() < pixels.max():
+            return f"{zlib.crc32(pixels.tobytes()):08x}"
+    return ""
 
 
 def hash_texts(texts: Iterable[str]) -> str:

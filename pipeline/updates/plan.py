@@ -139,7 +139,8 @@ def _inherit_labels(old: VideoEntry, found: VideoEntry) -> VideoEntry:
     """Return a found video with its stored name. Unless renamed, it keeps the unread labels."""
     kept = dict.fromkeys(old.labels, "") if is_renamed(old, found) else old.labels
     labels = {**kept, **found.labels}
-    return replace(found, name=old.name, labels=labels, is_removed=old.is_removed)
+    pixels = {key: words for key, words in old.pixels.items() if labels.get(key)} | {**found.pixels}
+    return replace(found, name=old.name, labels=labels, pixels=pixels, is_removed=old.is_removed)
 
 
 def _compare_video(
@@ -169,7 +170,7 @@ def _compare_video(
 
     if old.content != new.content and not has_same_frames(old, new):
         plan.replaced.append(name)
-        kept = [key for key in old.labels if shares_files(old.labels, new.labels, key)]
+        kept = [key for key in old.labels if shares_files(old, new, key)]
         if old.values and old.values.keys().isdisjoint(differing):  # a row counts as one label
             kept += old.values
         if kept:

@@ -28,8 +28,12 @@ class VideoEntry:
     Two hashes have a word in common if they share files. The hash is empty if the source has no
     files for this video. The key is missing if the command reads no such source.
     """
+    pixels: Mapping[str, str] = field(default_factory=dict)
+    """The same keys -> the `hash_pixels` of these files, if that is known."""
     values: Mapping[str, str] = field(default_factory=dict)
     """Attribute -> a hash of its value."""
+    written: str = ""
+    """In a dataset: a hash of what the last import has read and written for it; see `unchanged`."""
     has_pattern: bool = False
     """Whether a pattern has named it, so that its name need not be that of its file."""
     is_removed: bool = False
@@ -40,9 +44,13 @@ class VideoEntry:
     """Whether an earlier release has followed it to this path, perhaps without its labels."""
 
 
-def shares_files(first: Mapping[str, str], second: Mapping[str, str], key: str) -> bool:
-    """Return whether the `labels` of two entries have the same files, or some, under a `key`."""
-    return not {*first.get(key, "").split()}.isdisjoint(second.get(key, "").split())
+def shares_files(old: VideoEntry, new: VideoEntry, key: str) -> bool:
+    """Return whether two entries have some of the same files under a `key`, even if saved again."""
+
+    def list_words(video: VideoEntry) -> list[str]:
+        return [*video.labels.get(key, "").split(), *video.pixels.get(key, "").split()]
+
+    return not set(list_words(old)).isdisjoint(list_words(new))
 
 
 def get_file_name(path: str) -> str:

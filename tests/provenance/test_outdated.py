@@ -216,3 +216,18 @@ def test_trace_updates_a_store_that_no_manifest_lists():
     Path("other.zarr").mkdir(), paint("cat", 1, 9)
     assert succeed("trace").value["commands"][-1] == "vsodpipe pack s.zarr"
     assert "other.zarr" not in str(succeed("trace").value)
+
+
+def test_a_changed_mask_outdates_only_the_segments_that_have_its_frame():
+    record("cat", 1, length=6)
+    Path("masks/cat/00004.png").unlink()
+    Path("p.csv").write_text("video,start_frame,end_frame,name\ncat,0,2,a\ncat,3,5,b\n")
+    succeed("pack clips --masks masks --segments p.csv --size native --out s.zarr")
+    paint("cat", 2, 9), Path("masks/cat/00005.png").unlink()
+    assert len(vp.VideoDataset("s.zarr", keys=["gt"]).videos) == 2
+    paint("cat", 4, 9)
+    with pytest.raises(DataError, match=r"changed: b \(gt\)\. "):
+        vp.VideoDataset("s.zarr", keys=["gt"])
+    paint("cat", 0, 9)
+    with pytest.raises(DataError, match=r"changed: a \(gt\), b \(gt\)\. "):
+        vp.VideoDataset("s.zarr", keys=["gt"])

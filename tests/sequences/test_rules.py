@@ -3,6 +3,7 @@
 import os
 import shutil
 from pathlib import Path
+from unittest import mock
 
 import cv2
 import numpy as np
@@ -27,6 +28,7 @@ from sequences.numbered import (
     write_table,
 )
 from sequences.shell import refuse, succeed
+from vsodpipe.datasets.masks import mask_survey, source_encoding
 
 
 def stop(command):
@@ -88,6 +90,77 @@ def test_other_frames_with_some_old_masks_stop_the_update(command):
     assert "a has other frames, but some of the same masks" in refuse(command).error
     paint("a", 3, 9)
     succeed(command)
+
+
+@ROADS
+@pytest.mark.parametrize("folder", ["masks", "edges"])
+def test_other_frames_with_labels_that_are_only_saved_again_stop_the_update(command, folder):
+    record("a", 1), shutil.copytree("masks", "edges")
+    succeed(f"{command} --map edge=edges")
+    old = {file: cv2.imread(str(file)) for file in Path(folder).glob("a/*")}
+    record("a", 2), shutil.copytree("masks", "edges", dirs_exist_ok=True)
+    for file, pixels in old.items():
+        cv2.imwrite(str(file), pixels, [cv2.IMWRITE_PNG_COMPRESSION, 0])
+    assert stop(command).endswith("--confirm a")
+
+
+@ROADS
+def test_other_frames_get_no_masks_of_a_source_that_is_gone(command):
+    record("a", 1), record("b", 2)
+    succeed(command)
+    record("a", 3), shutil.rmtree("masks")
+    succeed(command.replace(" --masks masks", ""))
+    assert read_widths(command) == {2: [4] * 3, 3: [0] * 3}
+    assert list(Path().glob("**/.set-aside/*old*"))
+
+
+@pytest.mark.parametrize("first", [PACK, IMPORT], ids=["store", "dataset"])
+def test_the_rules_hold_for_the_own_table_of_a_copy(first):
+    copy = f"pack {'lab.zarr' if first == PACK else 'lab'} --size native --out copy.zarr"
+    record("a", 1, is_folder=True), record("b", 2, is_folder=True), write_table("a,1", "b,2")
+    succeed(first), succeed(f"{copy} --attributes t.csv")
+    record("b", 2, is_folder=True, length=4)
+    succeed(first), succeed(copy)
+
+    move("a", "spare"), move("b", "a"), move("spare", "b")
+    succeed(first)
+    assert "would get other values" in refuse(copy).error
+    write_table("b,1", "a,2")
+    succeed(copy)
+    assert read_labels(copy) == {1: 1, 2: 2}
+
+    record("b", 3, is_folder=True, length=5)
+    succeed(first), succeed(stop(copy))
+    assert read_labels(copy) == {2: 2, 3: 1}
+
+
+@pytest.mark.parametrize("added", ["clips", "clips/b.mp4"])
+def test_the_store_of_a_dataset_keeps_the_video_files_that_were_added(added):
+    record("a", 1)
+    succeed(IMPORT), succeed("pack lab --stride 2 --size native --out lab.zarr")
+    Path("clips").rename("first"), record("b", 2)
+    succeed(f"pack {added} --masks masks --out lab.zarr")
+    before = hash_results()
+    assert succeed("pack lab.zarr").value["kept"] and hash_results() == before
+    paint("a", 0, 9, folder="new"), Path("new/a/00000.png").replace("datasets/lab/a/GT/00000.png")
+    paint("b", 2, 7)
+    succeed("pack lab.zarr")
+    assert read_widths() == {1: [9, 2], 2: [4, 7]}
+
+
+@pytest.mark.parametrize("is_folder", [False, True])
+def test_an_import_decodes_nothing_of_an_unchanged_video(is_folder):
+    record("a", 1, is_folder), record("b", 2, is_folder), shutil.copytree("masks", "edges")
+    succeed(f"{IMPORT} --map edge=edges")
+    with (
+        mock.patch("av.open", side_effect=AssertionError),
+        mock.patch.object(mask_survey, "compute_stats", side_effect=AssertionError),
+        mock.patch.object(source_encoding, "compute_stats", side_effect=AssertionError),
+    ):
+        succeed(IMPORT), succeed("import --own lab")
+    Path("datasets/lab/a/GT/00001.png").unlink(), paint("b", 0, 9)
+    succeed(IMPORT)
+    assert read_widths(IMPORT) == {1: [2] * 3, 2: [9, 4, 4]}
 
 
 @pytest.mark.parametrize(

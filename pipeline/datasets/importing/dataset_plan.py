@@ -5,8 +5,9 @@ Both pass the record of the dataset and the files found to `updates.plan`.
 
 import os
 import tempfile
-from collections.abc import Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
+from functools import cache
 from pathlib import Path
 
 from vsodpipe.attribute_table import AttributeTable
@@ -33,9 +34,10 @@ from vsodpipe.datasets.importing.import_types import ImportCommand, ImportSettin
 from vsodpipe.errors import DataError, UsageError
 from vsodpipe.io import archive, images
 from vsodpipe.runtime.progress import SilentReporter
+from vsodpipe.updates.hashes import hash_pixels
 from vsodpipe.updates.plan import UpdatePlan, compare_videos, plan_update
 from vsodpipe.updates.recognition import has_same_frames, recognise_videos
-from vsodpipe.updates.record import VideoEntry
+from vsodpipe.updates.record import MASKS, VideoEntry
 
 
 @dataclass(frozen=True)
@@ -45,6 +47,10 @@ class FoundSource:
     entry: VideoEntry
     video: FoundVideo
     finding: Finding
+
+    @property
+    def label_files(self) -> dict[str, list[str]]:
+        return list_label_files(self.video, self.finding.map_files)
 
 
 @dataclass(frozen=True)
@@ -77,33 +83,23 @@ def plan_import(
     recorded: Sequence[VideoEntry],
     all_findings: Sequence[Finding],
     *,
-    trusts_stamps: bool = False,
+    only_looks: bool = False,
 ) -> ImportPlan:
     """Plan the frames, masks and maps of some commands. Raises DataError for an unreadable file.
 
     Of the commands that find a video, the last one with masks for it imports it, or else the last.
+    A caller that `only_looks` trusts the stamps of video files, and decodes no label.
     """
-    by_path = {video.path: video for video in recorded}
-    conventions = import_record.read_conventions(dataset)
     found: dict[str, FoundSource] = {}
     for finding in all_findings:
-        entries = dataset_record.describe_found(finding.videos, recorded if trusts_stamps else ())
-        labels = hash_found_labels(finding.videos, finding.map_files)
-        read = list_mask_sources(finding.videos)
-        read.update(os.path.realpath(folder.root) for folder in finding.maps)
-        for entry, video, hashes in zip(entries, finding.videos, labels, strict=True):
-            old = by_path.get(entry.path)
-            if old and not old.is_unchecked and has_same_frames(old, entry):
-                sources = {
-                    key: c[old.name].shared_source
-                    for key, c in conventions.items()
-                    if old.name in c
-                }
-                new_hashes = {key: files for key, files in hashes.items() if key not in old.labels}
-                hashes = drop_unread_labels(hashes, sources, read) | new_hashes
-            earlier = found.get(entry.path)
-            if earlier is None or hashes.get("gt") or not earlier.entry.labels.get("gt"):
-                found[entry.path] = FoundSource(replace(entry, labels=hashes), video, finding)
+        for source in _describe_finding(dataset, recorded, finding, only_looks):
+            path = source.entry.path
+            has_masks = source.entry.labels.get(MASKS)
+            if path not in found or has_masks or not found[path].entry.labels.get(MASKS):
+                found[path] = source
+    if not only_looks:
+        known = {v.labels.get(key, ""): v.pixels[key] for v in recorded for key in v.pixels}
+        found = {path: _add_pixels(source, known) for path, source in found.items()}
 
     entries = [source.entry for source in found.values()]
     recorded = older_records.adopt_paths(dataset, recorded, entries)
@@ -111,11 +107,47 @@ def plan_import(
     if any(older_records.UNKNOWN in video.labels.values() for video in recorded):
         converted = source_record.read_converted_files(dataset)
         for position, entry in recognise_videos(recorded, entries, unread).items():
-            source = found[entry.path]
-            files = list_label_files(source.video, source.finding.map_files)
+            files = found[entry.path].label_files
             old = recorded[position]
             recorded[position] = older_records.recall_labels(dataset, old, entry, files, converted)
     return ImportPlan(recorded, found, plan_update(recorded, entries, unread))
+
+
+def _describe_finding(
+    dataset: Path, recorded: Sequence[VideoEntry], finding: Finding, trusts_stamps: bool
+) -> Iterator[FoundSource]:
+    """Yield the videos of one command with the hashes of their labels.
+
+    A video keeps the labels of a source that the command does not read. Other frames at its path
+    keep them only while that source exists, as a first run would have none.
+    """
+    by_path = {video.path: video for video in recorded}
+    conventions = import_record.read_conventions(dataset)
+    entries = dataset_record.describe_found(finding.videos, recorded if trusts_stamps else ())
+    labels = hash_found_labels(finding.videos, finding.map_files)
+    read = list_mask_sources(finding.videos)
+    read.update(os.path.realpath(folder.root) for folder in finding.maps)
+    has_files = cache(source_record.has_any_file)
+    for entry, video, hashes in zip(entries, finding.videos, labels, strict=True):
+        if (old := by_path.get(entry.path)) is not None:
+            own = {key: c[old.name] for key, c in conventions.items() if old.name in c}
+            if old.content and not has_same_frames(old, entry):
+                hashes = {key: "" for key in own if not has_files(own[key].source)} | hashes
+            elif old.content and not old.is_unchecked:
+                sources = {key: convention.shared_source for key, convention in own.items()}
+                new_hashes = {key: files for key, files in hashes.items() if key not in old.labels}
+                hashes = drop_unread_labels(hashes, sources, read) | new_hashes
+        yield FoundSource(replace(entry, labels=hashes), video, finding)
+
+
+def _add_pixels(source: FoundSource, known: Mapping[str, str]) -> FoundSource:
+    """Return a video with its `pixels`, given those of some hashes of labels."""
+    pixels = {
+        key: known[files] if files in known else hash_pixels(source.label_files.get(key, ()))
+        for key, files in source.entry.labels.items()
+        if files
+    }
+    return replace(source, entry=replace(source.entry, pixels=pixels))
 
 
 def plan_dataset(dataset: Path) -> UpdatePlan:
@@ -129,7 +161,7 @@ def plan_dataset(dataset: Path) -> UpdatePlan:
     recorded = dataset_record.read_entries(dataset)
     with tempfile.TemporaryDirectory(prefix="vsodpipe-") as work_dir:
         all_findings, files = _find_recorded(dataset, recorded, Path(work_dir))
-        import_plan = plan_import(dataset, recorded, all_findings, trusts_stamps=True)
+        import_plan = plan_import(dataset, recorded, all_findings, only_looks=True)
     plan = import_plan.plan
     if edited_tables or plan.moved or plan.replaced:
         try:

@@ -67,7 +67,7 @@ def _repeat_call(call: ImportCall, settings: ImportSettings) -> ImportCommand:
         maps=(*filter(_has_map_files, kept_maps), *(settings.maps or ())),
         **settings.inherit_from(call),
     )
-    return ImportCommand(tuple(filter(_has_any_file, call.sources)), repeated)
+    return ImportCommand(tuple(filter(source_record.has_any_file, call.sources)), repeated)
 
 
 def _has_masks(folder: Path, call: ImportCall) -> bool:
@@ -75,13 +75,7 @@ def _has_masks(folder: Path, call: ImportCall) -> bool:
 
 
 def _has_map_files(text: str) -> bool:
-    return _has_any_file(text.partition("=")[2])
-
-
-def _has_any_file(source: str) -> bool:
-    """Return False also for a folder whose last file was deleted."""
-    files = source_record.list_files(source)
-    return os.path.isfile(source) or any(os.path.basename(file)[0] != "." for file in files)
+    return source_record.has_any_file(text.partition("=")[2])
 
 
 def inherit_settings(
@@ -177,7 +171,9 @@ def _find_earlier_masks(calls: Sequence[ImportCall]) -> str | None:
     for call in reversed(calls):
         if call.masks:
             # A missing source is no error: the dataset keeps the masks that it has.
-            return call.masks if call.masks == NONE or _has_any_file(call.masks) else None
+            return (
+                call.masks if call.masks == NONE or source_record.has_any_file(call.masks) else None
+            )
     return None
 
 

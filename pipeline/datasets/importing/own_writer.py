@@ -1,6 +1,7 @@
 """Carry out the `OwnUpdate` of a dataset: `prepare_batch` for each command, then `write_update`."""
 
 from collections.abc import Container, Iterator, Mapping, Sequence
+from copy import copy
 from dataclasses import dataclass, replace
 from pathlib import Path
 
@@ -12,6 +13,7 @@ from vsodpipe.datasets.discovery.found import (
     list_masks_with_values,
     warn_of_conversion,
 )
+from vsodpipe.datasets.discovery.map_folders import MapFolder
 from vsodpipe.datasets.discovery.recognition import note_moved_videos
 from vsodpipe.datasets.importing import (
     conventions,
@@ -23,6 +25,7 @@ from vsodpipe.datasets.importing import (
     update,
 )
 from vsodpipe.datasets.importing.attribute_import import AttributeImport
+from vsodpipe.datasets.importing.dataset_plan import FoundSource
 from vsodpipe.datasets.importing.findings import Finding
 from vsodpipe.datasets.importing.frame_labels import FrameLabeller
 from vsodpipe.datasets.importing.import_types import (
@@ -35,6 +38,7 @@ from vsodpipe.datasets.importing.outgoing import release_replaced
 from vsodpipe.datasets.importing.own_update import OwnUpdate
 from vsodpipe.datasets.importing.returning import note_returning_files
 from vsodpipe.datasets.importing.space_check import warn_of_full_disk
+from vsodpipe.datasets.importing.unchanged import find_unchanged, hash_state
 from vsodpipe.datasets.importing.video_content import list_source_files
 from vsodpipe.datasets.importing.video_importer import VideoImporter
 from vsodpipe.datasets.masks import class_values
@@ -49,11 +53,16 @@ from vsodpipe.updates.record import VideoEntry, is_vacated
 
 @dataclass(frozen=True)
 class Batch:
-    """The videos that one command writes, under their names in the dataset."""
+    """The videos of one command, under their names in the dataset."""
 
     settings: ImportSettings
     call: import_record.ImportCall
+    sources: Mapping[str, FoundSource]
+    """All videos of the command, by their names."""
     videos: Sequence[FoundVideo]
+    """Those of them that are not `unchanged`."""
+    unchanged: Mapping[str, str]
+    """The name of each other one -> its `VideoEntry.written`."""
     labeller: FrameLabeller
     frames: Mapping[str, Sequence[ImportFrame]]
     """Those of each folder of images. Video files can only be paired once they are decoded."""
@@ -63,44 +72,49 @@ def prepare_batch(
     dataset_dir: Path, finding: Finding, own_update: OwnUpdate, reporter: Reporter
 ) -> Batch:
     """Settle how a command reads its masks and maps, and pair them. This writes nothing."""
-    sources, settings = finding.command
+    settings = finding.command.settings
     found = own_update.import_plan.found
-    own = [
-        (entry, found[entry.path].video)
-        for entry in own_update.entries
-        if entry.path in found and found[entry.path].finding is finding
-    ]
-    kept = [(entry.name, video) for entry, video in own if not entry.is_removed]
-    videos = [replace(video, name=name) for name, video in kept]
-    for folder in finding.maps:
-        folder.files = {name: folder.files[v.name] for name, v in kept if v.name in folder.files}
+    own = [v for v in own_update.entries if v.path in found and found[v.path].finding is finding]
+    sources = {entry.name: found[entry.path] for entry in own if not entry.is_removed}
+    call = replace(
+        import_record.ImportCall.from_settings(finding.command.sources, settings),
+        videos=tuple(sources),
+        removed=tuple(entry.name for entry in own if entry.is_removed),
+    )
+    recorded = own_update.import_plan.recorded
+    is_trusted = data_folder.is_finished(dataset_dir) and not settings.force
+    unchanged = find_unchanged(dataset_dir, sources, recorded if is_trusted else ())
+    all_videos = [replace(source.video, name=name) for name, source in sources.items()]
+    videos = [video for video in all_videos if video.name not in unchanged]
 
-    _check_mask_options(videos, settings, dataset_dir)
+    if videos:
+        _check_mask_options(all_videos, settings, dataset_dir, reporter)
     warn_of_conversion(videos, reporter)
-    if settings.classes or settings.void:
-        is_update = any(call.reads_like(settings) for call in import_record.read_calls(dataset_dir))
-        warn = reporter.warn if is_update else None
-        class_values.require_values(settings, list_masks_with_values(videos), warn=warn)
-    old_labels = {entry.name: entry.labels for entry in own_update.import_plan.recorded}
-    for folder in finding.maps:
+    map_folders = [_rename_videos(folder, sources) for folder in finding.maps]
+    for folder in map_folders:
         key = folder.name.key
-        hashes = {entry.name: found[entry.path].entry.labels.get(key) for entry, _ in own}
-        folder.check_role(v for v in hashes if hashes[v] != old_labels.get(v, {}).get(key))
+        old_hashes = {entry.name: entry.labels.get(key) for entry in recorded}
+        folder.check_role(
+            v for v in sources if sources[v].entry.labels.get(key) != old_hashes.get(v)
+        )
     videos = conventions.settle_masks(videos, dataset_dir, settings, reporter)
     map_conventions = {
         folder: conventions.settle_map(folder, videos, dataset_dir, settings.force, reporter)
-        for folder in finding.maps
+        for folder in map_folders
     }
 
     labeller = FrameLabeller(map_conventions, settings.unlabelled)
     stride = settings.require_stride()
     frames = {video.name: labeller.label_images(video, stride) for video in videos if video.frames}
-    call = replace(
-        import_record.ImportCall.from_settings(sources, settings),
-        videos=tuple(video.name for video in videos),
-        removed=tuple(entry.name for entry, _ in own if entry.is_removed),
-    )
-    return Batch(settings, call, videos, labeller, frames)
+    return Batch(settings, call, sources, videos, unchanged, labeller, frames)
+
+
+def _rename_videos(folder: MapFolder, sources: Mapping[str, FoundSource]) -> MapFolder:
+    """Return the files of a map by the names that their videos have in the dataset."""
+    names = {name: source.video.name for name, source in sources.items()}
+    renamed = copy(folder)
+    renamed.files = {new: folder.files[old] for new, old in names.items() if old in folder.files}
+    return renamed
 
 
 def write_update(
@@ -133,7 +147,8 @@ def write_update(
             returning |= importer.returning
             _record_call(dataset_dir, batch)
         attributes.write_update(own_update.attributes)
-        dataset_record.write_entries(dataset_dir, _drop_keys(own_update.entries, batches))
+        entries = _complete_entries(dataset_dir, own_update.entries, batches)
+        dataset_record.write_entries(dataset_dir, entries)
         absent = _settle_absent(dataset_dir, own_update, reporter)
 
     for importer in importers:
@@ -185,26 +200,37 @@ def _write_videos(
 
 
 def _record_call(dataset_dir: Path, batch: Batch) -> None:
-    if batch.videos:
+    if batch.sources:
         import_record.write_record(
             dataset_dir,
             card=None,
             call=batch.call,
             stride=batch.settings.require_stride(),
-            files=_list_nearby_mask_paths(batch.videos),
+            files=_list_nearby_mask_paths([source.video for source in batch.sources.values()]),
             object_names=batch.labeller.object_names,
             dropped_maps=batch.settings.dropped_keys,
             conventions=conventions.collect_conventions(batch.videos, batch.labeller.map_folders),
         )
 
 
-def _drop_keys(entries: Sequence[VideoEntry], batches: Sequence[Batch]) -> Iterator[VideoEntry]:
-    """Yield `entries` without values, and without the labels that `none` has taken out."""
-    keys = {v.name: batch.settings.dropped_keys for batch in batches for v in batch.videos}
+def _complete_entries(
+    dataset_dir: Path, entries: Sequence[VideoEntry], batches: Sequence[Batch]
+) -> Iterator[VideoEntry]:
+    """Yield the `entries` to record: without values and the labels that `none` has taken out."""
+    batch_by_name = {name: batch for batch in batches for name in batch.sources}
     for entry in entries:
-        dropped = keys.get(entry.name, ())
-        labels = {key: files for key, files in entry.labels.items() if key not in dropped}
-        yield replace(entry, labels=labels, values={})
+        name = entry.name
+        if batch := batch_by_name.get(name):
+            keys = [key for key in entry.labels if key not in batch.settings.dropped_keys]
+            source = batch.sources[name]
+            written = batch.unchanged.get(name) or hash_state(dataset_dir, name, source)
+            entry = replace(
+                entry,
+                labels={key: entry.labels[key] for key in keys},
+                pixels={key: entry.pixels[key] for key in keys if key in entry.pixels},
+                written=written,
+            )
+        yield replace(entry, values={})
 
 
 def _settle_absent(dataset_dir: Path, own_update: OwnUpdate, reporter: Reporter) -> list[str]:
@@ -227,16 +253,19 @@ def _settle_absent(dataset_dir: Path, own_update: OwnUpdate, reporter: Reporter)
 
 
 def _check_mask_options(
-    videos: Sequence[FoundVideo], settings: ImportSettings, folder: Path
+    videos: Sequence[FoundVideo], settings: ImportSettings, folder: Path, reporter: Reporter
 ) -> None:
     """Raise UsageError for a new option that reads masks, if no video has any that it can read."""
     new = settings.drop_repeated(import_record.read_applied_reading(folder))
     check_void_applies(new.void_values, videos)
-    if not videos or any(video.masks or video.has_masks for video in videos):
-        return
-    if new.classes or settings.unlabelled == "empty":
+    has_masks = any(video.masks or video.has_masks for video in videos)
+    if not has_masks and (new.classes or settings.unlabelled == "empty"):
         option = spell_options(class_=list(new.classes)) if new.classes else "--unlabelled"
         raise UsageError(f"{option}: there are no masks. Name them with --masks.")
+    if settings.classes or settings.void:
+        is_update = any(call.reads_like(settings) for call in import_record.read_calls(folder))
+        warn = reporter.warn if is_update else None
+        class_values.require_values(settings, list_masks_with_values(videos), warn=warn)
 
 
 def _list_nearby_mask_paths(videos: Sequence[FoundVideo]) -> list[Path]:

@@ -89,6 +89,12 @@ def has_match(source: str) -> bool:
     return bool(_expand_to_paths(source))
 
 
+def has_any_file(source: str) -> bool:
+    """Do the same, but return False for a folder whose last file was deleted."""
+    files = list_files(source)
+    return os.path.isfile(source) or any(os.path.basename(file)[0] != "." for file in files)
+
+
 def list_files(source: str) -> Iterator[str]:
     """Yield the files that a file, folder, glob or pattern stands for."""
     for path in _expand_to_paths(source):

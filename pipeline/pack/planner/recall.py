@@ -4,7 +4,6 @@ import os
 from dataclasses import replace
 from pathlib import Path
 
-from vsodpipe.datasets.discovery.locations import is_video_file
 from vsodpipe.errors import DataError, use_slashes
 from vsodpipe.io.files import shorten_location, shorten_path
 from vsodpipe.pack.options import PackOptions
@@ -98,12 +97,20 @@ def _name_dataset(
     update: PackOptions, folder: Path, sources: list[RecordedSource]
 ) -> list[PackOptions]:
     """Return `update` for a dataset, and then for the video files that were added to its store."""
-    added = [source for source in sources if all(map(is_video_file, source.names))]
-    masks = update.masks or next((s.masks for s in sources if s not in added), None)
-    return [
-        replace(update, name=folder.name, data=shorten_path(folder.parent), masks=masks),
-        *(replace(update, name=s.names[0], more=s.names[1:], masks=s.masks) for s in added),
-    ]
+    own_names = {
+        name
+        for source in sources
+        for name in source.names
+        if Path(name).resolve() == folder.resolve()
+    }
+    masks = update.masks or next(
+        (s.masks for s in sources if own_names.intersection(s.names)), None
+    )
+    commands = [replace(update, name=folder.name, data=shorten_path(folder.parent), masks=masks)]
+    for source in sources:
+        if names := tuple(name for name in source.names if name not in own_names):
+            commands.append(replace(update, name=names[0], more=names[1:], masks=source.masks))
+    return commands
 
 
 def _choose_readable(

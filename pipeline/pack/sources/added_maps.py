@@ -50,9 +50,11 @@ from vsodpipe.provenance.records.stored_maps import (
     index_names,
     read_stored_maps,
 )
+from vsodpipe.provenance.source_checksums import list_paths
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.store.frame_facts import FrameFacts
 from vsodpipe.store.reader import Store
+from vsodpipe.updates.hashes import hash_pixels
 
 
 def add_maps(
@@ -187,6 +189,7 @@ class MappedSource:
                 has_named_role=self._has_named_role(name, array),
                 folders=paths,
                 videos=hashes,
+                pixels=self._hash_pixels(array, {v.name: found for v, found in pairs if found}),
                 files=self._fingerprint_map(array, paths, folders),
                 names=self._recall(name.key, lambda entry: entry.names)
                 | {str(f.root): n for f, n in names_of.items() if n},
@@ -204,6 +207,17 @@ class MappedSource:
         videos = [MappedVideo(video, maps_by_video[video.name], keys) for video in listing.videos]
         is_stored = listing.is_stored and self._new_record == self._stored_maps
         return replace(listing, videos=videos, is_stored=is_stored)
+
+    def _hash_pixels(self, array: Array, video_maps: Mapping[str, VideoMap]) -> dict[str, str]:
+        """Return `StoredMap.pixels`. Only the files of new and changed maps are decoded."""
+        old = self._stored_maps.get(array.name, StoredMap(folders=[], videos={}))
+        pixels = {
+            video: old.pixels.get(video, "")
+            if old.videos.get(video) == video_map.content_hash
+            else hash_pixels(list_paths(video_map.files))
+            for video, video_map in video_maps.items()
+        }
+        return {video: words for video, words in pixels.items() if words}
 
     def _has_named_role(self, name: MapName, array: Array) -> bool:
         """Return whether this command, or an earlier one, has named the role of a map."""
@@ -430,11 +444,7 @@ class MappedSource:
         details = {key: value for key, value in provenance.record.made.items() if key != RECORD_KEY}
         if self._new_record:
             details[RECORD_KEY] = {
-                name: entry.model_dump(
-                    exclude={
-                        k for k in ("names", "forms", "has_named_role") if not getattr(entry, k)
-                    }
-                )
+                name: entry.model_dump(exclude_defaults=True)
                 for name, entry in self._new_record.items()
             }
         return replace(provenance, record=replace(provenance.record, made=details))

@@ -65,19 +65,20 @@ def plan_attributes(
     earlier = attribute_sources.read_sources(url, root)
     reader = request.tables or TableReader(None, reporter)
 
-    tables = []
-    places: Mapping[str, VideoPlace] = {}
+    listed = None
+    if (earlier.tables or reader.has_named_table) and not reader.forgets_tables:
+        listed = _list_videos(given, turnover)
+    places = listed.places if listed else {}
+    present_names, renamed = _follow_renaming(earlier, turnover.list_copied(places))
+
     kept = stored.select_videos(videos)
     if stored:
         replaced = turnover.list_replaced()
         kept.erase(earlier.inherited, replaced)
-        kept_tables.erase_left_rows(kept, earlier.tables, turnover.list_moved(), replaced)
+        kept_tables.erase_left_rows(kept, earlier.tables, turnover.list_moved() | renamed, replaced)
     if reader.forgets_tables:
         kept.erase({name for table in earlier.tables for name in table.columns}, videos)
-    elif earlier.tables or reader.has_named_table:
-        listed = _list_videos(given, turnover)
-        tables = reader.read_tables(url, earlier.tables, listed)
-        places = listed.places
+    tables = reader.read_tables(url, earlier.tables, listed) if listed else []
     reader.check_named_table(tables, videos)
     new = _merge_sources(kept, earlier, given, tables)
 
@@ -87,6 +88,7 @@ def plan_attributes(
         stored.select_columns(own_columns & stored.kinds.keys()),
         new.select_columns(own_columns & new.kinds.keys()),
         places,
+        renamed,
         reporter,
     )
     new.check_names(url, [get_array(name).key for name in arrays])
@@ -101,8 +103,24 @@ def plan_attributes(
         dataset_files=earlier.dataset_files if given.files is None else given.files,
         inherited=list_columns(earlier.inherited, *(rows.table for rows in given.inherited)),
         of_segments=list_columns(earlier.of_segments, *(rows.table for rows in given.segments)),
+        present_names=present_names,
     )
     return AttributeUpdate(stored, new, sources, (stored, earlier) == (new, sources))
+
+
+def _follow_renaming(
+    earlier: AttributeSources, places: Mapping[str, VideoPlace]
+) -> tuple[dict[str, str], set[str]]:
+    """Return the new `present_names` of copied videos, and the videos that have had another."""
+    old = earlier.present_names
+    names = {}
+    for video, place in places.items():
+        if not place.url or place.is_gone:
+            names[video] = old.get(video, "")
+        else:
+            names[video] = place.present_name if place.is_renamed else ""
+    renamed = {video for video in names if earlier.tables and names[video] != old.get(video, "")}
+    return {video: name for video, name in names.items() if name}, renamed
 
 
 def _list_videos(given: SourceAttributes, turnover: Turnover) -> VideoList:

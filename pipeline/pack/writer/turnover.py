@@ -4,28 +4,35 @@
 """
 
 from collections import defaultdict
-from collections.abc import Collection, Mapping, Sequence, Set
+from collections.abc import Collection, Container, Mapping, Sequence, Set
+from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import cached_property
 from typing import Any
 
-from vsodpipe.arrays import get_array
+from vsodpipe.arrays import get_array, get_file_array
 from vsodpipe.attribute_table import AttributeTable
 from vsodpipe.datasets.attributes.matching import hash_rows, list_other_rows
 from vsodpipe.datasets.discovery.found import derive_video_name
 from vsodpipe.datasets.owners import VideoPlace
+from vsodpipe.errors import DataError
 from vsodpipe.pack.source import Listing, PackVideo
+from vsodpipe.pack.sources.dataset.file_source import FileSource
 from vsodpipe.pack.sources.decoded.decoded_source import decodes_whole_dataset
 from vsodpipe.pack.sources.decoded.label_arrays import collect_source_files
 from vsodpipe.pack.sources.decoded.recordings import has_other_recording
 from vsodpipe.pack.sources.mapped_video import MappedVideo, get_place, get_scan
+from vsodpipe.pack.sources.old_sources import OldSources
 from vsodpipe.pack.writer.request import PackRequest
 from vsodpipe.provenance.records import label_checksums, store_entries
-from vsodpipe.provenance.source_checksums import FrameFile
+from vsodpipe.provenance.records.store_record import MemorySettings
+from vsodpipe.provenance.records.stored_maps import StoredMap, read_stored_maps
+from vsodpipe.provenance.source_checksums import FrameFile, list_paths
 from vsodpipe.redaction import redact
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.store.reader import Store
 from vsodpipe.updates.confirmation import require_confirmation
+from vsodpipe.updates.hashes import hash_pixels
 from vsodpipe.updates.plan import UpdatePlan, compare_videos
 from vsodpipe.updates.record import FRAMES, VideoEntry, get_file_name, is_vacated
 
@@ -54,6 +61,11 @@ class Turnover:
         """Return the videos that get the frames of what may be another recording."""
         return self._list_videos(self._frame_plan[1].replaced)
 
+    def list_copied(self, places: Mapping[str, VideoPlace]) -> dict[str, VideoPlace]:
+        """Return those `places` that only the dataset or store in between has followed."""
+        own_urls = {place.url for place in map(get_place, self.listing.videos) if place}
+        return {name: place for name, place in places.items() if place.url not in own_urls}
+
     def list_left_out(self, used_urls: Set[str]) -> list[VideoPlace]:
         """Return the removed and skipped videos, except those whose paths other videos have."""
         names = {video.name for video in self.listing.videos}
@@ -70,6 +82,7 @@ class Turnover:
         old: AttributeTable,
         new: AttributeTable,
         places: Mapping[str, VideoPlace],
+        renamed: Container[str],
         reporter: Reporter,
     ) -> None:
         """Raise UnconfirmedError for the videos whose frames and labels may have parted.
@@ -78,13 +91,17 @@ class Turnover:
             old: The attributes that the store has paired with its videos.
             new: Those that it is to have.
             places: Where the videos came from, if a table had to know that.
-            reporter: Is warned of copied videos, whose frames may only be selected anew.
+            renamed: The videos that have been renamed in the dataset or store that is copied.
+            reporter: Is warned instead by `write_store`, whose caller replaces a video on purpose.
         """
         other_rows = list_other_rows(old, new)
         recorded, entries = [], []
         for name, (before, after) in self._groups.items():
             if before != after or any(video.name in other_rows for video in before):
                 first, second = self._describe_labels(name, places)
+                if place := next((places[v.name] for v in after if v.name in renamed), None):
+                    first = replace(first, is_unchecked=True)
+                    second = replace(second, path=place.url)
                 recorded.append(replace(first, values=hash_rows(old, _list_names(before))))
                 entries.append(replace(second, values=hash_rows(new, _list_names(after))))
         if not recorded:
@@ -93,9 +110,9 @@ class Turnover:
         parted = compare_videos(recorded, entries, known_keys).parted
 
         paths = {entry.name: entry.path for entry in entries}
-        for name in [entry.name for entry in entries if not (entry.path or entry.is_absent)]:
-            if reason := parted.pop(name, None):
-                reporter.warn(f"{name}: {reason}. If it is another video now, correct them.")
+        if isinstance(self.request.source.context.settings, MemorySettings):
+            for name in parted.keys() & self.list_replaced():
+                reporter.warn(f"{name}: {parted.pop(name)}. If it is another video, correct them.")
         require_confirmation(
             self.request.url.rstrip("/"),
             parted,
@@ -109,6 +126,10 @@ class Turnover:
     @cached_property
     def _store(self) -> Store:
         return Store(self.url, allow_damage=True)
+
+    @cached_property
+    def _stored_maps(self) -> dict[str, StoredMap]:
+        return read_stored_maps(self._store.metadata)
 
     @cached_property
     def _groups(self) -> dict[str, tuple[Group, Group]]:
@@ -151,7 +172,24 @@ class Turnover:
 
         before, after = self._groups[name]
         old = describe(before)
-        return old, describe(after) if after else replace(old, path=self._find_new_path(before))
+        new = describe(after) if after else replace(old, path=self._find_new_path(before))
+        is_reselected = not new.path and old != new and self._keeps_frames(after[0])
+        return old, old if is_reselected else new
+
+    def _keeps_frames(self, video: PackVideo) -> bool:
+        """Return whether a copied video only gains or loses frames."""
+        source, store = self.request.source, self._store
+        with suppress(DataError):
+            stored = label_checksums.index_checksums(store, video.name, FRAMES)
+            if type(source) is FileSource and not stored.keys().isdisjoint(video.list_names()):
+                files = zip(video.list_names(), source.list_files(video.name)[FRAMES], strict=True)
+                return all(
+                    label_checksums.compute_checksums(FRAMES, [file]) == {stored[frame]}
+                    for frame, file in files
+                    if frame in stored
+                )
+        is_copied = isinstance(source, FileSource)
+        return is_copied and OldSources(self.request, store.metadata).has_frames(video.name)
 
     def _describe_labels(
         self, name: str, places: Mapping[str, VideoPlace]
@@ -179,7 +217,21 @@ class Turnover:
                 checksums = label_checksums.compute_checksums(array, new_files.get(array, ()))
             old_labels[key], new_labels[key] = _join(stored), _join(checksums)
         old_labels[_ROWS], new_labels[_ROWS] = _join_bounds(before), _join_bounds(after)
+        if old.content != new.content:
+            old = replace(old, pixels=self._recall_pixels(before))
+            new = replace(new, pixels=_hash_pixels(new_files))
         return replace(old, labels=old_labels), replace(new, labels=new_labels)
+
+    def _recall_pixels(self, videos: Group) -> dict[str, str]:
+        """Return the recorded `VideoEntry.pixels` of a stored video or recording."""
+        pixels: dict[str, str] = defaultdict(str)
+        for scan in filter(None, map(get_scan, videos)):
+            for kind, words in scan.labels.pixels:
+                pixels[get_file_array(kind).key] += f" {words}"
+        for array, stored_map in self._stored_maps.items():
+            words = " ".join(stored_map.pixels.get(video.name, "") for video in videos)
+            pixels[get_array(array).key] = words
+        return pixels
 
     def _is_absent(self, video: PackVideo, places: Mapping[str, VideoPlace]) -> bool:
         """A command that names only a table may correct the row of a deleted file."""
@@ -225,6 +277,10 @@ def _get_hashes(videos: Group) -> dict[str, str]:
     scans = filter(None, map(get_scan, videos))
     maps = {get_array(a).key for v in videos if isinstance(v, MappedVideo) for a in v.maps}
     return {key: files for scan in scans for key, files in scan.labels.hashes if key not in maps}
+
+
+def _hash_pixels(files: Mapping[str, Sequence[FrameFile]]) -> dict[str, str]:
+    return {get_array(array).key: hash_pixels(list_paths(files[array])) for array in files}
 
 
 def _format_bounds(video: PackVideo) -> str:

@@ -130,7 +130,7 @@ def _update_store(
     with update.discard_scans_if_unconfirmed():
         turnover = Turnover(request, target.url, stored_videos, listing)
         if not listing.videos:  # all rows may have stayed behind
-            turnover.require_confirmed(AttributeTable(), AttributeTable(), {}, reporter)
+            turnover.require_confirmed(AttributeTable(), AttributeTable(), {}, (), reporter)
         review.check_not_empty(name, listing)
         given = update.source.collect_attributes(listing.videos, reporter)
         table = plan_attributes(

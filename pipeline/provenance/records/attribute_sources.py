@@ -23,6 +23,8 @@ class AttributeSources(BaseModel):
     inherited: list[str] = []
     """The columns of that file, of a copied store, or of the dicts of `write_store`."""
     of_segments: list[str] = []
+    present_names: dict[str, str] = {}
+    """What the `tables` have had to call the copied videos that were renamed at their source."""
 
     def dump(self) -> dict[str, Any]:
         """Return the entry for the root; none if there are no sources."""

@@ -8,12 +8,17 @@ from vsodpipe.store.reader import Store
 
 def read_checksums(store: Store, videos: Iterable[str], array: str) -> set[int]:
     """Return those of the files from which some stored `videos` have got an `array`."""
-    checksums: set[int] = set()
-    if array in store.arrays:
-        column = store.source_crc32c[:, store.arrays.index(array)]
-        for number in map(store.video_numbers.__getitem__, videos):
-            checksums.update(column[store.offsets[number] : store.offsets[number + 1]].tolist())
-    return checksums - {0}
+    return {crc for video in videos for crc in index_checksums(store, video, array).values()}
+
+
+def index_checksums(store: Store, video: str, array: str) -> dict[str, int]:
+    """Return frame name -> that checksum, for the frames of one video that have a file."""
+    if array not in store.arrays:
+        return {}
+    number = store.video_numbers[video]
+    rows = slice(store.offsets[number], store.offsets[number + 1])
+    checksums = store.source_crc32c[rows, store.arrays.index(array)].tolist()
+    return {name: crc for name, crc in zip(store.frames(video), checksums, strict=True) if crc}
 
 
 def compute_checksums(array: str, files: Sequence[FrameFile]) -> set[int]:

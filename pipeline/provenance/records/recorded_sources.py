@@ -5,7 +5,7 @@ from collections.abc import Mapping, Sequence
 from typing import Any, NamedTuple
 
 from vsodpipe.datasets.discovery.patterns import is_pattern
-from vsodpipe.datasets.importing.source_record import has_match, list_files
+from vsodpipe.datasets.importing.source_record import has_any_file, has_match, list_files
 from vsodpipe.provenance.records import mask_choices, older_records, source_arguments
 from vsodpipe.provenance.records.mask_choices import MaskChoice, contains
 from vsodpipe.provenance.records.relocation import Relocator
@@ -101,4 +101,4 @@ def _exists(name: str) -> bool:
 
 
 def _has_files(name: str) -> bool:
-    return "://" in name or any(os.path.basename(file)[0] != "." for file in list_files(name))
+    return "://" in name or has_any_file(name)

@@ -196,6 +196,8 @@ class Labels:
     """How the source of the masks is read; None in earlier versions."""
     hashes: tuple[tuple[str, str], ...] = ()
     """`VideoEntry.labels` of the video or its whole recording. Earlier versions have none."""
+    pixels: tuple[tuple[str, str], ...] = ()
+    """(kind, `hash_pixels`) of the `files`."""
 
     @property
     def chosen_reading(self) -> MaskReading:

@@ -31,6 +31,8 @@ class StoredMap(BaseModel):
     """The folders and patterns that `--map` has named, the latest first."""
     videos: dict[str, str]
     """Video name -> a hash of its map files, for the videos that have the map."""
+    pixels: dict[str, str] = {}
+    """The same for the `hash_pixels` of these files, where that is known."""
     files: str | None = None
     """The result of `fingerprint_folders` at packing; None if it was not recorded.
 

@@ -34,7 +34,6 @@ from vsodpipe.io.files import (
     shorten_location,
     write_bytes,
 )
-from vsodpipe.provenance import video_search
 from vsodpipe.provenance.records.converted_labels import (
     CONVERTED_FOLDER,
     LabelOrigin,
@@ -124,8 +123,8 @@ def _save_source_masks(
 ) -> dict[str, FileSet]:
     """Save the masks that videos have from one `source`, such as a labelling tool's export.
 
-    Records beside the masks name the source, so that later commands notice when it changes. Returns
-    the saved masks by the URL of their video.
+    Records beside the masks have its version, so that later commands notice when it changes.
+    Returns the saved masks by the URL of their video.
     """
     targets = {
         video.url: _locate_mask_folder(source, video, root, classes) for video, _ in labelled_videos
@@ -136,15 +135,9 @@ def _save_source_masks(
     source_folder = next(iter(targets.values())).parents[1]  # SOURCE_HASH
     source_paths = {path for _, masks in labelled_videos for path in masks.list_sources()}
     source_record.scan_and_record(source_folder, sorted(source_paths))
-    version = source_record.hash_record(source_folder)
-    for video, masks in labelled_videos:
-        folder = targets[video.url].parent
-        origin = LabelOrigin(
-            video=_make_portable(video_search.locate_argument(video.url, video.pattern), folder),
-            masks=name_in_project(source, folder) if masks.is_named else None,
-            version=version,
-        )
-        write_bytes(folder / record_files.LABEL_ORIGIN, origin.model_dump_json().encode())
+    origin = LabelOrigin(version=source_record.hash_record(source_folder))
+    for target in targets.values():
+        write_bytes(target.parent / record_files.LABEL_ORIGIN, origin.model_dump_json().encode())
     return saved_masks
 
 

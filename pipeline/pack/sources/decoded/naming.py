@@ -22,15 +22,18 @@ def merge_videos(
     """Return the videos of the updated store: the stored videos in their order, then new videos.
 
     The stored videos must have their present paths. With `keep_unlisted`, they keep their names,
-    and stay even if they are not listed.
+    and stay even if they are not listed. Without it, the listed ones are a whole dataset, and only
+    the video files stay that the user has added to its store.
     """
     by_url = {video.url: video for video in listed_videos}
+    are_frames = all(video.frames.files for video in listed_videos)
+    keeps_files = are_frames and any(stored.url in by_url for stored in stored_videos)
     videos = []
     for stored in stored_videos:
         if match := by_url.pop(stored.url, None):
             name = stored.name if keep_unlisted else clean_name(match.name)
             videos.append(replace(match, name=name))
-        elif keep_unlisted:
+        elif keep_unlisted or (keeps_files and not stored.frames.files):
             videos.append(stored)
 
     used_names = {video.name for video in videos}

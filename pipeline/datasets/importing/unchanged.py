@@ -1,0 +1,68 @@
+"""Tell the videos for which an import has nothing to do, without opening a frame or a mask.
+
+An import records for each video a hash of its sources, its options, and the files that the video
+then has. While `hash_state` returns the same, the import would write the same again.
+"""
+
+import os
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import suppress
+from pathlib import Path
+
+from vsodpipe import record_files
+from vsodpipe.datasets import given_flow
+from vsodpipe.datasets.importing import import_record
+from vsodpipe.datasets.importing.dataset_plan import FoundSource
+from vsodpipe.updates.hashes import hash_texts
+from vsodpipe.updates.record import MASKS, VideoEntry
+
+
+def find_unchanged(
+    dataset: Path, sources: Mapping[str, FoundSource], recorded: Sequence[VideoEntry]
+) -> dict[str, str]:
+    """Return name -> state, for those found videos that have their recorded state."""
+    conventions = import_record.read_conventions(dataset).get(MASKS, {})
+    return {
+        video.name: video.written
+        for video in recorded
+        if video.written and video.name in sources
+        if video.name in conventions or not video.labels.get(MASKS)
+        if video.written == hash_state(dataset, video.name, sources[video.name])
+    }
+
+
+def hash_state(dataset: Path, name: str, source: FoundSource) -> str:
+    """Return `VideoEntry.written`; empty for a video that every import has to read.
+
+    Converted masks may change by their object IDs alone, and given flow is rendered afterwards.
+    """
+    entry, video, settings = source.entry, source.video, source.finding.command.settings
+    if (video.masks and video.masks.origins) or not entry.labels.keys().isdisjoint(given_flow.KEYS):
+        return ""
+    options = [settings.reading_arguments, settings.unlabelled, settings.damaged]
+    map_names = sorted(text.partition("=")[0] for text in settings.maps or ())
+    given = [*options, settings.require_stride(), map_names, sorted(settings.dropped_keys)]
+    found = [entry.content, entry.images, entry.labels, *_name_sources(dataset, source)]
+    return hash_texts([repr(given), repr(found), *_list_files(dataset / name)])
+
+
+def _name_sources(dataset: Path, source: FoundSource) -> Iterator[str]:
+    """Yield the paths and patterns of a video and its labels, wherever the project lies."""
+    video = source.video
+    maps = source.finding.map_files.values()
+    label_sets = filter(None, [video.masks, *(files.get(video.name) for files in maps)])
+    for path in filter(None, [source.entry.path, video.pattern, *(s.source for s in label_sets)]):
+        # Windows has no relative path to another drive.
+        is_on_drive = Path(path).drive == dataset.absolute().drive
+        yield os.path.relpath(path, dataset) if is_on_drive else path
+    for files in source.label_files.values():  # their folders and names may tell the objects
+        yield from ("/".join(file.rsplit(os.sep, 2)[-2:]) for file in files)
+
+
+def _list_files(video_dir: Path) -> Iterator[str]:
+    """Yield the name and size of each file of a video, apart from its computed flow."""
+    for folder, _, names in os.walk(video_dir):
+        for name in () if record_files.FLOW in names else names:
+            with suppress(OSError):  # a broken link counts as missing
+                size = os.path.getsize(os.path.join(folder, name))
+                yield f"{os.path.basename(folder)}/{name} {size}"
