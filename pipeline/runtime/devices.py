@@ -13,8 +13,6 @@ from numpy.typing import NDArray
 from vsodpipe.errors import UsageError, format_notes
 from vsodpipe.runtime import cuda, pinned_memory
 from vsodpipe.runtime.python_call import spell_options
-
-# Engines of users import it from here.
 from vsodpipe.runtime.torch_threads import limit_threads
 
 log = logging.getLogger(__name__)

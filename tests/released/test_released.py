@@ -6,6 +6,7 @@ interrupted one, maps, scores.
 
 import hashlib
 import json
+import pickle
 import zipfile
 from collections.abc import Callable
 from pathlib import Path
@@ -73,6 +74,10 @@ def test_maps_and_scores_are_the_same(old: dict[str, Any], vsodpipe: Run) -> Non
     for file in files:
         maps = [images.read_map(Path(folder, file)) for folder in ("again", "runs/old/maps")]
         assert np.abs(np.subtract(*maps, dtype=int)).max() <= 1
+
+
+def test_the_path_in_pickled_flow_tensors_still_loads() -> None:
+    assert pickle.loads(b"cvsodpipe.stream.tensor_types\nFlow\n.") is vp.Flow
 
 
 def test_an_interrupted_training_continues(

@@ -124,6 +124,10 @@ def test_masks_with_a_suffix_and_flow_without_a_last_frame_are_aligned():
         files.save_image(Path(f"datasets/toy/a/FLOW/{frame}.png"), image)
     succeed("manifest toy")
     succeed("manifest --check")
+    (video,) = json.loads(Path("manifests/toy.json").read_text())["datasets"][0]["videos"]
+    masks, flows = ([Path(f[key]).stem for f in video["frames"]] for key in ("gt", "flow"))
+    assert masks == [f"{frame}_mask" for frame in SHORT.frames]
+    assert flows[:-1] == [str(frame) for frame in SHORT.frames[:-1]]
 
 
 def test_a_first_frame_without_flow_gets_that_of_the_second():
