@@ -16,9 +16,7 @@ WORDS = "bear\nBär/猫 = 1\n"
     [
         (b"", "utf-8"),
         (codecs.BOM_UTF8, "utf-8"),
-        (b"", "utf-16-le"),
         (codecs.BOM_UTF16_LE, "utf-16-le"),
-        (b"", "utf-16-be"),
         (codecs.BOM_UTF16_BE, "utf-16-be"),
         (codecs.BOM_UTF32_LE, "utf-32-le"),
         (codecs.BOM_UTF32_BE, "utf-32-be"),
@@ -30,32 +28,32 @@ def test_every_way_of_saving_gives_the_same_text(tmp_path, mark, encoding, line_
     assert text.read_text(file) == WORDS
 
 
-@pytest.mark.parametrize("words", ["", "a", "ab", "猫", "猫\n", "\n"])
-def test_short_texts(words):
-    assert text.decode_text(words.encode(), "x") == words
-    assert text.decode_text(words.encode("utf-16"), "x") == words
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
+@pytest.mark.parametrize("words", ["", "ab", "猫", "\n", "#$%^;;\x1b[2J", "# coding: utf-16\n"])
+def test_short_and_odd_texts(tmp_path, words, encoding):
+    (file := tmp_path / "list.txt").write_bytes(words.encode(encoding))
+    assert text.read_text(file) == words
 
 
 @pytest.mark.parametrize(
-    "data, cause",
+    "data",
     [
-        ("bear\nBär\n".encode("cp1252"), "line 2 is not UTF-8 text, .* Save the file as UTF-8"),
-        ("长猫\n".encode("gbk"), "line 1 is not UTF-8 text"),
-        (b"\x89PNG\r\n\x1a\n\0\0\0\rIHDR\0\0", "not a text file"),
-        (b"a\0b\0\0", "not a text file"),
-        ("bear\n".encode("utf-16") + b"data/cat/00000.png\n", "begins as UTF-16 but"),
-        (b"data/cat/00000.png\n" + "some rows\n".encode("utf-16-le"), "not a text file"),
+        "Bär\n".encode("cp1252"),
+        "长猫\n".encode("gbk"),
+        "bear\n".encode("utf-16-le"),
+        b"\x89PNG\r\n\x1a\n\0\0\0\rIHDR\0\0",
+        b"data/cat/00000.png\n" + "some rows\n".encode("utf-16-le"),  # `>>` of Windows PowerShell
     ],
 )
-def test_other_encodings_are_named(data, cause):
-    with pytest.raises(DataError, match=f"^list.txt: .*{cause}"):
-        text.decode_text(data, "list.txt")
+def test_other_encodings_are_refused(tmp_path, data):
+    (file := tmp_path / "list.txt").write_bytes(data)
+    with pytest.raises(DataError, match="list.txt: is not UTF-8 text. .*save the file as UTF-8"):
+        text.read_text(file)
 
 
-def test_names_of_files_keep_their_bytes():
-    assert text.decode_text(b"d\xefce\n", "x", file_names=True).encode(
-        errors="surrogateescape"
-    ) == (b"d\xefce\n")
+def test_names_of_files_keep_their_bytes(tmp_path):
+    (file := tmp_path / "list.txt").write_bytes(b"d\xefce\n")
+    assert text.read_text(file, file_names=True) == "d\udcefce\n"
 
 
 def test_toml(tmp_path):

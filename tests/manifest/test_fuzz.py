@@ -133,7 +133,7 @@ def test_any_bytes_as_rows(tmp_path: Path, data: bytes) -> None:
     [
         (b"", "is empty"),
         (b" \n", "is empty"),
-        (b"\xff\xfe\x00", "begins as UTF-16 but"),
+        (b"\xff\xfe\x00", "is not UTF-8 text"),
         (b"{" * 100_000, "not a JSON file"),
         (b'{"a":' * 100_000, "not a JSON file"),
         (b"[" * 100_000 + b"]" * 100_000, "not a JSON file"),

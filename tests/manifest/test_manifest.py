@@ -320,7 +320,7 @@ def test_faults_are_one_line_with_their_place(source: Source, change: dict, word
 def test_files_that_are_not_manifests(tmp_path: Path, text: str | bytes) -> None:
     file = tmp_path / "m.json"
     file.write_bytes(text if isinstance(text, bytes) else text.encode())
-    with pytest.raises(DataError, match=r"m\.json: (not a|line 1 is not UTF-8)"):
+    with pytest.raises(DataError, match=r"m\.json: (not a|is not UTF-8)"):
         read_manifest(file)
 
 

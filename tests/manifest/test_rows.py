@@ -133,7 +133,7 @@ def test_the_cause_is_named(here: Path, text: str, words: str) -> None:
 
 
 def test_another_code_page_is_named(here: Path) -> None:
-    with pytest.raises(DataError, match="line 1 is not UTF-8 text"):
+    with pytest.raises(DataError, match="is not UTF-8 text"):
         read(here, "data/Bär/RGB/0.png -\n", "cp1252")
 
 

@@ -163,7 +163,7 @@ def test_flow_of_unknown_origin(source: Source, tmp_path: Path) -> None:
         (b"#\na b c d\n", "row 2: expected `img gt"),
         (b"- a.png\n", "row 1: expected `img gt"),
         (b"http://x/a.jpg http://x/b.png\n", "row 1: expected file paths"),
-        (b"a\0.jpg b.png\n", "not a text file"),
+        (b"a\0.jpg b.png\n", "is not UTF-8 text"),
         (b"../../no/such.jpg b.png\n", "not found"),
         (b"\x1b[2J.jpg b.png\n", r"'\\x1b\[2J.jpg' not found"),
         (b"\xff\xfe\n\xff " * 1000, "row 1: expected `img gt"),

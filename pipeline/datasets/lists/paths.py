@@ -68,7 +68,7 @@ class PathResolver:
         spelling = self.find_spelling(expected_path)
         if spelling is None:
             if _NON_UTF8.search(path):
-                raise text.make_encoding_error(self.file, row_number)
+                raise text.make_encoding_error(self.file)
             raise DataError(f"{self.file}: row {row_number}: {shown(path)} not found. Restore it.")
         resolved_path = use_slashes(spelling)
         if self.say and (self.foreign_prefix or local_path != path or spelling != expected_path):
@@ -125,7 +125,7 @@ def _localise_path(path: str) -> str:
 
 def _make_not_found_error(file: Path, first_frame: str, roots: Sequence[Path]) -> DataError:
     if _NON_UTF8.search(first_frame):
-        return text.make_encoding_error(file, 1)
+        return text.make_encoding_error(file)
     cause = ""
     if variable := re.search(r"\$\w+|\$\{\w+\}|%\w+%", _localise_path(first_frame)):
         cause = f" {variable[0]} is not set here."

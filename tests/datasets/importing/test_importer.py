@@ -129,7 +129,7 @@ def test_a_split_without_videos_is_left_out_with_a_note(
 
 def test_a_list_that_is_not_utf8(official: Path, quiet: Reporter) -> None:
     (official / "ImageSets/2016/train.txt").write_bytes("b\u00e4r\n".encode("latin-1"))
-    with pytest.raises(DataError, match=r"train\.txt: line 1 is not UTF-8 text"):
+    with pytest.raises(DataError, match=r"train\.txt: is not UTF-8 text"):
         import_dataset("davis", official, official.parent / "datasets", quiet)
 
 

@@ -370,5 +370,5 @@ def test_a_lone_header_and_a_no_break_space_are_named() -> None:
     Path("videos.csv").write_text("path,caption\n")
     with pytest.raises(DataError, match="got only the header"):
         read_txt_manifest(Path("videos.csv"), None, None, None, KeptLines())
-    with pytest.raises(DataError, match="has a no-break space"):
+    with pytest.raises(DataError, match="a no-break space is no blank"):
         parse_toml("# é\nepochs =\u00a01\n", "recipe.toml")
