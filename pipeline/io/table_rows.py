@@ -1,7 +1,7 @@
 """Split the tables and lists that people and tools write into rows and cells.
 
-`TableText` is the one reader of tables. It reads what Python's `csv` writes, and it leaves a quote
-in the text unless the quote encloses a whole cell. `drop_comments` is the rule for `#`.
+`TableText` is the one reader of tables, and `csv` splits their cells. In a line that is not valid
+CSV, quotes are text. `drop_comments` is the rule for `#`.
 """
 
 import csv
@@ -10,26 +10,18 @@ from collections.abc import Callable, Container, Iterator, Sequence
 from itertools import groupby, islice, takewhile
 from typing import NamedTuple
 
-from vsodpipe.errors import DataError, counted, few
-from vsodpipe.io.images import IMAGE_SUFFIXES, VIDEO_SUFFIXES
+from vsodpipe.errors import counted, few
 
 SEPARATORS = "\t,;"
 MAX_HEADER_ROWS = 10
 """Rows of titles and headers that a table or list may have above its data."""
 _EMPTY_LINE = re.compile(r"[\s;,]*|\s*sep=.", re.IGNORECASE)
 """Spreadsheets write empty rows as separators, and may name theirs in a first row `sep=;`."""
-_FILE_SUFFIX = f"(?i:{'|'.join(map(re.escape, sorted({*IMAGE_SUFFIXES, *VIDEO_SUFFIXES})))})"
-_FILE_CELL = re.compile(f'[^"]*{_FILE_SUFFIX}')
-_NUMBER_CELL = re.compile(rf'(?!{_FILE_CELL.pattern}$)[^\s"]*\d')
-"""A number, a time or an ID such as `video12`."""
-_LONE_QUOTE = re.compile(r'"(?<=[^\t\n"]")[^\t\n"]')
-"""A quote within the text of a tab-separated cell, which `csv` would have doubled."""
-_IN_APOSTROPHES = "'(?:[^']|'')*+'"
-_FILE_IN_APOSTROPHES = re.compile(rf"'(?:[^']|'')*{_FILE_SUFFIX}' *(?:[\t,; ]|$)")
-_ALL_IN_APOSTROPHES = re.compile(rf"{_IN_APOSTROPHES}(?:{_IN_APOSTROPHES}|[-+.:\d\t,; ])*")
-"""A row in which every text is in apostrophes, as MATLAB and Python's `repr` write it."""
 
 Say = Callable[[str], None]
+
+# With a wrong separator a whole row is one cell, which `csv` would take for invalid beyond 128 kB.
+csv.field_size_limit(2**31 - 1)
 
 
 class Row(NamedTuple):
@@ -63,34 +55,13 @@ class TableText:
     def __init__(self, file: object, content: str) -> None:
         self.file = str(file)
         self._lines = content.split("\n")
-        self._has_lone_quotes = bool(_LONE_QUOTE.search(content))
-        apostrophe_count = sum(1 for line in self._lines if _ALL_IN_APOSTROPHES.fullmatch(line))
-        self._has_apostrophes = 2 * apostrophe_count >= sum(map(bool, self._lines))
 
     def read_rows(self, separator: str) -> Iterator[Row]:
-        """Yield all rows that are not empty, also comments. Raises DataError for a huge cell."""
-        position = 0
-        next_joinable = 0
-        while position < len(self._lines):
-            start = position
-            text = self._lines[start].strip(" ")
-            position += 1
-            if _EMPTY_LINE.fullmatch(text):
-                continue
-            cells = None
-            if text[0] == "'" and (self._has_apostrophes or _FILE_IN_APOSTROPHES.match(text)):
-                cells = split_line(text, separator)
-            elif '"' in text and start >= next_joinable:
-                cells, stop = self._read_quoted_row(start, separator)
-                if cells is None:  # Trying each of these lines again could take quadratic time.
-                    next_joinable = stop - 1
-                else:
-                    position = stop
-                    text = "\n".join(self._lines[start:stop]).strip(" ")
-            if cells is None:
-                cells = _split_cells(text, separator, '"')
-            if any(cells):
-                yield Row(start + 1, text, cells)
+        """Yield all rows that are not empty, also comments."""
+        for number, lines in self._join_quoted_lines(separator):
+            text = lines.strip(" ")
+            if not _EMPTY_LINE.fullmatch(text) and any(cells := split_line(text, separator)):
+                yield Row(number, text, cells)
 
     def read_first_rows(self, separator: str, count: int = MAX_HEADER_ROWS + 1) -> list[Row]:
         """Return a sample without comments, or with them if all rows begin with `#`."""
@@ -98,7 +69,10 @@ class TableText:
         return list(islice(rows, count)) or list(islice(self.read_rows(separator), count))
 
     def propose_headers(self, count: int = MAX_HEADER_ROWS) -> Iterator[list[Header]]:
-        """Yield the first `count` rows with each separator, and then the comments above them."""
+        """Yield the first `count` rows with each separator, and then the comments above them.
+
+        Spreadsheets have titles above the header, which `csv.Sniffer` does not expect.
+        """
         headers = []
         for separator in SEPARATORS:
             sample = self.read_first_rows(separator, count + 1)
@@ -122,59 +96,21 @@ class TableText:
                 skipped_rows.append(row)
         if skipped_rows:
             say(f"note: {self.file}: skipped {_list_lines(skipped_rows, 'above the header')}")
-        if header.separator == "\t" and (joined := [r for r in rows if _hides_rows(r.cells)]):
-            reason = "with a cell in quotes that goes on over tabs and line breaks"
-            say(f"note: {self.file}: has {_list_lines(joined, reason)}")
         return rows
 
-    def _read_quoted_row(self, start: int, separator: str) -> tuple[list[str] | None, int]:
-        """Return the cells of a row, and the index after the last line that was read.
-
-        The cells are None if the row is not what `csv` would write.
-        """
-        lines = (f"{self._lines[n]}\n" for n in range(start, len(self._lines)))
+    def _join_quoted_lines(self, separator: str) -> Iterator[tuple[int, str]]:
+        """Yield the number and the text of each row; a cell in quotes may have several lines."""
+        lines = (f"{line}\n" for line in self._lines)
         reader = csv.reader(lines, delimiter=separator, skipinitialspace=True, strict=True)
-        # Tab-separated tables often quote nothing, so a quotation may close in a later row.
-        is_unquoted = separator == "\t" and self._has_lone_quotes
-        try:
-            cells = next(reader)
-        except csv.Error as error:
-            is_too_long = "field limit" in str(error) and not is_unquoted
-            if is_too_long and self._has_closing_quote(start + 1, separator):
-                raise DataError(
-                    f"{self.file}, line {start + 1}: has a cell of over {csv.field_size_limit()} "
-                    "characters. Shorten it, or close its quote."
-                ) from error
-            return None, start + reader.line_num
-        stop = start + reader.line_num
-        if separator == "\t" and _hides_rows(cells):
-            if is_unquoted or _are_alike(self._lines[start:stop]):
-                return None, stop
-        if separator == " " and not cells[-1]:  # a blank at the end of the line
-            cells.pop()
-        return [cell.strip() for cell in cells], stop
-
-    def _has_closing_quote(self, start: int, separator: str) -> bool:
-        """Return whether the first quote from the line `start` on ends a cell."""
-        for position in range(start, len(self._lines)):
-            _, quote, rest = self._lines[position].replace('""', "").partition('"')
-            if quote:
-                return rest[:1] in ("", separator)
-        return False
-
-
-def _hides_rows(cells: Sequence[str]) -> bool:
-    return any("\n" in cell and "\t" in cell for cell in cells)
-
-
-def _are_alike(lines: Sequence[str]) -> bool:
-    """Return whether lines have equally many tabs, and a column of numbers, IDs or file names."""
-    rows = [line.split("\t") for line in lines if line]
-    if len(set(map(len, rows))) > 1:
-        return False
-    columns = zip(*rows, strict=True)
-    forms = (_FILE_CELL, _NUMBER_CELL)
-    return any(all(map(form.fullmatch, column)) for column in columns for form in forms)
+        while (start := reader.line_num) < len(self._lines):
+            try:
+                cells = next(reader)
+                # Tab-separated tables often quote nothing, so a quotation may close in a later row.
+                is_one_row = separator != "\t" or not any("\n" in c and "\t" in c for c in cells)
+            except csv.Error:
+                is_one_row = False
+            row_lines = self._lines[start : reader.line_num]
+            yield from enumerate(["\n".join(row_lines)] if is_one_row else row_lines, start + 1)
 
 
 def split_lines(content: str) -> Iterator[tuple[int, str]]:
@@ -185,21 +121,12 @@ def split_lines(content: str) -> Iterator[tuple[int, str]]:
 
 
 def split_line(line: str, separator: str) -> list[str]:
-    """Return the cells of a line of a list, whose quotes are apostrophes if its first ones are."""
-    has_apostrophes = line[:1] == "'" and re.match(f"{_IN_APOSTROPHES} *({separator}|$)", line)
-    return _split_cells(line, separator, "'" if has_apostrophes else '"')
-
-
-def _split_cells(line: str, separator: str, quote: str) -> list[str]:
-    reader = csv.reader(
-        [line], delimiter=separator, quotechar=quote, skipinitialspace=True, strict=True
-    )
+    """Return the cells of a row, without the blanks around them."""
     try:
-        return [cell.strip() for cell in next(reader)]
-    except csv.Error:  # a quote that encloses no whole cell is part of the text
-        quoted = f"{quote}((?:[^{quote}]|{quote}{quote})*+){quote} *(?={separator}|$)"
-        cells = re.findall(f"{separator} *(?:{quoted}|([^{separator}]*))", separator + line)
-        return [(plain or inner.replace(quote + quote, quote)).strip() for inner, plain in cells]
+        (cells,) = csv.reader([line], delimiter=separator, skipinitialspace=True, strict=True)
+    except csv.Error:  # a quote that encloses no whole cell is text
+        cells = line.split(separator)
+    return [cell.strip() for cell in cells]
 
 
 def drop_comments(

@@ -127,7 +127,7 @@ def _find_video(row: Row) -> str:
     if len(row.cells) > 1 and (video := next(filter(is_video_file, row.cells), "")):
         return video
     for separator in table_rows.SEPARATORS:  # lists that were joined may differ in them
-        if separator in row.text or row.text.startswith(("'", '"')):
+        if separator in row.text or row.text.startswith('"'):
             if video := next(filter(is_video_file, table_rows.split_line(row.text, separator)), ""):
                 return video
     # A path may contain spaces, so take the longest start of the row that names a video file.
