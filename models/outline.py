@@ -13,7 +13,7 @@ from typing import Any
 from vsodpipe.errors import unknown
 from vsodpipe.io.text import read_toml
 from vsodpipe.models.recipe import Data, Stage
-from vsodpipe.models.recipe_toml import apply_assignments
+from vsodpipe.models.recipe_toml import parse_assignments
 
 _FOLDER = Path(__file__).with_name("networks")
 _STAGES_LINE = "STAGES = read_stages(__file__, Options)"
@@ -34,7 +34,7 @@ def check_names(model: str, stages: Sequence[str], assignments: Sequence[str]) -
         if name not in known_stages:
             raise unknown(f"stage of {model}", name, known_stages)
     options = make_dataclass("Options", [(name, Any, None) for name in list_options(model)])
-    apply_assignments(Stage(name="", network=options(), data=Data()), assignments)
+    parse_assignments(Stage(name="", network=options(), data=Data()), assignments)
 
 
 def list_stages(model: str) -> list[str]:

@@ -4,17 +4,19 @@ Unknown keys and wrong types raise UsageError with a suggestion.
 """
 
 import ast
-import copy
 import inspect
 import json
 import os
-import re
 import tomllib
-import types
 import typing
 from collections.abc import Iterable, Mapping
 from dataclasses import MISSING, asdict, fields, is_dataclass, replace
+from functools import cache
 from typing import Any, Literal, TypeVar
+
+import tomlkit
+from pydantic import TypeAdapter
+from tomlkit.items import Item, Table
 
 from vsodpipe.errors import UsageError, names_of, unknown
 from vsodpipe.runtime.python_call import name_option
@@ -61,48 +63,71 @@ def override(recipe: R, assignments: Iterable[str]) -> R:
     Keys that depend on each other are checked after the last assignment, so they can be given in
     any order. Raises UsageError for unknown keys and wrong types.
     """
-    return _check_recipe(apply_assignments(recipe, assignments))
+    return _replace_nested(recipe, parse_assignments(recipe, assignments))
 
 
-def apply_assignments(recipe: R, assignments: Iterable[str]) -> R:
-    """Like `override`, but check only names and types, and not whether the values fit together."""
+def parse_assignments(recipe: Any, assignments: Iterable[str]) -> dict[str, Any]:
+    """Return the nested values that `override` would change. Only names and types are checked."""
+    changes: dict[str, Any] = {}
     for text in assignments:
         key, sep, raw = text.partition("=")
         if not sep:
             raise UsageError(
                 f"{name_option('set')} {text!r}: expected key=value, for example optim.lr=1e-4."
             )
-        key = key.strip()
-        change = _nest_change(recipe, key.split("."), _parse_value(raw.strip()), key)
-        recipe = _apply_change(recipe, change, "")
-    return recipe
+        _add_change(changes, recipe, key.strip(), _parse_value(raw.strip()))
+    return changes
 
 
-def _apply_change(recipe: R, change: Mapping[str, Any], where: str) -> R:
-    """Return a copy of `recipe` with one nested value, of which only the type is checked."""
-    ((key, value),) = change.items()
-    names = [field.name for field in fields(recipe)]  # type: ignore[arg-type]
-    if key not in names:
-        groups = [name for name in names if is_dataclass(getattr(recipe, name))]
-        if meant := [f"{where}{g}.{key}" for g in groups if key in vars(getattr(recipe, g))]:
-            raise UsageError(
-                f"unknown recipe key {where + key!r}. Did you mean {' or '.join(meant)}?"
-            )
-        raise unknown("recipe key", where + key, (where + name for name in names))
-    if is_dataclass(part := getattr(recipe, key)):
-        value = _apply_change(part, value, f"{where}{key}.")
-    else:
-        value = _convert_value(typing.get_type_hints(type(recipe))[key], value, where + key)
-    changed = copy.copy(recipe)
-    object.__setattr__(changed, key, value)  # `replace` would run `__post_init__`
-    return changed
+def _parse_value(raw: str) -> Any:
+    try:
+        return tomllib.loads(f"x = {raw}")["x"]
+    except (ValueError, RecursionError):
+        return raw  # a string without quotes
 
 
-def _check_recipe(recipe: R) -> R:
-    """Build `recipe` and its parts again, which raises UsageError for values that do not fit."""
-    values = {field.name: getattr(recipe, field.name) for field in fields(recipe)}  # type: ignore[arg-type]
-    parts = {key: _check_recipe(value) for key, value in values.items() if is_dataclass(value)}
-    return replace(recipe, **parts)  # type: ignore[type-var]
+def _add_change(changes: dict[str, Any], group: Any, key: str, value: Any, where: str = "") -> None:
+    """Put the `value` of a dotted `key` of the dataclass `group` into its nested `changes`."""
+    name, dot, rest = key.partition(".")
+    current = changes.get(name, vars(group).get(name))
+    if is_dataclass(part := vars(group).get(name)):
+        if not dot:
+            inner = (f"{where}{key}.{field.name}" for field in fields(part))
+            raise UsageError(f"recipe key {where}{key} is a group. Its keys: {', '.join(inner)}.")
+        _add_change(changes.setdefault(name, {}), part, rest, value, f"{where}{name}.")
+        return
+    if name not in vars(group) or (dot and not isinstance(current, dict)):
+        raise _make_key_error(group, key, where)
+    kind = typing.get_type_hints(type(group))[name]
+    if dot:
+        value = _set_entry(current, typing.get_args(kind)[-1], rest, value, f"{where}{name}.")
+    changes[name] = _convert_value(kind, value, where + name)
+
+
+def _make_key_error(group: Any, key: str, where: str) -> UsageError:
+    """Return the error for an unknown `key`, which names the inner groups that have such a key."""
+    parts = {name: part for name, part in vars(group).items() if is_dataclass(part)}
+    if meant := [f"{where}{name}.{key}" for name, part in parts.items() if key in vars(part)]:
+        return UsageError(f"unknown recipe key {where + key!r}. Did you mean {' or '.join(meant)}?")
+    return unknown("recipe key", where + key, (where + name for name in vars(group)))
+
+
+def _set_entry(entries: Any, kind: Any, key: str, value: Any, where: str) -> dict[str, Any]:
+    """Return a dictionary with a new entry of this `kind`, or with a new field of that entry."""
+    name, dot, field_name = key.rpartition(".")  # module names have dots
+    if dot and is_dataclass(kind):
+        entry = entries.get(name) or typing.cast(type, kind)()
+        return {**entries, name: update(entry, {field_name: value}, f"{where}{name}.")}
+    return {**entries, key: value}
+
+
+def _replace_nested(recipe: Any, changes: Mapping[str, Any]) -> Any:
+    """Build each changed group once, which raises UsageError for values that do not fit."""
+    values = {}
+    for name, value in changes.items():
+        part = getattr(recipe, name)
+        values[name] = _replace_nested(part, value) if is_dataclass(part) else value
+    return replace(recipe, **values)
 
 
 def list_assignments(settings: Any) -> list[str]:
@@ -119,7 +144,7 @@ def list_assignments(settings: Any) -> list[str]:
         if isinstance(value, Mapping) and value:
             assignments += list_assignments({f"{key}.{inner}": v for inner, v in value.items()})
         else:
-            assignments.append(f"{key}={_format_value(_simplify_value(key, value))}")
+            assignments.append(f"{key}={_make_item(_simplify_value(key, value)).as_string()}")
     return assignments
 
 
@@ -141,27 +166,41 @@ def to_toml(recipe: Any, *, explain: bool = False) -> str:
 
     `recipe` is a dataclass or a dictionary of them. `explain` adds a comment above each key.
     """
-    return "\n".join(_format_table(recipe, "", explain)).strip() + "\n"
+    document = tomlkit.document()
+    _fill_table(document, recipe, explain)
+    return document.as_string().lstrip()
 
 
-def _format_table(table: Any, prefix: str, explain: bool) -> list[str]:
-    notes = read_field_docs(type(table)) if explain and is_dataclass(table) else {}
-    if is_dataclass(table):
-        table = {field.name: getattr(table, field.name) for field in fields(table)}
-    lines = []
-    groups = []
-    for key, value in table.items():
-        note = [f"# {notes[key]}"] if key in notes else []
-        if is_dataclass(value) or isinstance(value, dict):
-            name = f"{prefix}{_format_key(key)}"
-            groups += ["", *note, f"[{name}]", *_format_table(value, f"{name}.", explain)]
+def _fill_table(table: tomlkit.TOMLDocument | Table, group: Any, explain: bool) -> None:
+    """Add the keys of a dataclass or dictionary to a TOML table."""
+    notes = read_field_docs(type(group)) if explain and is_dataclass(group) else {}
+    values = vars(group) if is_dataclass(group) else group
+    subtables = [key for key in values if is_dataclass(values[key]) or type(values[key]) is dict]
+    for key in sorted(values, key=subtables.__contains__):
+        item: Item
+        if key in subtables:
+            table.add(tomlkit.nl())
+            item = tomlkit.table(is_super_table=False)
+            _fill_table(item, values[key], explain)
         else:
-            lines += [*note, f"{_format_key(key)} = {_format_value(value)}"]
-    return lines + groups
+            item = _make_item(values[key])
+        if key in notes:
+            table.add(tomlkit.comment(notes[key]))
+        table.add(key, item)
+        item.trivia.indent = ""  # tomlkit would part a table from its comment
+
+
+def _make_item(value: Any) -> Item:
+    """Return a value that fits on the line of its key."""
+    if isinstance(value, list | tuple):
+        return tomlkit.item([_make_item(entry) for entry in value])
+    if value is None:
+        return tomlkit.item("none")  # TOML has no null; _convert_value reads it back
+    return tomlkit.inline_table() if value == {} else tomlkit.item(value)
 
 
 def read_field_docs(kind: type) -> dict[str, str]:
-    """Return the docstrings of the fields of a dataclass."""
+    """Return the docstrings of the fields of a dataclass; pydantic omits the inherited ones."""
     parent = kind.__mro__[1]
     notes = {} if parent is object else read_field_docs(parent)
     try:
@@ -177,88 +216,32 @@ def read_field_docs(kind: type) -> dict[str, str]:
     return notes
 
 
-def _format_key(key: str) -> str:
-    return key if re.fullmatch("[A-Za-z0-9_-]+", key) else _format_value(key)
-
-
-def _format_value(value: Any) -> str:
-    if value is None:
-        return '"none"'  # TOML has no null; _convert_value reads it back
-    if isinstance(value, bool):
-        return str(value).lower()
-    if isinstance(value, str):
-        return json.dumps(value, ensure_ascii=False).replace("\x7f", "\\u007f")
-    if isinstance(value, list | tuple):
-        return "[" + ", ".join(_format_value(v) for v in value) + "]"
-    return repr(value)
-
-
-def _parse_value(raw: str) -> Any:
-    try:
-        return tomllib.loads(f"x = {raw}")["x"]
-    except (ValueError, RecursionError):
-        return raw  # a string without quotes
-
-
-def _nest_change(recipe: Any, path: list[str], value: Any, key: str) -> dict[str, Any]:
-    """Return the change of one key in the form that `update` takes."""
-    head, *rest = path
-    current: Any = getattr(recipe, head, None)
-    if is_dataclass(current):
-        if not rest:
-            inner = (f"{key}.{f.name}" for f in fields(current))
-            raise UsageError(f"recipe key {key} is a group. Its keys: {', '.join(inner)}.")
-        return {head: _nest_change(current, rest, value, key)}
-    if rest and not isinstance(current, dict):
-        known = (f.name for f in fields(recipe))
-        raise unknown("recipe key", key, (key.removesuffix(".".join(path)) + n for n in known))
-    if rest:
-        kind = typing.get_args(typing.get_type_hints(type(recipe))[head])[-1]
-        *names, last = rest  # module names have dots
-        if names and is_dataclass(kind):
-            old = current.get(".".join(names)) or typing.cast(type, kind)()
-            value = update(old, {last: value}, key.removesuffix(last))
-            rest = names
-        value = {**current, ".".join(rest): value}
-    return {head: value}
-
-
 def _convert_value(kind: Any, value: Any, key: str) -> Any:
-    """Convert `value` to `kind`; integers are valid floats, and lists valid tuples.
-
-    Raises UsageError, which names the recipe `key`.
-    """
+    """Convert `value` to `kind`. Raises UsageError, which names the recipe `key`."""
     origin = typing.get_origin(kind)
     args = typing.get_args(kind)
-    if kind is Any:
+    if kind is Any or (is_dataclass(kind) and isinstance(value, typing.cast(type, kind))):
         return value
     if is_dataclass(kind) and isinstance(value, Mapping):
         return from_dict(typing.cast(type, kind), value, f"{key}.")
-    if is_dataclass(kind) and isinstance(value, typing.cast(type, kind)):
-        return value
-    if origin is Literal:
-        if value in args:
-            return value
-        raise unknown(f"value of recipe key {key}:", str(value), map(str, args))
-    if origin is types.UnionType and type(None) in args and value in (None, "none"):
-        return None
-    if kind == int | float and isinstance(value, float):
-        return value
-    if origin is types.UnionType:
-        return _convert_value(next(a for a in args if a is not type(None)), value, key)
-    if origin is tuple and isinstance(value, list | tuple):
-        kinds = [args[0]] * len(value) if args[-1] is Ellipsis else list(args)
-        if len(kinds) == len(value):
-            return tuple(_convert_value(k, v, key) for k, v in zip(kinds, value, strict=True))
     if origin is dict and isinstance(value, Mapping):
         return {str(k): _convert_value(args[1], v, f"{key}.{k}") for k, v in value.items()}
-    if kind is float and isinstance(value, int) and not isinstance(value, bool):
-        return float(value)
-    if kind is bool or not isinstance(value, bool):  # True is an int in Python
-        if isinstance(kind, type) and isinstance(value, kind):
-            return value
-    name = getattr(kind, "__name__", None) if origin is None else str(kind)
-    raise UsageError(f"recipe key {key}: expected {name}, got {value!r}.")
+    is_none = type(None) in args and value == "none"
+    try:
+        # For JSON, the strict mode takes lists as tuples and 1 as 1.0, but not "1" or true as 1.
+        return _make_adapter(kind).validate_json(
+            json.dumps(None if is_none else value), strict=True
+        )
+    except (ValueError, TypeError) as error:
+        if origin is Literal:
+            raise unknown(f"value of recipe key {key}:", str(value), map(str, args)) from error
+        expected = kind.__name__ if origin is None else kind
+        raise UsageError(f"recipe key {key}: expected {expected}, got {value!r}.") from error
+
+
+@cache
+def _make_adapter(kind: Any) -> TypeAdapter[Any]:
+    return TypeAdapter(kind)
 
 
 def positive(owner: object, *names: str) -> None:

@@ -13,9 +13,9 @@ from dataclasses import asdict, dataclass, field, fields
 from functools import cache
 from importlib import resources
 from pathlib import Path
-from typing import Annotated, Any
+from typing import Annotated, Any, Literal
 
-from pydantic import BeforeValidator, ConfigDict, TypeAdapter, ValidationError, with_config
+from pydantic import BeforeValidator, ConfigDict, Field, TypeAdapter, ValidationError, with_config
 
 from vsodpipe import arrays
 from vsodpipe.datasets.user_maps import MapName
@@ -25,9 +25,7 @@ from vsodpipe.io.text import make_name_key, parse_toml, read_text
 
 OVERRIDABLE_CARDS = ("davis17", "davis17u")
 """Built-in cards that private cards may override, as earlier versions left these names free."""
-KINDS = ("video", "image")
-"""Kinds of datasets: videos or still images."""
-MASK_RULES = ("objects", "soft", "half", "maximum", "union", "lossy", "fbms")
+MaskRule = Literal["objects", "soft", "half", "maximum", "union", "lossy", "fbms"]
 """The mask rules, described in `importing/mask_rules.py`."""
 PRIVATE_FOLDER = "cards"
 """Folder of the data root with private cards."""
@@ -51,8 +49,8 @@ class DownloadLayout:
     maps: Mapping[str, str] = field(default_factory=dict)
     """The pattern of each map, by `KEY` or `KEY:ROLE` as in `--map`. Built-in ones, such as depth,
     may also be fields of their own."""
-    mask: str = "objects"
-    """How the masks are converted on import; one of `MASK_RULES`."""
+    mask: MaskRule = "objects"
+    """How the masks are converted on import."""
 
 
 @with_config(ConfigDict(extra="forbid"))
@@ -88,17 +86,17 @@ class Card:
     """The first part of the names of its datasets, such as `DAVIS`."""
     title: str
     home: str
-    layouts: tuple[DownloadLayout, ...]
-    splits: dict[str, CardSplit]
+    layouts: Annotated[tuple[DownloadLayout, ...], Field(min_length=1)]
+    splits: Annotated[dict[str, CardSplit], Field(min_length=1)]
     download: str | None = None
     terms: str | None = None
     citation: str | None = None
-    kind: str = "video"
+    kind: Literal["video", "image"] = "video"
     annotation: str = "dense"
     """`dense`, or a description of the frames that have a mask."""
     protocol: str | None = None
     """The name of the evaluation protocol."""
-    step: int = 1
+    step: Annotated[int, Field(ge=1)] = 1
     """Import every Nth frame by default."""
     folders: tuple[str, ...] = ()
     """Other names of the unpacked folder."""
@@ -176,8 +174,7 @@ def parse_card(key: str, text: str, origin: str, file: Path | None = None) -> Ca
         if reserved_fields := values.keys() & _RESERVED_FIELDS:
             reserved = next(iter(reserved_fields))
             raise DataError(f"{origin}: not a valid card: unknown field {reserved}. Remove it.")
-        splits = values.get("splits", {})
-        if isinstance(splits, dict):
+        if isinstance(splits := values.get("splits"), dict):
             values["splits"] = {name: _complete_split(split) for name, split in splits.items()}
         if isinstance(values.get("layouts"), list):
             values["layouts"] = list(map(_gather_maps, values["layouts"]))
@@ -223,8 +220,9 @@ def _complete_split(values: Any) -> Any:
 
 
 def _describe_validation_error(error: ValidationError) -> str:
-    """Return the first fault that pydantic found, with its place in the file."""
-    fault = error.errors(include_url=False, include_input=False)[0]
+    """Return one fault with its place in the file; a misspelt field comes before a missing one."""
+    faults = error.errors(include_url=False, include_input=False)
+    fault = min(faults, key=lambda fault: fault["type"] == "missing")
     field_path = ".".join(str(step) for step in fault["loc"])
     if fault["type"] == "missing":
         return f"{field_path} is missing"
@@ -243,17 +241,7 @@ def _describe_validation_error(error: ValidationError) -> str:
 
 def _find_invalid_value(card: Card) -> str | None:
     """Describe the first invalid value of a card; None if all are valid."""
-    if card.kind not in KINDS:
-        return f"kind {card.kind!r}: expected {' or '.join(KINDS)}"
-    if not card.layouts:
-        return "layouts is missing"
-    if not card.splits:
-        return "splits is missing"
-    if card.step < 1:
-        return f"step {card.step} is below 1"
     for layout in card.layouts:
-        if layout.mask not in MASK_RULES:
-            return f"mask {layout.mask!r}: expected one of {', '.join(MASK_RULES)}"
         try:
             for name in layout.maps:
                 MapName.parse(name)

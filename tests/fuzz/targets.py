@@ -309,7 +309,7 @@ def picture(folder: Path) -> Made:
             lambda: fbms.read_regions(file),
             *(
                 lambda rule=rule: mask_rules.read_mask_of_size(rule, (file,), (9, 12))
-                for rule in (WHITE_ON_BLACK, *card.MASK_RULES[2:-1])
+                for rule in (WHITE_ON_BLACK, "half", "maximum", "union", "lossy")
             ),
         ]
         refused = None

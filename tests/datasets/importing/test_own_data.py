@@ -457,11 +457,11 @@ L = '[[layouts]]\nimg="a"\n'
         (H + L, "splits is missing"),
         (H + "nam=1\n" + L, "at nam: unknown field 'nam'. Did you mean name?"),
         (H + L + 'msk="x"\n', "at layouts.0.msk: unknown field 'msk'. Did you mean mask?"),
-        (H + L + 'mask="x"\n[splits.a]\n', "mask 'x': expected one of objects"),
+        (H + L + 'mask="x"\n[splits.a]\n', "mask: Input should be 'objects'"),
         (H + L + "[splits.a]\ncont=3\n", "at splits.a.cont: .*Did you mean count?"),
         (H + L + '[splits.a]\ncount="x"\n', "at splits.a.count: .*valid integer"),
         (H + L + '[splits.a]\nvideos={b="x"}\n', "at splits.a.videos.b"),
-        (H + 'kind="film"\n' + L + "[splits.a]\n", "kind 'film': expected video or image"),
+        (H + 'kind="film"\n' + L + "[splits.a]\n", "kind: Input should be 'video' or 'image'"),
         (
             H + 'pattern="("\n' + L + "[splits.a]\n",
             r"pattern '\(' is not a valid regular expression",
