@@ -138,23 +138,11 @@ def test_boxes_are_a_coco_file(tmp_path: Path) -> None:
     assert row["segmentation"]["size"] == [HEIGHT, WIDTH]
 
 
-def test_run_lengths_are_those_of_pycocotools() -> None:
-    mask = np.zeros((5, 7), bool)
-    mask[1:4, 2:5] = True
-    assert regions._encode_rle(mask) == ";320009"
-
-
-@pytest.mark.parametrize(
-    ("runs", "text"),
-    [
-        ([0, 15], "0?"),
-        ([16, 1000], "`0Xo0"),  # a digit of 16 or more needs another one for the sign
-        ([1, 5, 20, 4, 3], "15d0O_O"),  # the last two are the differences -1 and -17
-    ],
-)
-def test_long_and_shrinking_runs(runs, text):
-    mask = np.repeat(np.arange(len(runs)) % 2 == 1, runs)
-    assert regions._encode_rle(mask[None]) == text
+def test_run_lengths_go_column_by_column() -> None:
+    saliency = np.zeros((5, 7), np.uint8)
+    saliency[1:4, 2:5] = 255
+    (region,) = regions.find_regions(saliency)
+    assert region.to_coco()["segmentation"] == {"size": [5, 7], "counts": ";320009"}
 
 
 def test_a_region_begins_at_level_128_and_at_a_2000th_of_the_frame():

@@ -6,6 +6,7 @@ from typing import Any
 import cv2
 import numpy as np
 from numpy.typing import NDArray
+from pycocotools import mask as coco_mask
 
 from vsodpipe.errors import DataError, UsageError
 from vsodpipe.io.image_arrays import quantise_maps, to_array
@@ -27,7 +28,8 @@ class Region:
 
     def to_coco(self) -> dict[str, Any]:
         """Return the region as in COCO, with compressed RLE."""
-        rle = {"size": list(self.mask.shape), "counts": _encode_rle(self.mask)}
+        counts = coco_mask.encode(np.asfortranarray(self.mask, np.uint8))["counts"]
+        rle = {"size": list(self.mask.shape), "counts": counts.decode()}
         geometry = {"segmentation": rle, "area": int(self.mask.sum()), "bbox": list(self.box)}
         return {**geometry, "category_id": 1, "iscrowd": 0, "score": round(self.score, 4)}
 
@@ -88,23 +90,3 @@ def detections(saliency: Any) -> Any:
         confidence=np.array([part.score for part in parts], np.float32),
         class_id=np.zeros(len(parts), int),
     )
-
-
-def _encode_rle(mask: NDArray[np.bool_]) -> str:
-    """Return the compressed RLE of a `mask`, column by column, as COCO's tools read it.
-
-    Each number is the difference to the last but one, in digits of 5 bits, the lowest first.
-    """
-    pixels = np.concatenate([[False], mask.ravel(order="F")])
-    changes = np.flatnonzero(np.diff(pixels))
-    counts = np.diff(np.concatenate([[0], changes, [mask.size]])).tolist()
-    text = []
-    for place, count in enumerate(counts):
-        number = count - counts[place - 2] if place > 2 else count
-        while True:
-            number, digit = divmod(number, 32)
-            is_last = number == (-1 if digit & 16 else 0)
-            text.append(chr(48 + digit + (0 if is_last else 32)))
-            if is_last:
-                break
-    return "".join(text)

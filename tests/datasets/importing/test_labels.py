@@ -3,6 +3,7 @@
 import base64
 import json
 import shutil
+import zlib
 from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Any
@@ -13,7 +14,7 @@ import pytest
 from PIL import Image
 
 from vsodpipe.datasets import catalogue
-from vsodpipe.datasets.importing.annotations import image_names, polygons, rle
+from vsodpipe.datasets.importing.annotations import image_names
 from vsodpipe.datasets.importing.import_types import ImportSettings
 from vsodpipe.datasets.importing.user_videos import import_own
 from vsodpipe.datasets.masks import mask_decoding
@@ -293,11 +294,6 @@ def test_a_gif_for_each_mask(frames: Path) -> None:
     check(imported(frames, frames.parent / "gifs"), DOGS)
 
 
-def test_the_compressed_runs_of_coco() -> None:
-    """The text is from the reference implementation, for these runs."""
-    assert rle.parse_coco_rle("54b0") == [5, 4, 18]
-
-
 @pytest.mark.parametrize("text", ['{"shapes": [{}], "imageHeight": 4}', "[{"])
 def test_damaged_exports_are_named(frames: Path, text: str) -> None:
     write_bytes(frames.parent / "export/a.json", text.encode())
@@ -318,7 +314,8 @@ def write_cvat_of_size(folder: Path, height: int, width: int) -> None:
 
 def write_labelme_of_size(folder: Path, height: int, width: int) -> None:
     small = png(DOGS[0])
-    content = small[:16] + width.to_bytes(4) + height.to_bytes(4) + small[24:]
+    header = b"IHDR" + width.to_bytes(4) + height.to_bytes(4) + small[24:29]
+    content = small[:12] + header + zlib.crc32(header).to_bytes(4) + small[33:]
     shape = {"label": "dog", "shape_type": "mask", "points": [[0, 0], [1, 1]]}
     shape["mask"] = base64.b64encode(content).decode()
     about = {"shapes": [shape], "imageHeight": H, "imageWidth": W}
@@ -358,31 +355,6 @@ def test_a_damaged_bitmap_of_labelme_is_named(frames: Path) -> None:
     write_labelme_of_size(frames.parent / "export", H, W + 1)
     with pytest.raises(DataError, match=f"{NAMES[0]}.json: .*damaged PNG"):
         imported(frames, frames.parent / "export")
-
-
-@pytest.mark.parametrize(
-    ("vertices", "counts"),
-    [
-        ([10, 10, 30, 10, 30, 30], "R>1W11O1O1O1O1O1O1O1O1O1O1O1O1O1O1O1O1O1UP1"),
-        (
-            [3.3, 2.7, 50.1, 9.5, 41.6, 37.2, 20.5, 15.5, 6, 33],
-            "k31W1;E<D5KO2N1O1O1N2O1O1O2N1N2O1O1O1O1010O1O2N1O1O1O100O1O1O1O1O1O100O1O1O1O1O1OM4L3M3"
-            "M3L4M3M3MZ7",
-        ),
-        (
-            [-5, -4, 70, 12, 20, 55],
-            "09o02N2N3M2N3M2N2N3M2N2N3M2N2NY10gN0000001O000000001O000000001O000000001O00000O2N1O1O10"
-            "0O2N1O1O1O1O2O0O1O1O1O2N1OH",
-        ),
-    ],
-)
-def test_polygons_equal_those_of_pycocotools(vertices, counts):
-    """The RLE is from pycocotools 2.0.11: centres on an edge, fractions, parts outside."""
-    lengths = rle.parse_coco_rle(counts)
-    expected = np.repeat(np.arange(len(lengths)) % 2 == 1, lengths).reshape(W, H).T
-    mask = np.zeros((H, W), np.uint8)
-    polygons.fill_polygon(mask, np.reshape(vertices, (-1, 2)).astype(float))
-    np.testing.assert_array_equal(mask > 0, expected)
 
 
 def cvat_video(folder, tracks, meta=""):

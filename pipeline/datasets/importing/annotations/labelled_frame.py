@@ -77,8 +77,7 @@ class LabelledFrame:
         """Add an object made of polygons (n, 2). As in COCO, integers are the corners of pixels."""
 
         def draw(canvas: Canvas) -> None:
-            for points in parts:
-                polygons.fill_polygon(canvas, points, 1)
+            canvas[:] = polygons.rasterise_polygons(parts, *self.size)
 
         self._add_shape(name, draw)
 

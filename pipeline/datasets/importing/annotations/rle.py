@@ -1,11 +1,17 @@
 """Decode the bitmaps in exports of labelling tools: run-length encodings (RLE) and PNGs."""
 
 import io
-from collections.abc import Sequence
+import re
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
 
 import numpy as np
 from numpy.typing import NDArray
-from PIL import Image
+from PIL.PngImagePlugin import PngImageFile
+from pycocotools import mask as coco_mask
+
+_COMPRESSED_RUNS = re.compile("(?:[P-o]{0,5}[0-O])++")
+"""Whole numbers of up to 30 bits. pycocotools reads past the end of a truncated one."""
 
 
 def decode_rle(
@@ -20,27 +26,21 @@ def decode_rle(
 
 def decode_coco_rle(counts: str | Sequence[int], height: int, width: int) -> NDArray[np.bool_]:
     """Return the mask (H, W) of a COCO RLE, whose `counts` may be a compressed string."""
-    runs = parse_coco_rle(counts) if isinstance(counts, str) else counts
-    return decode_rle(runs, height, width, by_column=True)
+    if not isinstance(counts, str):
+        return decode_rle(counts, height, width, by_column=True)
+    # pycocotools refuses runs that are too long, but leaves pixels unset after short ones.
+    if not _COMPRESSED_RUNS.fullmatch(counts) or _fit_into(counts, height * width - 1):
+        raise ValueError(f"runs that do not fill {width}x{height} pixels")
+    return coco_mask.decode({"size": [height, width], "counts": counts}).view(np.bool_)
 
 
-def parse_coco_rle(text: str) -> list[int]:
-    """Return the run lengths in COCO's compressed RLE string.
-
-    Each character, minus 48, has five bits of a signed number, lowest first, and a sixth bit that
-    says whether more follow. From the fourth on, a number is the difference to the run two before.
-    """
-    runs: list[int] = []
-    number = shift = 0
-    for character in text:
-        code = ord(character) - 48
-        number |= (code & 31) << shift
-        shift += 5
-        if not code & 32:  # the last character of a number
-            number -= (code & 16) << (shift - 4)  # extend the sign bit
-            runs.append(number + (runs[-2] if len(runs) > 2 else 0))
-            number = shift = 0
-    return runs
+def _fit_into(counts: str, pixel_count: int) -> bool:
+    """Return whether compressed runs have at most this many pixels."""
+    try:
+        coco_mask.decode({"size": [1, pixel_count], "counts": counts})
+    except ValueError:
+        return False
+    return True
 
 
 def decode_brush_rle(code: Sequence[int], height: int, width: int) -> NDArray[np.bool_]:
@@ -77,15 +77,20 @@ def decode_brush_rle(code: Sequence[int], height: int, width: int) -> NDArray[np
 
 def read_png_size(png: bytes) -> tuple[int, int]:
     """Return the (height, width) in the header of a PNG."""
-    if png[12:16] != b"IHDR":
-        raise ValueError("a mask that is no PNG")
-    return int.from_bytes(png[20:24]), int.from_bytes(png[16:20])
+    with _open_png(png) as image:
+        return image.height, image.width
 
 
 def decode_png(png: bytes) -> NDArray[np.bool_]:
-    """Return the bitmap in a PNG, as LabelMe has one for each object."""
+    """Return the bitmap in a PNG, as LabelMe has one for each object. Check its size first."""
+    with _open_png(png) as image:
+        return np.array(image.convert("L")) > 0
+
+
+@contextmanager
+def _open_png(png: bytes) -> Iterator[PngImageFile]:
     try:
-        with Image.open(io.BytesIO(png), formats=["PNG"]) as image:
-            return np.array(image.convert("L")) > 0
+        with PngImageFile(io.BytesIO(png)) as image:
+            yield image
     except (OSError, SyntaxError) as error:
         raise ValueError("a mask that is a damaged PNG") from error

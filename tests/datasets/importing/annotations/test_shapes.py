@@ -53,19 +53,24 @@ def test_a_box_covers_the_pixels_whose_centres_it_holds_wherever_it_lies():
     edges = [(-3, -1), (-2, 1), (0.3, 2.7), (1.7, 2.3), (2, 3), (2.7, 9), (7, 9)]
     for (left, right), (top, bottom) in product(edges, edges):
         corners = [(left, top), (right, top), (right, top), (right, bottom), (left, bottom)]
-        mask = np.full((4, 6), 3)
-        polygons.fill_polygon(mask, np.array(corners, float), 8)
+        mask = polygons.rasterise_polygons([np.array(corners, float)], 4, 6)
         y, x = np.indices(mask.shape) + 0.5
         is_inside = (left < x) & (x < right) & (top < y) & (y < bottom)
-        assert np.array_equal(mask, np.where(is_inside, 8, 3))
+        assert np.array_equal(mask, is_inside)
 
 
-def test_neither_direction_nor_first_vertex_changes_a_polygon():
-    for vertices in np.random.default_rng(0).integers(-5, 60, (40, 6, 2)) / 5:
-        masks = np.zeros((2, 9, 11), np.uint8)
-        polygons.fill_polygon(masks[0], vertices)
-        polygons.fill_polygon(masks[1], np.roll(vertices[::-1], 2, axis=0))
-        assert np.array_equal(*masks)
+def test_the_parts_of_an_object_are_joined_and_lines_have_no_area():
+    square = np.array([(0, 0), (2, 0), (2, 1), (0, 1)], float)
+    line = np.array([(0, 0), (5, 1)], float)
+    mask = polygons.rasterise_polygons([line, square, square + (1, 0), square[:0]], 1, 5)
+    assert mask.tolist() == [[1, 1, 1, 0, 0]]
+    assert polygons.rasterise_polygons([line], 1, 5).tolist() == [[0] * 5]
+
+
+@pytest.mark.parametrize("far", [polygons.MAX_PERIMETER, np.nan])
+def test_a_huge_polygon_is_refused(far):
+    with pytest.raises(ValueError, match="far larger than the image"):
+        polygons.rasterise_polygons([np.array([(0, 0), (far, 0), (0, 1)], float)], 4, 6)
 
 
 def test_a_contour_includes_its_outline_and_a_polygon_does_not():
@@ -177,6 +182,12 @@ def test_a_brush_has_runs_and_literal_values_of_which_alpha_counts():
     bits = "".join([header, *chunks]).replace(" ", "")  # 3 3 3 0, 0 2 0 1, 2 2 2 0
     code = np.packbits(list(map(int, bits))).tolist()
     assert rle.decode_brush_rle(code, 1, 3).tolist() == [[False, True, False]]
+
+
+@pytest.mark.parametrize("counts", ["", "12", "1210", "1212", "121o", "12\0", "1O", "oooooo?"])
+def test_compressed_runs_have_to_fill_their_frame(counts):
+    with pytest.raises(ValueError, match="do not fill 7x1|Invalid RLE"):
+        rle.decode_coco_rle(counts, 1, 7)
 
 
 def test_compressed_runs_and_faint_bitmaps():
