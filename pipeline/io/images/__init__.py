@@ -25,7 +25,6 @@ from PIL import Image
 from vsodpipe import record_files
 from vsodpipe.errors import DataError
 from vsodpipe.io.files import make_read_error, read_bytes, summarise_error
-from vsodpipe.io.images import grey_png
 from vsodpipe.io.images.bit_depth import LevelRange
 from vsodpipe.runtime.stamps import Stamp, read_stamp
 
@@ -45,8 +44,6 @@ MAX_PIXELS = 2**27
 """Larger images are refused before decoding: 16k x 8k, below Pillow's own limit."""
 SAMPLED = 24
 """Number of images from which the range of a 16-bit folder or video is estimated."""
-HEADER_BYTES = 2**14
-"""Bytes in which the header of a JPEG usually ends, and a whole mask."""
 _FORMATS = ("BMP", "GIF", "JPEG", "PNG", "PPM", "TIFF", "WEBP")
 """Formats that Pillow may open. It knows more, such as EPS, for which it starts Ghostscript."""
 _ORIENTATION_TAG = 0x0112
@@ -277,19 +274,9 @@ def _estimate_range(files: tuple[Path, ...], _stamps: object) -> LevelRange | No
 def image_size(path: str | Path) -> tuple[int, int]:
     """Return (height, width) of the image at `path`, from its header alone."""
     is_url = isinstance(path, str) and "://" in path
-    if not is_url and (size := _read_plain_size(path)):
-        check_pixels(path, *size)
-        return size
     with stored(path, io.BytesIO(read_bytes(path)) if is_url else Path(path)) as image:
         is_on_its_side = _parse_orientation(image.info.get("exif")) in _AXIS_SWAPS
         return image.size if is_on_its_side else image.size[::-1]
-
-
-def _read_plain_size(path: str | Path) -> tuple[int, int] | None:
-    """Return the size of an upright JPEG or a plain grey PNG, several times faster than Pillow."""
-    with explained(path), open(path, "rb", buffering=0) as file:
-        head = file.read(HEADER_BYTES)
-    return jpeg_size(head) if head.startswith(b"\xff\xd8\xff") else grey_png.parse_size(head)
 
 
 def encode_jpeg(image: NDArray[np.uint8], quality: int = 95) -> bytes:
