@@ -153,7 +153,7 @@ def count_flops(network: nn.Module, inputs: Sequence[Tensor]) -> FlopCount:
 def _count_attention(
     query: torch.Size, key: torch.Size, value: torch.Size, *_: Any, **__: Any
 ) -> int:
-    """Return the FLOPs of attention on a CPU, which `FlopCounterMode` would count as 0."""
+    """Return the FLOPs of attention on a CPU, for which older versions of torch have no formula."""
     return 2 * math.prod(query[:-1]) * key[-2] * (query[-1] + value[-1])
 
 

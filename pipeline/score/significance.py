@@ -51,7 +51,11 @@ def can_be_significant(pair: MethodComparison) -> bool:
 
 
 def compute_p_value(differences: NDArray[np.float64]) -> float:
-    """Return p of the paired permutation test for `differences` (n,), 0 < p <= 1."""
+    """Return p of the paired permutation test for `differences` (n,), 0 < p <= 1.
+
+    For the exact test of 20 videos, as in DAVIS, `scipy.stats.permutation_test` takes 90 times as
+    long: seconds for each metric of each pair of methods.
+    """
     n = differences.size
     observed = abs(differences.sum())
     # tolerance, as the order of a sum affects its last bits

@@ -9,11 +9,11 @@ Names are escaped for each format.
 import csv
 import io
 import re
-import unicodedata
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
+from pylatexenc import latexencode
 from rich.table import Table
 from rich.text import Text
 
@@ -34,21 +34,15 @@ FRAME_RULES = {
 """The values of `Protocol.frames` in the words of a title."""
 DIGITS = 3
 """Decimal places in all tables but CSV."""
-_GREEK_LETTERS = (
-    "α alpha β beta γ gamma δ delta ε varepsilon ϵ epsilon ζ zeta η eta θ theta ι iota κ kappa "
-    "λ lambda μ mu ν nu ξ xi π pi ρ rho ς varsigma σ sigma τ tau υ upsilon φ varphi ϕ phi χ chi "
-    "ψ psi ω omega Γ Gamma Δ Delta Θ Theta Λ Lambda Ξ Xi Π Pi Σ Sigma Υ Upsilon Φ Phi Ψ Psi Ω Omega"
+_LATEX_MARKS = {ord("|"): r"\textbar{}", ord("†"): r"$^\dagger$"}
+"""LaTeX's default font prints a plain bar as a dash, and the dagger marks a footnote."""
+_LATEX_ENCODER = latexencode.UnicodeToLatexEncoder(
+    conversion_rules=[
+        latexencode.UnicodeToLatexConversionRule(latexencode.RULE_DICT, _LATEX_MARKS),
+        "defaults",
+    ],
+    unknown_char_warning=False,
 )
-_MATH_SIGNS = "≤ leq ≥ geq ≠ neq ≈ approx ∞ infty ∗ ast ℓ ell"
-_LATEX_SYMBOLS = {
-    **{
-        c: rf"$\{name}$" for c, name in re.findall(r"(\S) (\w+)", f"{_GREEK_LETTERS} {_MATH_SIGNS}")
-    },
-    **dict(zip("ΑΒΕΖΗΙΚΜΝΟΡΤΧο", "ABEZHIKMNOPTXo", strict=True)),  # Greek, without a command
-    "\N{MINUS SIGN}": "$-$",
-    "†": r"$^\dagger$",
-}
-"""Characters of names that pdfLaTeX rejects, or that belong in math mode -> their LaTeX."""
 Row = Mapping[str, Any]
 """Key of a metric -> its value."""
 Rows = Sequence[tuple[str, Row]]
@@ -399,17 +393,7 @@ def escape_markdown(name: str) -> str:
 
 def escape_latex(name: str) -> str:
     """Escape everything in a name that LaTeX would interpret."""
-    names = {
-        "\\": r"\textbackslash{}",
-        "~": r"\textasciitilde{}",
-        "^": r"\textasciicircum{}",
-        "<": r"\textless{}",
-        ">": r"\textgreater{}",
-        "|": r"\textbar{}",
-        **_LATEX_SYMBOLS,
-    }
-    name = unicodedata.normalize("NFC", escape_name(name))  # pdfLaTeX has no combining accents
-    text = "".join(names.get(c, f"\\{c}" if c in "&%$#_{}" else c) for c in name)
+    text = _LATEX_ENCODER.unicode_to_latex(escape_name(name))
     text = text.replace("--", "-{}-")  # which would become a dash
     # a row that begins with [ or * would be an option of the row above
     return f"{{}}{text}" if text.startswith(("[", "*")) else text

@@ -96,18 +96,13 @@ def find_overlaps(
 
 def connect_items(count: int, links: Iterable[tuple[int, int]]) -> list[int]:
     """Return for each of `count` items the first one that `links` connect it to, or itself."""
-    parents = list(range(count))
+    from scipy.cluster.hierarchy import DisjointSet  # slow to import
 
-    def find_root(item: int) -> int:
-        while parents[item] != item:
-            parents[item] = parents[parents[item]]
-            item = parents[item]
-        return item
-
+    groups = DisjointSet(range(count))
     for link in links:
-        first, second = sorted(map(find_root, link))
-        parents[second] = first
-    return [find_root(item) for item in range(count)]
+        groups.merge(*link)
+    first_by_group: dict[int, int] = {}
+    return [first_by_group.setdefault(groups[item], item) for item in range(count)]
 
 
 def is_minor(overlap: Overlap, lengths: Sequence[int]) -> bool:

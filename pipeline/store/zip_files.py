@@ -4,6 +4,7 @@ Members that are stored without compression (`zip -0`) are read in place. Compre
 random access, so each is extracted to a temporary folder on first use.
 """
 
+import io
 import logging
 import os
 import shutil
@@ -33,8 +34,6 @@ MAX_EXPANSION = 100
 """Maximum ratio of extracted to compressed size, a guard against zip bombs."""
 SMALL_BYTES = 256 * 2**20
 """Extracted size up to which any ratio is accepted, and extraction gives no warning."""
-_PART_BYTES = 2**20
-"""Bytes that are read and extracted at once."""
 
 
 class ZipFiles(Files):
@@ -167,16 +166,10 @@ class ZipFiles(Files):
     def _inflate(self, name: str, target: Path) -> None:
         """Decompress a member to `target`, never to more than its declared size."""
         member = self._members[name]
-        inflater = zlib.decompressobj(-zlib.MAX_WBITS)
-        with target.open("wb") as out:
-            for start in range(0, member.compress_size, _PART_BYTES):
-                end = min(start + _PART_BYTES, member.compress_size)
-                (part,) = super().read_ranges([self._locate(name, start, end)])
-                try:
-                    out.write(inflater.decompress(part, member.file_size - out.tell() + 1))
-                except zlib.error as error:
-                    raise corruption_error(self.path(name), summarise_error(error)) from error
-                if out.tell() > member.file_size:
-                    break
-            if out.tell() != member.file_size:
-                raise corruption_error(self.path(name), f"expected {member.file_size} bytes")
+        # `ZipFile.open` would fetch the directory of a remote archive again for each member.
+        (packed,) = super().read_ranges([self._locate(name, 0, member.compress_size)])
+        try:
+            with target.open("wb") as out:
+                shutil.copyfileobj(zipfile.ZipExtFile(io.BytesIO(packed), "r", member), out)
+        except (zipfile.BadZipFile, zlib.error, EOFError) as error:
+            raise corruption_error(self.path(name), summarise_error(error)) from error

@@ -89,7 +89,7 @@ def test_equal_values_share_their_rank() -> None:
         ("*ours", "*ours", r"\*ours", "{}*ours"),
         ("=1+1", "'=1+1", "=1+1", "=1+1"),
         ("-x", "'-x", "-x", "-x"),
-        ("A <i>", "A <i>", r"A \<i\>", r"A \textless{}i\textgreater{}"),
+        ("A <i>", "A <i>", r"A \<i\>", r"A \ensuremath{<}i\ensuremath{>}"),
         ("a_b _c_", "a_b _c_", r"a_b \_c\_", r"a\_b \_c\_"),
         ("a|b--c & 5%", "a|b--c & 5%", r"a\|b--c \& 5%", r"a\textbar{}b-{}-c \& 5\%"),
         ("total", "total", "total", "total"),

@@ -75,7 +75,10 @@ def test_quoted_rows_are_marked_and_percentages_leave_mae_alone(evaluate):
     Path("q.csv").write_text(f"method;dataset;source;J;MAE;remarks\n{rows}", encoding="utf-8")
     options = "--percent --metric j_mean --metric mae --format"
     latex = evaluate(f"--wide --quoted q.csv {options} latex")
-    assert r"$\beta$-Net$^\dagger$* &  & \textbf{86.8} & \textbf{0.020} & 10.0 & -- \\" in latex
+    assert (
+        r"\ensuremath{\beta}-Net$^\dagger$* &  & \textbf{86.8} & \textbf{0.020} & 10.0 & -- \\"
+        in latex
+    )
     assert "quoted from A et al.}" in latex and "with CRF" in latex and latex.isascii()
     assert r"60.0{\scriptsize$\pm$28.3}" in latex
     assert "| net-seed0 | 40.0 | 0.300 |" in evaluate(f"{options} markdown")

@@ -94,6 +94,15 @@ def test_extracted_members_are_deleted_with_the_store(packed, tmp_path):
     assert not folder.exists()
 
 
+@pytest.mark.parametrize("field", ["CRC", "file_size", "compress_size"])
+def test_a_compressed_member_that_differs_from_its_entry_is_damaged(packed, tmp_path, field):
+    files = Store(make_zip(packed, tmp_path / "t.zip", zipfile.ZIP_DEFLATED))._files
+    name = next(name for name in files._members if name.startswith("img/c/"))
+    setattr(files._members[name], field, getattr(files._members[name], field) // 2)
+    with pytest.raises(DataError, match="Bad CRC-32"):
+        files.read_ranges([(name, 0, 1)])
+
+
 def test_unusable_archives_are_refused(packed, tmp_path, monkeypatch):
     whole = Path(make_zip(packed, tmp_path / "whole.zip")).read_bytes()
     (tmp_path / "cut.zip").write_bytes(whole[: len(whole) // 2])
