@@ -1,7 +1,7 @@
 """Split the tables and lists that people and tools write into rows and cells.
 
-`TableText` is the one reader of tables, and `csv` splits their cells. In a line that is not valid
-CSV, quotes are text. `drop_comments` is the rule for `#`.
+`TableText` is the one reader of tables, and `csv` splits their cells. A quote that encloses no whole
+cell is text. `drop_comments` is the rule for `#`.
 """
 
 import csv
@@ -124,8 +124,11 @@ def split_line(line: str, separator: str) -> list[str]:
     """Return the cells of a row, without the blanks around them."""
     try:
         (cells,) = csv.reader([line], delimiter=separator, skipinitialspace=True, strict=True)
-    except csv.Error:  # a quote that encloses no whole cell is text
-        cells = line.split(separator)
+    except csv.Error:
+        # Typed rows have blanks after a closing quote, or quotes as text, which `csv` would drop.
+        pattern = f'{separator} *(?:"((?:[^"]|"")*+)" *(?={separator}|$)|([^{separator}]*))'
+        matches = re.findall(pattern, separator + line)
+        cells = [plain or quoted.replace('""', '"') for quoted, plain in matches]
     return [cell.strip() for cell in cells]
 
 

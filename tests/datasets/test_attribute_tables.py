@@ -231,6 +231,11 @@ def test_the_file_of_a_dataset_holds_the_longest_cells():
     assert dataset_file.read_folder(Path(), ["cat"]) == table
 
 
+def test_columns_may_be_aligned_with_blanks():
+    table = read('video , a       , b\n"cat" , "x, ""y""" , "Miau" it says\n')
+    assert table.columns == {"a": {"cat": 'x, "y"'}, "b": {"cat": '"Miau" it says'}}
+
+
 def test_text_keeps_its_quotes_and_line_breaks():
     assert read('video\tsays\ncat\t"Miau" it says\n').columns["says"]["cat"] == '"Miau" it says'
     assert read("says,video\n'Tis the cat's,cat\n").columns["says"]["cat"] == "'Tis the cat's"
