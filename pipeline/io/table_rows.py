@@ -1,7 +1,7 @@
 """Split the tables and lists that people and tools write into rows and cells.
 
-`TableText` is the one reader of tables, and `csv` splits their cells. A quote that encloses no whole
-cell is text. `drop_comments` is the rule for `#`.
+`TableText` is the one reader of tables, and `csv` splits their cells. A quote that encloses no
+whole cell is text. `drop_comments` is the rule for `#`.
 """
 
 import csv
