@@ -231,3 +231,28 @@ def test_the_import_form_takes_a_drop_and_shows_its_outcome(page, server):
     link.click()
     expect(page.locator(".facts")).to_contain_text("1 video, 4 frames")
     assert "clips" not in [each["name"] for each in server.get("/api/sources").json["sources"]]
+
+
+def test_confirm_repeats_a_job_whose_frames_and_labels_may_have_parted(page, server):
+    home = server.log.parent / "datasets"
+    write_clip(home / "card/cat.mp4", seed=0, masks=home / "drawn/cat")
+    arguments = {"name": "retake", "source": ["card"], "masks": "drawn", "own": True}
+    assert server.wait(server.submit("import", **arguments)["id"])["state"] == "done"
+    first_frame = (home / "retake/cat/RGB/00000.jpg").read_bytes()
+    write_clip(home / "card/cat.mp4", seed=1)
+    stopped = server.wait(server.submit("import", **arguments)["id"])
+
+    page.get_by_role("link", name="Jobs").click()
+    ended_jobs = page.get_by_role("region", name="Ended jobs")
+    button = page.get_by_role("button", name=f"confirm the videos of job {stopped['id']}")
+    row = ended_jobs.get_by_role("row").filter(has=button)
+    expect(row).to_contain_text("cat has other frames, but the same masks")
+    expect(row).not_to_contain_text("--confirm")
+    assert (home / "retake/cat/RGB/00000.jpg").read_bytes() == first_frame
+    with page.expect_response(
+        lambda answer: '"confirm"' in (answer.request.post_data or "")
+    ) as sent:
+        row.locator(button).click()
+    job = server.wait(sent.value.json()["id"])
+    assert (job["state"], job["arguments"]["confirm"]) == ("done", ["cat"])
+    assert (home / "retake/cat/RGB/00000.jpg").read_bytes() != first_frame
