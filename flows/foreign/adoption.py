@@ -20,7 +20,8 @@ from vsodpipe import record_files
 from vsodpipe.datasets.catalogue import DatasetFolder, VideoFiles
 from vsodpipe.datasets.given_flow import detect_format, fill_end
 from vsodpipe.datasets.importing import import_record
-from vsodpipe.datasets.naming import flat, folders, frame_pairing
+from vsodpipe.datasets.naming import flat, folders
+from vsodpipe.datasets.pairing import frame_pairing
 from vsodpipe.errors import DataError, counted, few
 from vsodpipe.flows.foreign import alignment, conversion, sparse_flow, vector_check
 from vsodpipe.flows.foreign.vector_files import read_vectors

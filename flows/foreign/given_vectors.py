@@ -11,7 +11,8 @@ from pathlib import Path
 from vsodpipe.arrays import TABLE, VECTOR_ARRAYS
 from vsodpipe.datasets import given_flow
 from vsodpipe.datasets.catalogue import VideoFiles
-from vsodpipe.datasets.naming import folders, frame_pairing
+from vsodpipe.datasets.naming import folders
+from vsodpipe.datasets.pairing import frame_pairing
 from vsodpipe.flows.foreign import adoption, alignment, foreign_size, vector_check
 from vsodpipe.flows.foreign.vector_files import read_vectors
 from vsodpipe.flows.records import record as flow_record

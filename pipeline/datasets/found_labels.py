@@ -4,7 +4,7 @@ from collections import defaultdict
 from collections.abc import Container, Mapping, Sequence
 
 from vsodpipe.arrays import get_file_array
-from vsodpipe.datasets.discovery import infer, locations
+from vsodpipe.datasets.discovery import locations, settling
 from vsodpipe.datasets.discovery.found import FileSet, FoundVideo
 from vsodpipe.errors import DataError
 from vsodpipe.updates.hashes import hash_labels
@@ -51,7 +51,7 @@ def list_label_files(
 def list_mask_sources(videos: Sequence[FoundVideo]) -> set[str]:
     """Return the `Convention.source` of each source that gives masks to any of the `videos`."""
     examples = {video.masks.source: video for video in videos if video.masks}
-    return set(filter(None, map(infer.find_source, examples.values())))
+    return set(filter(None, map(settling.find_source, examples.values())))
 
 
 def drop_unread_labels(

@@ -6,19 +6,22 @@ The entry point is `scan_dataset`. A dataset has one of three forms:
     flat      all videos in one folder, as `RGB/bear_00000.jpg`
     stills    unrelated images, each of which counts as a video of one frame
 
-Files are paired by video and frame number, never by their position in a sorted list.
+Files are paired by video and frame number, never by their position in a sorted list. The files of
+each kind follow one pattern in all videos, which `pairing` infers as for an import.
 """
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Mapping
 from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
+from typing import NamedTuple, TypeVar
 
 from vsodpipe import arrays, record_files
 from vsodpipe.datasets.card import find_card
 from vsodpipe.datasets.file_model import DatasetFolder, FrameFiles, VideoFiles
-from vsodpipe.datasets.naming import flat, folders, frame_names, frame_pairing
+from vsodpipe.datasets.naming import flat, folders, frame_names
 from vsodpipe.datasets.naming.folders import list_entries, list_images
+from vsodpipe.datasets.pairing import frame_pairing
 from vsodpipe.datasets.video_layouts import (
     LAYOUTS,
     VideoLayout,
@@ -35,6 +38,17 @@ MIN_STILL_SIZES = 3
 """Sizes among images that show them to be no video; two may be a video with a faulty frame."""
 MEASURED_STILLS = 16
 """Images whose headers are read for that."""
+
+T = TypeVar("T")
+
+
+class _Listing(NamedTuple):
+    """A video whose files are listed, but not yet paired with its frames."""
+
+    video: VideoFiles
+    frames: dict[str, Path]
+    files: dict[str, list[Path]]
+    """Its masks, maps and flow images, by kind."""
 
 
 def scan_dataset(
@@ -78,15 +92,14 @@ def scan_dataset(
     )
 
 
-def scan_video(folder: Path, layout: VideoLayout, name: str, matched: bool = True) -> VideoFiles:
-    """List the files of one video. Raises DataError if they do not match its frames.
+def scan_video(folder: Path, layout: VideoLayout, name: str) -> VideoFiles:
+    """Return one video of the dataset in `folder`. Raises DataError if its files do not match."""
+    (video,) = _pair_videos(folder, {name: _list_video(folder, layout, name, pair_masks=True)})
+    return video
 
-    Args:
-        folder: The folder of the dataset.
-        layout: The layout of the dataset.
-        name: The name of the video.
-        matched: Whether to pair masks with frames. If not, they are listed in `VideoFiles.masks`.
-    """
+
+def _list_video(folder: Path, layout: VideoLayout, name: str, pair_masks: bool) -> _Listing:
+    """List the files of one video. `pair_masks` is as in `scan_dataset`."""
     frame_folder = folder / layout.img.format(video=name)
     frames = folders.index_frames(frame_folder)
     if not frames:
@@ -99,12 +112,12 @@ def scan_video(folder: Path, layout: VideoLayout, name: str, matched: bool = Tru
     )
     mask_folder = layout.mask_folder(folder, name)
     masks = list_images(mask_folder) if mask_folder else []
-    if matched:
+    if pair_masks:
         masks_and_maps["gt"] = masks
         masks = []
     flow_base, flow_inner = layout.flow_place(folder, name)
-    files = _pair_frame_files(frames, masks_and_maps, _list_flow_files(flow_base / flow_inner))
-    return VideoFiles(name, flow_base, flow_inner, files, masks=tuple(masks))
+    files = {**masks_and_maps, "flow": _list_flow_files(flow_base / flow_inner)}
+    return _Listing(VideoFiles(name, flow_base, flow_inner, masks=tuple(masks)), frames, files)
 
 
 def _scan_nested_videos(
@@ -121,10 +134,10 @@ def _scan_nested_videos(
             if (other := paths.setdefault(path.replace("/", "_"), path)) != path:
                 raise DataError(f"{folder}: {other} and {path} would get one name. Rename one.")
 
-    def read(name: str) -> VideoFiles:
-        return replace(scan_video(folder, layout, paths[name], pair_masks), name=name)
+    def list_video(name: str) -> _Listing:
+        return _list_video(folder, layout, paths[name], pair_masks)
 
-    return _scan_videos_noting_faults(paths, read, faults)
+    return _pair_videos(folder, _read_noting_faults(paths, list_video, faults), faults)
 
 
 def _scan_flat_videos(
@@ -144,17 +157,18 @@ def _scan_flat_videos(
     flow_base = flat.find_flow_folder(folder)
     flows = flat.group_by_video(list_images(flow_base))
 
-    def read(name: str) -> VideoFiles:
+    def list_video(name: str) -> _Listing:
         masks_and_maps = {kind: by_video.get(name, []) for kind, by_video in files_by_kind.items()}
         masks = () if pair_masks else tuple(masks_and_maps.pop("gt"))
         has_record = folders.locate_flow_record(flow_base, name).is_file()
         flow_files = flows.get(name, []) if has_record else []  # else it may be incomplete
-        paired = _pair_frame_files(
-            frame_names.sort_frames(frames[name]), masks_and_maps, flow_files
+        return _Listing(
+            VideoFiles(name, flow_base, name, masks=masks, is_flat=True),
+            frame_names.sort_frames(frames[name]),
+            {**masks_and_maps, "flow": flow_files},
         )
-        return VideoFiles(name, flow_base, name, paired, masks=masks, is_flat=True)
 
-    return _scan_videos_noting_faults(frames, read, faults)
+    return _pair_videos(folder, _read_noting_faults(frames, list_video, faults), faults)
 
 
 def has_still_images(folder: Path, name: str) -> bool:
@@ -220,26 +234,27 @@ def scan_still_images(folder: Path) -> tuple[VideoFiles, ...]:
 def make_one_video_dataset(folder: Path, frames: dict[str, Path], name: str) -> DatasetFolder:
     """Return a dataset with one video, called `name`, made of these `frames` of `folder`."""
     flow = folders.locate_flow_beside(folder)
-    files = _pair_frame_files(frames, folders.index_maps_by_kind(folder), _list_flow_files(flow))
-    return DatasetFolder(name, folder, (VideoFiles(name, flow, frames=files),))
+    files = {**folders.index_maps_by_kind(folder), "flow": _list_flow_files(flow)}
+    listing = _Listing(VideoFiles(name, flow), frames, files)
+    return DatasetFolder(name, folder, _pair_videos(folder, {name: listing}))
 
 
-def _scan_videos_noting_faults(
-    names: Iterable[str], read: Callable[[str], VideoFiles], faults: dict[str, str] | None
-) -> tuple[VideoFiles, ...]:
-    """Call `read` for each video name, and return the videos.
+def _read_noting_faults(
+    names: Iterable[str], read: Callable[[str], T], faults: dict[str, str] | None
+) -> dict[str, T]:
+    """Return the result of `read` for each video name.
 
     If `faults` is a dict, a DataError is noted there under the video's name instead of raised.
     """
-    videos = []
+    results = {}
     for name in names:
         try:
-            videos.append(read(name))
+            results[name] = read(name)
         except DataError as error:
             if faults is None:
                 raise
             faults[name] = str(error)
-    return tuple(videos)
+    return results
 
 
 def _check_is_one_dataset(folder: Path, names: list[str]) -> None:
@@ -251,20 +266,34 @@ def _check_is_one_dataset(folder: Path, names: list[str]) -> None:
             )
 
 
-def _pair_frame_files(
-    frames: dict[str, Path], masks_and_maps: dict[str, list[Path]], flows: list[Path]
-) -> tuple[FrameFiles, ...]:
-    """Pair the `frames` of a video with their masks, maps and flow images."""
-    paired = {"img": frames}
-    for kind, files in (*masks_and_maps.items(), ("flow", flows)):
-        noun = "mask" if kind == "gt" else f"{arrays.get_file_array(kind).key} image"
-        paired[kind] = frame_pairing.pair_files(frames, files, noun)
-    return tuple(
-        FrameFiles.from_files(
-            name, {kind: by_frame[name] for kind, by_frame in paired.items() if name in by_frame}
-        )
-        for name in frames
-    )
+def _pair_videos(
+    folder: Path, listings: dict[str, _Listing], faults: dict[str, str] | None = None
+) -> tuple[VideoFiles, ...]:
+    """Return the videos of a dataset `folder` with their frames. This empties the `listings`."""
+    kinds = {kind for listing in listings.values() for kind in listing.files}
+    pairings = {kind: _infer_pairing(folder, listings, kind) for kind in kinds}
+
+    def pair(name: str) -> VideoFiles:
+        video, images, files = listings.pop(name)  # to hold no video twice in memory
+        paired = {kind: pairings[kind].pair(name, images, files[kind]) for kind in files}
+        frames = []
+        for frame, image in images.items():
+            own = {kind: by_frame[frame] for kind, by_frame in paired.items() if frame in by_frame}
+            frames.append(FrameFiles.from_files(frame, {"img": image, **own}))
+        return replace(video, name=name, frames=tuple(frames))
+
+    return tuple(_read_noting_faults([*listings], pair, faults).values())
+
+
+def _infer_pairing(
+    folder: Path, listings: Mapping[str, _Listing], kind: str
+) -> frame_pairing.FolderPairing[Path]:
+    videos = {name: (v.frames, v.files.get(kind, [])) for name, v in listings.items()}
+    if kind != "gt":
+        return frame_pairing.FolderPairing(videos, f"{arrays.get_file_array(kind).key} image")
+    command = shell("vsodpipe", "import", "--own", "NAME", folder)
+    alternative = f", or import the folder, which records how they are read: {command}"
+    return frame_pairing.FolderPairing(videos, "mask", alternative)
 
 
 def _list_flow_files(folder: Path) -> list[Path]:

@@ -12,7 +12,8 @@ from numpy.typing import NDArray
 
 from vsodpipe.arrays import STEPS
 from vsodpipe.datasets import given_flow
-from vsodpipe.datasets.naming import folders, frame_names, frame_pairing
+from vsodpipe.datasets.naming import folders, frame_names
+from vsodpipe.datasets.pairing import frame_pairing
 from vsodpipe.errors import DataError, few
 from vsodpipe.flows import Flow, flow_options
 from vsodpipe.flows.compute import pairs

@@ -8,7 +8,7 @@ from pathlib import Path, PurePosixPath
 
 from vsodpipe.datasets.discovery import advice
 from vsodpipe.datasets.discovery.matching import try_label_pattern
-from vsodpipe.datasets.naming import frame_pairing
+from vsodpipe.datasets.pairing import frame_pairing
 from vsodpipe.errors import DataError
 from vsodpipe.io.text import make_name_key
 from vsodpipe.manifest.schema import Frame, Split
@@ -115,7 +115,7 @@ def pair_with_frames(folder: Path, candidates: Candidates) -> Iterator[tuple[str
     Raises DataError, which names `folder`, if the maps are numbered from another start.
     """
     maps = candidates.maps
-    best = frame_pairing.NameMatch({}, ())
+    best = frame_pairing.FramesByName({}, ())
     titles: dict[str, Title] = {}
     for count in (1, 2, 3):  # names of frames, of masks, of images
         by_stem = {_list_stems(f)[:count][-1]: title for title, f in candidates.frames.items()}

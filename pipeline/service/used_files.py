@@ -18,7 +18,7 @@ import numpy as np
 
 from vsodpipe import record_files
 from vsodpipe.datasets import card, catalogue, segments, user_maps
-from vsodpipe.datasets.discovery import advice, infer, patterns, search
+from vsodpipe.datasets.discovery import advice, patterns, search, settling
 from vsodpipe.datasets.discovery.default_sources import list_default_sources
 from vsodpipe.datasets.discovery.found import FoundVideo
 from vsodpipe.datasets.discovery.mask_source import MaskRequest
@@ -209,10 +209,10 @@ class _Job:
             void=tuple(self.arguments.get("void", ())),
         )
         found = [video for video in videos if video.masks and video.masks.source]
-        infer.settle_masks(
+        settling.settle_masks(
             found,
-            infer.MaskRecords(),
-            lambda v: infer.choose_options(v, reading),
+            settling.MaskRecords(),
+            lambda v: settling.choose_options(v, reading),
             advice.TrialReporter(),
         )
 

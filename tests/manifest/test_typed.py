@@ -12,7 +12,7 @@ from helpers import write_video
 from helpers.systems import set_home
 from vsodpipe.datasets import catalogue
 from vsodpipe.datasets.discovery import local_videos
-from vsodpipe.datasets.naming import frame_pairing
+from vsodpipe.datasets.pairing import frame_pairing
 from vsodpipe.manifest import freshness
 from vsodpipe.manifest.source import read_manifest
 from vsodpipe.score import match_maps

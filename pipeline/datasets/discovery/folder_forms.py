@@ -3,7 +3,7 @@
 The *form* of a folder is its path from the name of its video on, such as `{video}/*`,
 `{video}_seg/*` or `{video}/GT/*`. The folders above only tell videos of the same name apart. Files
 that share a folder have the form `{video}_*` or `{video}.*`, and those of the only video may have
-`*`. One form is the pattern of the source; `name_forms` then says what its last `*` stands for.
+`*`. One form is the pattern of the source; `pairing` then says what its last `*` stands for.
 """
 
 import os

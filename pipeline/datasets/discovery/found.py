@@ -104,7 +104,7 @@ class FileSet:
 
 @dataclass(frozen=True, slots=True)
 class Convention:
-    """The one way in which a source of masks or maps is read. `infer` settles it."""
+    """The one way in which a source of masks or maps is read. `settling` decides it."""
 
     source: str = ""
     """Its absolute path, URL or pattern. One beside each video has {video} for that name."""
@@ -156,7 +156,7 @@ class FoundVideo:
     shares_folder: bool = False
     """Whether the folder of its frames may also have frames of other videos."""
     convention: Convention = Convention()
-    """How its masks are read, once `infer.settle_masks` has run."""
+    """How its masks are read, once `settling.settle_masks` has run."""
 
     @property
     def path(self) -> Path:
@@ -171,6 +171,12 @@ class FoundVideo:
         if self.masks is not None and (self.masks.is_named or not self.masks.source):
             return True
         return any(frame.gt for frame in self.frames)
+
+    def list_masks(self) -> list[str]:
+        """Return its mask files: those that were found, or else those of its layout."""
+        if self.masks is not None:
+            return self.masks.list_files()
+        return [str(frame.gt) for frame in self.frames if frame.gt]
 
     def locate_outer_path(self) -> Path:
         """Return the outermost path that belongs to this video alone.
@@ -267,13 +273,8 @@ def make_absolute(frame: FrameFiles) -> FrameFiles:
 
 def list_masks_with_values(videos: Iterable[FoundVideo]) -> list[str]:
     """Return the masks of `videos` in which `--class` selects pixel values."""
-    files: list[str] = []
-    for video in videos:
-        if video.masks is None:
-            files += (str(frame.gt) for frame in video.frames if frame.gt)
-        elif not video.masks.has_class_names:
-            files += video.masks.list_files()
-    return files
+    with_values = (video for video in videos if not (video.masks and video.masks.has_class_names))
+    return [file for video in with_values for file in video.list_masks()]
 
 
 def check_void_applies(void: Sequence[str], videos: Sequence[FoundVideo]) -> None:

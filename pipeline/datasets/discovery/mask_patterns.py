@@ -10,9 +10,10 @@ from dataclasses import replace
 from functools import partial
 from pathlib import Path
 
-from vsodpipe.datasets.discovery import advice, infer, locations, patterns
+from vsodpipe.datasets.discovery import advice, locations, patterns
 from vsodpipe.datasets.discovery.found import FileSet, FoundVideo
 from vsodpipe.datasets.discovery.mask_source import MaskRequest, MaskSource
+from vsodpipe.datasets.discovery.matching import Matcher
 from vsodpipe.datasets.discovery.patterns import PathPattern
 from vsodpipe.datasets.discovery.video_names import VideoNames
 from vsodpipe.datasets.importing.annotations import annotation_masks, array_masks, label_files, yolo
@@ -162,7 +163,7 @@ def _try_pattern(
         masks = find_masks(PathPattern(text), videos, names, request, advice.TrialReporter())
         labelled = [video for video in videos if video.url in masks]
         for video in (video for video in labelled if "://" not in video.url):
-            matcher = infer.make_matcher(video, masks[video.url])
+            matcher = Matcher.from_video(video, masks[video.url])
             frames = matcher.frames or video_files.length(video.path)
             replace(matcher, frames=frames).match("{frame}")
         for video in labelled[:1]:

@@ -1,29 +1,32 @@
 """Assign the mask or map files of one video to its frames, by a pattern.
 
 The entry point is `Matcher.match`. Nothing is guessed here: the pattern is the user's, or the one
-that `infer` has settled for the whole source. Only labelling tools tell frames in other ways, which
+that `settling` has for the whole source. Only labelling tools tell frames in other ways, which
 `positions` reads.
 """
 
 import re
-from collections import Counter
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import cached_property
+from itertools import islice
 from pathlib import Path
 
+from vsodpipe import record_files
 from vsodpipe.datasets.discovery import locations, patterns, positions
-from vsodpipe.datasets.discovery.found import FileSet
+from vsodpipe.datasets.discovery.found import FileSet, FoundVideo, derive_video_name
 from vsodpipe.datasets.discovery.patterns import PatternFile
-from vsodpipe.datasets.naming import frame_names, frame_pairing
+from vsodpipe.datasets.pairing.frame_pairing import FileMatch
+from vsodpipe.datasets.pairing.matcher import NamedFiles, index_frames, read_offset
 from vsodpipe.errors import DataError, UsageError, counted
 from vsodpipe.io.files import shorten_location
 from vsodpipe.io.text import make_name_key
 from vsodpipe.redaction import redact
 from vsodpipe.runtime.progress import Reporter
 
-_DIGIT_SPAN = re.compile(r"[0-9]+[^0-9].*(?<=[0-9])")
+_ULTRALYTICS_NAME = re.compile(r".+_[1-9][0-9]*")
+"""Ultralytics calls its predictions VIDEO_1.txt, VIDEO_2.txt and so on."""
 
 
 class UnfitFileError(DataError):
@@ -47,7 +50,7 @@ class FrameMatch:
     def require_one_per_frame(self) -> dict[str, Path]:
         """Return the local file of each frame. Raises DataError if a frame has two."""
         paths = {name: tuple(map(Path, files)) for name, files in self.files.items()}
-        return frame_pairing.FileMatch(paths, (), 0).require_one_per_frame()
+        return FileMatch(paths).require_one_per_frame()
 
 
 @dataclass(frozen=True)
@@ -68,13 +71,24 @@ class Matcher:
     is_partial: bool = False
     """Whether `frames` are only a selection, so that the files of other frames are passed over."""
 
+    @classmethod
+    def from_video(
+        cls, video: FoundVideo, files: FileSet | None = None, option: str = "--masks "
+    ) -> "Matcher":
+        """Return the matcher of a video's masks or other `files`, without a video file's length."""
+        frames = [frame.name for frame in video.frames] or None
+        location = str(video.path) if video.frames else video.url
+        files = files or video.masks or FileSet()
+        return cls(video.name, location, files, frames, option, video.pattern)
+
     @property
     def noun(self) -> str:
         return "file" if self.option.startswith("--map") else "mask"
 
     @property
-    def is_video_file(self) -> bool:
-        return self.frames is None or isinstance(self.frames, int)
+    def frame_names(self) -> Sequence[str]:
+        """The names of the frames; none for a video file."""
+        return () if self.frames is None or isinstance(self.frames, int) else self.frames
 
     @cached_property
     def paths(self) -> dict[str, Path]:
@@ -85,28 +99,32 @@ class Matcher:
         }
 
     @cached_property
-    def stems(self) -> dict[str, str]:
-        """The path or URL of each file -> its name without the suffix."""
-        return {url: make_name_key(path.stem) for url, path in self.paths.items()}
-
-    @cached_property
     def needs_names(self) -> bool:
         """Whether it takes a pattern of file names to tell the frames."""
-        frames = () if self.frames is None or isinstance(self.frames, int) else set(self.frames)
         return not self.file_set.placed and not positions.has_positions(
-            self.location, frames, [*self.paths.values()]
+            self.location, set(self.frame_names), [*self.paths.values()]
         )
 
     @cached_property
-    def frame_by_text(self) -> dict[str, str]:
-        """What {frame} may be in a file name -> that frame; empty for a video file.
+    def named_files(self) -> NamedFiles:
+        """What the names of the files and of the frames say."""
+        return NamedFiles(
+            {url: make_name_key(path.stem) for url, path in self.paths.items()},
+            self.frames,
+            (self.name, derive_video_name(self.location)),
+            read_offset(self.frame_pattern),
+            self.is_partial,
+            first_number=self._find_first_number(),
+        )
 
-        If a pattern has renumbered the frames, these are still the numbers of their images.
-        """
-        if self.frames is None or isinstance(self.frames, int):
-            return {}
-        frame_of = undo_offset(self.frames, self.frame_pattern)
-        return {text: frame_of[name] for text, name in _index_frames([*frame_of]).items()}
+    def _find_first_number(self) -> int | None:
+        """Return 0 for files that vsodpipe has set aside, and 1 for predictions of Ultralytics."""
+        if any(record_files.SET_ASIDE in path.parts for path in islice(self.paths.values(), 1)):
+            return 0
+        origins = self.file_set.origins.values()
+        are_yolo = bool(origins) and all(origin.endswith(".txt") for origin in origins)
+        stems = (path.stem for path in self.paths.values())
+        return 1 if are_yolo and all(map(_ULTRALYTICS_NAME.fullmatch, stems)) else None
 
     def match(self, names: str = "") -> FrameMatch:
         """Assign each file to a frame. Raises DataError for a file without a frame.
@@ -127,59 +145,17 @@ class Matcher:
             match.doubt = f"{self.name} {self._describe_uneven_rate()}"
         return match
 
-    def parse_names(self, names: str) -> list[PatternFile]:
-        """Return each file with its frame and object by the pattern `names`.
-
-        Raises UnfitFileError for a file that does not fit, or that has no frame.
-        """
-        offset = patterns.read_offset(names)
-        entries = []
-        for url, stem in self.stems.items():
-            parses = patterns.parse_name(names, stem)
-            frames = ((self._find_frame(text, offset), name) for text, name in parses)
-            frame, name = next((parse for parse in frames if parse[0]), ("", ""))
-            if frame:
-                entries.append(PatternFile(url, frame=frame, object=name))
-            elif not self.is_partial:
-                raise self._make_unfit_error(url)
-        if "*" in names or "{video}" in names:
-            self._refuse_strays(entries)
-        return entries
-
-    def _find_frame(self, text: str, offset: int) -> str:
-        """Return the frame for the `text` of {frame}; empty if there is none."""
-        if not offset and text in self.frame_by_text:
-            return self.frame_by_text[text]
-        if not (text.isascii() and text.isdecimal()):
-            return ""
-        number = int(text) - offset
-        if not self.is_video_file:
-            return self.frame_by_text.get(str(number), "")
-        is_behind = isinstance(self.frames, int) and number >= self.frames
-        return "" if number < 0 or is_behind else f"{number:05d}"
-
-    def _refuse_strays(self, entries: Sequence[PatternFile]) -> None:
-        """Raise UnfitFileError if a wildcard has let in a file such as `old_3` among `cat_1`."""
-        texts = {
-            entry.file: frame_names.DIGITS.sub("", self.stems[entry.file].replace(entry.object, ""))
-            for entry in entries
-        }
-        for usual_text, count in Counter(texts.values()).most_common(1):
-            if len(texts) / 2 < count < len(texts):
-                raise self._make_unfit_error(next(f for f in texts if texts[f] != usual_text))
-
     def _match_names(self, names: str) -> FrameMatch:
-        match = FrameMatch({})
-        first_files: dict[tuple[Path, str, str], str] = {}
-        for entry in self.parse_names(names):
-            # The files of a frame show different objects if they lie in different folders.
-            key = (self.paths[entry.file].parent, entry.frame, entry.object)
-            if (first_file := first_files.setdefault(key, entry.file)) != entry.file:
-                raise UnfitFileError(
-                    f"{self.format_file(entry.file)}: frame {entry.frame} has two files (also "
-                    f"{self.paths[first_file].name})."
-                )
-            match.files[entry.frame] = (*match.files.get(entry.frame, ()), entry.file)
+        by_name = self.named_files.match(names)
+        if unfit := by_name.strays if self.is_partial else by_name.frameless + by_name.strays:
+            raise self._make_unfit_error(unfit[0])
+        if double := by_name.find_double():
+            first, second = double
+            raise UnfitFileError(
+                f"{self.format_file(second)}: frame {by_name.places[second].frame} has two files "
+                f"(also {self.paths[first].name})."
+            )
+        match = FrameMatch(by_name.group_by_frame())
         files = max(match.files.values(), key=len, default=())
         if len(files) > 1 and self.noun == "mask":
             example = self.format_file(files[1])
@@ -238,25 +214,8 @@ class Matcher:
         )
 
 
-def undo_offset(frames: Sequence[str], pattern: str) -> dict[str, str]:
-    """Return each frame by the number that its file has, if a `pattern` has renumbered them."""
-    offset = patterns.read_offset(pattern)
-    return {f"{int(name) + offset:05d}" if offset else name: name for name in frames}
-
-
 def _name_frames(length: int) -> list[str]:
     return [f"{number:05d}" for number in range(length)]
-
-
-def _index_frames(names: Sequence[str]) -> dict[str, str]:
-    """Return each text that {frame} may match -> that frame.
-
-    These are its name, its number, and for a time such as `rgb_100.25` the part with the digits.
-    """
-    name_of = {str(number): name for name, number in frame_names.parse_frame_numbers(names).items()}
-    times = {span[0]: name for name in names if (span := _DIGIT_SPAN.search(name))}
-    name_of |= times if len(times) == len(names) else {}
-    return name_of | {text: name for name in names for text in (make_name_key(name), name)}
 
 
 def assign_pattern_files(
@@ -269,7 +228,7 @@ def assign_pattern_files(
 
     Raises DataError if one file has the name of a frame, and another file its number.
     """
-    name_of = _index_frames(names)
+    name_of = index_frames(names)
     match = FrameMatch({})
     unmatched_files = []
     first_files: dict[tuple[str, str], str] = {}

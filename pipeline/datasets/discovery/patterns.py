@@ -20,6 +20,7 @@ from typing import NamedTuple
 from vsodpipe.datasets.discovery import locations
 from vsodpipe.datasets.masks import objects
 from vsodpipe.datasets.naming import file_tree, folders
+from vsodpipe.datasets.pairing.matcher import FRAME, read_offset
 from vsodpipe.errors import DataError, UsageError, counted, few, use_slashes
 from vsodpipe.io import images, remote
 from vsodpipe.io.files import shorten_location
@@ -30,7 +31,6 @@ from vsodpipe.redaction import redact
 _PLACEHOLDER = re.compile(r"\{(?:video|frame|object)[^{}/]*\}")
 """Anything that is meant as a placeholder, even if misspelt, such as {frames}."""
 _VALID_PLACEHOLDER = re.compile(r"\{(?:video|object|frame([+-][0-9]{1,9})?)\}")
-_FRAME = re.compile(r"\{frame([+-][0-9]+)?\}")
 _FLOW_FOLDER = re.compile(r"_FLOW(_[A-Z_]+)?$")
 _OVERLAY_MARK = ".vsod."
 """These two are in the names of what vsodpipe writes beside videos."""
@@ -60,11 +60,6 @@ def is_pattern(text: str | Path) -> bool:
     """Return whether a path or URL has placeholders. A path that exists is never a pattern."""
     text = str(text)
     return bool(_PLACEHOLDER.search(text) and _PLACEHOLDER.search(_split_base(text)[1]))
-
-
-def read_offset(text: str) -> int:
-    """Return the N of {frame+N} in a pattern; 0 for any other text."""
-    return min((int(offset or 0) for offset in _FRAME.findall(text)), default=0)
 
 
 def locate_base(text: str) -> str:
@@ -104,12 +99,12 @@ class PathPattern:
                 )
         if "**" in rest:
             raise UsageError(f"{self}: a pattern has no **. Write one * for each folder.")
-        offsets = {int(offset or 0) for offset in _FRAME.findall(rest)}
+        offsets = {int(offset or 0) for offset in FRAME.findall(rest)}
         if len(offsets) > 1:
             raise UsageError(f"{self}: has two numbers for a frame. Replace one with *.")
         self.offset = read_offset(rest)
         """How much higher the number of a file is than that of its frame."""
-        self._template = _FRAME.sub("{frame}", rest)
+        self._template = FRAME.sub("{frame}", rest)
 
     def __str__(self) -> str:
         return redact(shorten_location(self.text))
@@ -372,34 +367,6 @@ def _compile_template(
             template, fixed_values, numeric, is_lazy=is_lazy, any_extension="[^/.]*"
         )
     )
-
-
-def set_offset(text: str, offset: int) -> str:
-    """Return a pattern with {frame+N} for this `offset`."""
-    return _FRAME.sub(f"{{frame{offset:+}}}" if offset else "{frame}", text)
-
-
-def parse_name(names: str, stem: str) -> Iterator[tuple[str, str]]:
-    """Yield each (frame, object) that a file's `stem` may have under the pattern `names`.
-
-    Those with numbers come first, and ambiguous ones are left out. The offset of the pattern is not
-    applied. The video is known already, so {video} matches any text.
-    """
-    for regexes in _compile_names(names):
-        matches = filter(None, (regex.fullmatch(f"{stem}.png") for regex in regexes))
-        parses = {(match["frame"], match.groupdict().get("object", "")) for match in matches}
-        if len(parses) == 1:
-            yield parses.pop()
-
-
-@lru_cache(maxsize=256)
-def _compile_names(names: str) -> list[list[re.Pattern[str]]]:
-    """Return the greedy and the lazy regex for each choice of placeholders that are numbers."""
-    template = f"{set_offset(names, 0).replace('{video}', '*')}.png"
-    return [
-        [_compile_template(template, numeric, is_lazy, "") for is_lazy in (False, True)]
-        for numeric in (("frame", "object"), ("frame",), ())
-    ]
 
 
 def index_aliases(aliases: Mapping[str, Sequence[str]]) -> dict[str, list[str]]:

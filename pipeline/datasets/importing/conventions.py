@@ -1,6 +1,6 @@
 """Settle how an import reads its masks and maps, given what the dataset has recorded.
 
-`discovery.infer` has the rules. The files of all videos are checked before anything is written.
+`discovery.settling` has the rules. The files of all videos are checked before anything is written.
 """
 
 import os
@@ -10,7 +10,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from vsodpipe import record_files
-from vsodpipe.datasets.discovery import infer, name_forms
+from vsodpipe.datasets.discovery import settling, source_patterns
 from vsodpipe.datasets.discovery.found import Convention, FoundVideo
 from vsodpipe.datasets.discovery.map_folders import MapFolder
 from vsodpipe.datasets.discovery.matching import Matcher
@@ -41,38 +41,36 @@ def settle_masks(
     urls = {video.name: video.url for video in videos}
     is_read_alike = settings.reads_like(import_record.read_applied_reading(dataset_dir))
 
-    def read_stored(video: FoundVideo) -> infer.StoredMasks:
+    def read_stored(video: FoundVideo) -> settling.StoredMasks:
         if video.name in by_name:  # its masks came from another source
-            return infer.StoredMasks()
+            return settling.StoredMasks()
         stored = _read_stored_masks(video, dataset_dir / video.name / "GT")
         return stored if is_read_alike and not settings.force else stored._replace(encoding="")
 
-    records = infer.MaskRecords(
+    records = settling.MaskRecords(
         {urls.get(name, name): convention for name, convention in by_name.items()},
         read_stored,
         settings.force,
     )
-    videos = infer.settle_masks(
-        videos, records, lambda v: infer.choose_options(v, settings), reporter
+    videos = settling.settle_masks(
+        videos, records, lambda v: settling.choose_options(v, settings), reporter
     )
     with_masks = [video for video in videos if video.masks is not None]
-    _check_names([*map(infer.make_matcher, with_masks)], [v.convention.names for v in with_masks])
+    _check_names([*map(Matcher.from_video, with_masks)], [v.convention.names for v in with_masks])
     for video in videos:
         convention = video.convention
-        source_encoding.check_video(
-            infer.list_masks(video), convention.encoding, convention.options
-        )
+        source_encoding.check_video(video.list_masks(), convention.encoding, convention.options)
     return videos
 
 
 def _check_names(videos: Sequence[Matcher], names: Sequence[str]) -> None:
     """Raise DataError for a file that does not fit the pattern of `names` for its video."""
-    for video, pattern in zip(infer.measure_videos(videos), names, strict=True):
+    for video, pattern in zip(settling.measure_videos(videos), names, strict=True):
         if video.frames and video.needs_names:
-            infer.match_files(video, pattern)
+            settling.match_files(video, pattern)
 
 
-def _read_stored_masks(video: FoundVideo, folder: Path) -> infer.StoredMasks:
+def _read_stored_masks(video: FoundVideo, folder: Path) -> settling.StoredMasks:
     """Return what the record of a video's `folder` of masks tells of its present mask files."""
     with suppress(DataError, OSError, KeyError, ValueError):  # then it has no converted masks
         if record := derived.read_record(folder / record_files.CONVERTED_MASKS):
@@ -81,7 +79,7 @@ def _read_stored_masks(video: FoundVideo, folder: Path) -> infer.StoredMasks:
             frame_of = {
                 inputs[name]: Path(name).stem for name in inputs if counts[inputs[name]] == 1
             }
-            files = infer.list_masks(video)
+            files = video.list_masks()
             contents = compute_fingerprints({"0": file} for file in files)
             counts = Counter(contents)
             frames = {
@@ -90,8 +88,8 @@ def _read_stored_masks(video: FoundVideo, folder: Path) -> infer.StoredMasks:
                 if content in frame_of and counts[content] == 1
             }
             rule = inputs[import_record.MASK_RULE].partition(", ")[0]
-            return infer.StoredMasks(frames, str(MaskEncoding.parse(rule)) if frames else "")
-    return infer.StoredMasks()
+            return settling.StoredMasks(frames, str(MaskEncoding.parse(rule)) if frames else "")
+    return settling.StoredMasks()
 
 
 def settle_map(
@@ -107,19 +105,19 @@ def settle_map(
     recorded = import_record.read_conventions(dataset_dir).get(key, {})
     known = next((c.names for c in recorded.values() if c.source == source and c.names), "")
     own = (recorded[video] for video in folder.files if video in recorded)
-    others = (infer.EarlierSource.inspect(c.source, c.names) for c in own if c.source != source)
+    others = (settling.EarlierSource.inspect(c.source, c.names) for c in own if c.source != source)
     matchers = [
-        infer.make_matcher(video, folder.files[video.name], f"--map {key}=")
+        Matcher.from_video(video, folder.files[video.name], f"--map {key}=")
         for video in videos
         if video.name in folder.files
     ]
-    names = infer.settle_names(
-        matchers, known, is_forced=is_forced, earlier=next(others, infer.NO_EARLIER_SOURCE)
+    names = settling.settle_names(
+        matchers, known, is_forced=is_forced, earlier=next(others, settling.NO_EARLIER_SOURCE)
     )
     if names != known:
-        reporter.say(infer.describe_map(matchers, names))
+        reporter.say(settling.describe_map(matchers, names))
     _check_names(matchers, [names] * len(matchers))
-    typed = name_forms.extract_names(folder.source, videos[0].pattern if videos else "")
+    typed = source_patterns.extract_names(folder.source, videos[0].pattern if videos else "")
     return Convention(source, typed or names, folders=folder.folders)
 
 

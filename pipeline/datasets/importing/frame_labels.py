@@ -11,7 +11,7 @@ from pathlib import Path
 
 from vsodpipe.arrays import get_file_array
 from vsodpipe.datasets import given_flow, user_maps
-from vsodpipe.datasets.discovery import infer, matching
+from vsodpipe.datasets.discovery import matching, settling
 from vsodpipe.datasets.discovery.found import Convention, FoundVideo
 from vsodpipe.datasets.discovery.map_folders import MapFolder
 from vsodpipe.datasets.importing.import_types import ImportFrame
@@ -78,7 +78,7 @@ class FrameLabeller:
         """
         given = Counter(kind for frame in video.frames for kind in frame.files() if kind != "img")
         if video.masks is not None:
-            matcher = infer.make_matcher(video)
+            matcher = matching.Matcher.from_video(video)
             match = self._match(video, matcher, all_frames, video.convention.names, video.name)
             given["gt"] = len(match.files)
             self.object_names[video.name] = match.object_names
@@ -92,7 +92,7 @@ class FrameLabeller:
                 continue
             option = f"--map {folder.name.key}"
             title = f"{option}, {video.name}"
-            matcher = infer.make_matcher(video, folder.files[video.name], f"{option}=")
+            matcher = matching.Matcher.from_video(video, folder.files[video.name], f"{option}=")
             match = self._match(video, matcher, all_frames, convention.names, title)
             file_of = match.require_one_per_frame()
             given[folder.array.kind] = len(file_of)
@@ -133,7 +133,7 @@ class FrameLabeller:
             title: The prefix of the notes.
         """
         dropped = read_dropped_frames(video.path) if isinstance(all_frames, int) else 0
-        match = infer.match_files(replace(matcher, frames=all_frames, dropped=dropped), names)
+        match = settling.match_files(replace(matcher, frames=all_frames, dropped=dropped), names)
         if match.notes:
             self._notes.append(f"{title}: {'; '.join(match.notes)}")
         self._warnings_by_option.setdefault(matcher.option, []).append(match.doubt)

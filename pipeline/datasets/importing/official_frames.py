@@ -13,7 +13,8 @@ from vsodpipe.datasets.card import Card, CardSplit
 from vsodpipe.datasets.importing import copies, fbms
 from vsodpipe.datasets.importing.import_types import ImportFrame
 from vsodpipe.datasets.importing.locate import Files, SplitFiles
-from vsodpipe.datasets.naming import frame_names, frame_pairing
+from vsodpipe.datasets.naming import frame_names
+from vsodpipe.datasets.pairing import frame_pairing
 from vsodpipe.errors import DataError, counted, few
 from vsodpipe.io.files import shorten_path
 

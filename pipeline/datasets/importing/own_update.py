@@ -5,7 +5,7 @@ from collections.abc import Collection, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
 
-from vsodpipe.datasets.discovery import infer
+from vsodpipe.datasets.discovery import settling
 from vsodpipe.datasets.discovery.found import derive_video_name
 from vsodpipe.datasets.discovery.recognition import choose_name
 from vsodpipe.datasets.found_labels import make_sharing_error
@@ -106,9 +106,9 @@ def _check_shared_masks(
     names = {name for name, _ in owners}
     for entry in (entry for entry in kept if entry.path in import_plan.found):
         video, name = import_plan.found[entry.path].video, derive_video_name(entry.path)
-        if name not in names or not (masks := infer.list_masks(video)):
+        if name not in names or not (masks := video.list_masks()):
             continue
-        source = infer.find_source(video)
+        source = settling.find_source(video)
         if (owner := owners.get((name, source))) and owner.content != entry.content:
             own_folders = set(Path(entry.path).parent.parts) - set(Path(owner.path).parent.parts)
             if own_folders.isdisjoint(set(Path(masks[0]).parts) - set(Path(source).parts)):

@@ -11,8 +11,9 @@ from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from itertools import combinations, pairwise
 from typing import NamedTuple
 
-from vsodpipe.datasets.naming import folders, frame_names, frame_pairing
+from vsodpipe.datasets.naming import folders, frame_names
 from vsodpipe.datasets.naming.neighbours import NeighbourIndex, extract_prefix
+from vsodpipe.datasets.pairing import frame_pairing
 from vsodpipe.io import images
 
 Column = Mapping[str, str | None]

@@ -17,8 +17,9 @@ from pathlib import Path
 from vsodpipe.datasets.card import Card, find_card_among, read_video_list
 from vsodpipe.datasets.lists.rows import read_rows
 from vsodpipe.datasets.lists.videos import group_rows
-from vsodpipe.datasets.naming import file_tree, frame_names, frame_pairing
+from vsodpipe.datasets.naming import file_tree, frame_names
 from vsodpipe.datasets.naming.file_tree import Tree
+from vsodpipe.datasets.pairing import frame_pairing
 from vsodpipe.errors import DataError, counted
 from vsodpipe.manifest.dataset_entry import DatasetFiles, Files
 from vsodpipe.manifest.layouts.table import ALIASES, LAYOUTS, PathScheme

@@ -15,7 +15,7 @@ from typing import Any
 
 from vsodpipe.arrays import VECTOR_ARRAYS, Array, get_array
 from vsodpipe.datasets import array_files, given_flow, user_maps
-from vsodpipe.datasets.discovery import infer, matching, name_forms, patterns
+from vsodpipe.datasets.discovery import matching, patterns, settling, source_patterns
 from vsodpipe.datasets.discovery.found import FileSet
 from vsodpipe.datasets.discovery.map_folders import MapFolder
 from vsodpipe.datasets.importing import source_record
@@ -238,26 +238,30 @@ class MappedSource:
         matchers = [self._make_matcher(key, videos[v], files) for v, files in folder.files.items()]
         if not any(matcher.needs_names for matcher in matchers):
             frame_pattern = matchers[0].frame_pattern if matchers else ""
-            return name_forms.extract_names(folder.source, frame_pattern)
-        earlier = infer.NO_EARLIER_SOURCE if known else self._find_earlier(folder, folders, videos)
-        names = infer.settle_names(matchers, known, is_forced=context.is_rebuilt, earlier=earlier)
+            return source_patterns.extract_names(folder.source, frame_pattern)
+        earlier = (
+            settling.NO_EARLIER_SOURCE if known else self._find_earlier(folder, folders, videos)
+        )
+        names = settling.settle_names(
+            matchers, known, is_forced=context.is_rebuilt, earlier=earlier
+        )
         if names != known and folder.name in self._given_maps:
-            self._reporter.say(infer.describe_map(matchers, names))
+            self._reporter.say(settling.describe_map(matchers, names))
         return names
 
     def _find_earlier(
         self, folder: MapFolder, folders: Sequence[MapFolder], videos: Mapping[str, PackVideo]
-    ) -> infer.EarlierSource:
+    ) -> settling.EarlierSource:
         """Return where the videos of a new `folder` had this map: in another, or in a lost one."""
         key = folder.name.key
         recorded = self._recall(key, lambda entry: entry.names)
         for other in folders:
             if other is not folder and not other.files.keys().isdisjoint(folder.files):
-                return infer.EarlierSource(recorded.get(str(other.root), ""))
+                return settling.EarlierSource(recorded.get(str(other.root), ""))
         entries = (entry for name, entry in self._stored_maps.items() if get_array(name).key == key)
         is_stored = any(videos[v].name in entry.videos for entry in entries for v in folder.files)
-        sources = (infer.EarlierSource.inspect(*item) for item in reversed(recorded.items()))
-        return next((s for s in sources if is_stored and s.is_gone), infer.NO_EARLIER_SOURCE)
+        sources = (settling.EarlierSource.inspect(*item) for item in reversed(recorded.items()))
+        return next((s for s in sources if is_stored and s.is_gone), settling.NO_EARLIER_SOURCE)
 
     def _recall(
         self, key: str, get_patterns: Callable[[StoredMap], dict[str, str]]
@@ -379,7 +383,7 @@ class MappedSource:
             match = replace(self._recording_matches[key, recording], notes=[])
         else:
             matcher = self._make_matcher(key, video, files)
-            match = infer.match_files(matcher, pattern)
+            match = settling.match_files(matcher, pattern)
             if recording and not matcher.is_partial:
                 self._recording_matches[key, recording] = match
             elif not matcher.is_partial:

@@ -12,7 +12,7 @@ from pathlib import Path
 
 from pydantic import BaseModel
 
-from vsodpipe.datasets.discovery import infer, locations
+from vsodpipe.datasets.discovery import locations, settling
 from vsodpipe.datasets.discovery.found import FileSet, FoundVideo
 from vsodpipe.datasets.discovery.mask_source import MaskRequest
 from vsodpipe.datasets.discovery.matching import Matcher
@@ -98,14 +98,14 @@ def _settle_names(videos: Sequence[FoundVideo], pairing: Pairing) -> str | None:
         with suppress(DataError):  # `_pair_video` reports it
             matchers.append(_make_matcher(video, pairing))
     try:
-        return infer.settle_names(matchers)
+        return settling.settle_names(matchers)
     except DataError as error:
         pairing.problem = str(error)
         return None
 
 
 def _make_matcher(video: FoundVideo, pairing: Pairing) -> Matcher:
-    matcher = infer.make_matcher(video)
+    matcher = Matcher.from_video(video)
     if video.frames:
         return matcher
     length = _measure_length(video.url, pairing.lengths)
@@ -123,7 +123,7 @@ def _pair_video(video: FoundVideo, names: str | None, pairing: Pairing) -> Paire
             paired.files, paired.masks = _list_uploaded_files(video.masks), None
         paired.frames = len(video.frames) or _measure_length(video.url, pairing.lengths).frames
         if video.masks is not None and names is not None:
-            match = infer.match_files(_make_matcher(video, pairing), names)
+            match = settling.match_files(_make_matcher(video, pairing), names)
             paired.masks = len(match.files)
             pairing.warnings += filter(None, [match.doubt])
     except DataError as error:

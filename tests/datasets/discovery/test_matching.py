@@ -7,7 +7,7 @@ import fsspec
 import pytest
 
 from helpers.moving_discs import KeptLines
-from vsodpipe.datasets.discovery import infer, matching, video_patterns
+from vsodpipe.datasets.discovery import matching, settling, video_patterns
 from vsodpipe.datasets.discovery.found import FileSet
 from vsodpipe.datasets.discovery.patterns import PathPattern
 from vsodpipe.errors import DataError
@@ -22,7 +22,7 @@ def match(stems, frames, label_suffix="", pattern="", option="--masks "):
     origins = {file: file.replace(".png", label_suffix) for file in files if label_suffix}
     masks = FileSet(files=files, source=os.path.abspath("gt"), is_named=True, origins=origins)
     video = matching.Matcher("cat", "cat", masks, frames, option, pattern)
-    result = infer.match_files(video, infer.settle_names([video]))
+    result = settling.match_files(video, settling.settle_names([video]))
     names = [f"{n:05d}" for n in range(frames)] if isinstance(frames, int) else frames
     return {names.index(frame): Path(paths[0]).stem for frame, paths in result.files.items()}
 
@@ -40,6 +40,7 @@ def match(stems, frames, label_suffix="", pattern="", option="--masks "):
         ("position-000001", 12, {1: "position-000001"}),
         ("cat", FRAMES, {0: "cat"}),
         ("cam3_0007 cam3_0008", FRAMES, {7: "cam3_0007", 8: "cam3_0008"}),
+        ("cam3_0007 cam3_0008", list("0123456789"), {7: "cam3_0007", 8: "cam3_0008"}),
         ("00000_1 00000_3", FRAMES, {0: "00000_1"}),
         ("f70_o1 f70_o2", FRAMES, {1: "f70_o1", 2: "f70_o2"}),
         ("seg_9.25 seg_9.5", ["rgb_9.0", "rgb_9.25", "rgb_9.5"], {1: "seg_9.25", 2: "seg_9.5"}),

@@ -30,7 +30,7 @@ from vsodpipe.curate import job as manifest_job
 from vsodpipe.datasets import catalogue
 from vsodpipe.datasets.importing.import_types import ImportSettings
 from vsodpipe.datasets.importing.user_videos import import_own
-from vsodpipe.datasets.naming import frame_pairing
+from vsodpipe.datasets.pairing import frame_pairing
 from vsodpipe.errors import DataError
 from vsodpipe.flows.files import write_flo
 from vsodpipe.io.files import write_bytes

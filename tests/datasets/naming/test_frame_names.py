@@ -1,10 +1,8 @@
 """Frame order and matching by file names."""
 
-from pathlib import Path
-
 import pytest
 
-from vsodpipe.datasets.naming import frame_names, frame_pairing
+from vsodpipe.datasets.naming import frame_names
 from vsodpipe.errors import DataError
 
 FRAMES = [f"{t:05d}" for t in range(12)]
@@ -65,31 +63,6 @@ def test_the_number_is_the_part_that_differs() -> None:
     assert frame_names.subsample_frames(["1.25", "2.50", "3.10"], 2) == ["1.25", "3.10"]
 
 
-@pytest.mark.parametrize(
-    "pattern",
-    [
-        "{:05d}",
-        "{:04d}",
-        "{:d}",
-        "{:05d}_sal",
-        "{:05d}.jpg",
-        "clip_{:05d}",
-        "clip2_{:04d}",
-        "img{:d}_v7",
-        "{:05d}-0.5",
-    ],
-)
-def test_names_that_contain_those_of_the_frames(pattern: str) -> None:
-    names = [pattern.format(t) for t in range(12)]
-    assert frame_pairing.match_names(FRAMES, names).frames == dict(zip(names, FRAMES, strict=True))
-    some = frame_pairing.match_names(FRAMES, names[4:9])
-    assert some.frames == dict(zip(names[4:9], FRAMES[4:9], strict=True)) and not some.extra
-    late = frame_pairing.match_names(FRAMES, [pattern.format(t + 1) for t in range(12)])
-    assert late.shift == 1 and list(late.frames.values()) == FRAMES
-    early = frame_pairing.match_names([f"{t + 1:05d}" for t in range(12)], names)
-    assert early.shift == -1
-
-
 def test_ambiguous_dates_are_an_error() -> None:
     with pytest.raises(DataError, match="start with the day or the month"):
         frame_names.parse_frame_numbers(["01-02-2025", "02-01-2025"])
@@ -100,33 +73,6 @@ def test_two_series_in_one_folder_are_recognised() -> None:
     assert frame_names.find_series_boundary(names) == ("cam1_003", "cam2_000")
     assert frame_names.find_series_boundary(names[:4]) is None
     assert frame_names.find_series_boundary(["0.0", "0.5", "1.0", "1.5"]) is None
-
-
-def test_ambiguous_names_have_no_frame() -> None:
-    assert frame_pairing.match_names(FRAMES, ["take2_0003"]).extra == ("take2_0003",), "2 or 3?"
-    assert frame_pairing.match_names(FRAMES, ["a1_02", "a2_01"]).extra == ("a1_02", "a2_01")
-    found = frame_pairing.match_names(FRAMES, [*FRAMES[:5], "sheet_7"])
-    assert found.extra == ("sheet_7",), "one stray file among matching ones"
-    assert (
-        frame_pairing.match_names(["cat", "dog"], ["dog_sal", "cat_sal"]).frames["dog_sal"] == "dog"
-    )
-    assert frame_pairing.match_names(["a_1", "b_2"], ["c_2"], stills=True).extra == ("c_2",)
-    times = ["10.125", "10.250", "11.375"]
-    assert frame_pairing.match_names(times, ["mask 10.250"]).frames == {"mask 10.250": "10.250"}
-
-
-def test_files_that_do_not_match_are_named() -> None:
-    frames = {name: Path("img", f"{name}.jpg") for name in FRAMES}
-    with pytest.raises(DataError, match=r"00099\.png: 1 mask matches no frame.*frame 00000"):
-        frame_pairing.pair_files(frames, [Path("00001.png"), Path("00099.png")], "mask")
-    with pytest.raises(DataError, match="the masks are numbered from 1 and the frames from 0"):
-        frame_pairing.pair_files(
-            frames, [Path("gt", f"{t + 1:05d}.png") for t in range(12)], "mask"
-        )
-    with pytest.raises(DataError, match="frame 00001 has two files"):
-        frame_pairing.pair_files(frames, [Path("00001.png"), Path("00001.bmp")], "mask")
-    with pytest.raises(DataError, match="frame 1 appears twice"):
-        frame_names.sort_frames([Path("left_1.png"), Path("right_1.png"), Path("left_2.png")])
 
 
 @pytest.mark.parametrize(
@@ -200,30 +146,3 @@ def test_the_step_is_the_most_frequent_distance(names, step, gaps):
 
 def test_a_stride_counts_from_the_first_frame():
     assert frame_names.subsample_frames(["10", "1", "2", "4", "5"], 3) == ["1", "4", "10"]
-
-
-@pytest.mark.parametrize(
-    ("frames", "names", "expected"),
-    [
-        ("a b c", "x y m_c_s m_a_s m_b_t n_b_s", "- - c a - -"),
-        ("1 2 3", "m11 m12", "- -"),
-        ("1 2 3", "10m 20m", "- -"),
-        ("f7_c1 f8_c1 f9_c1", "m08 m07", "f8_c1 f7_c1"),
-        ("f1_5_c3 f2_0_c3 f2_5_c3", "2-05 1-05", "f2_5_c3 f1_5_c3"),
-        ("f1_5 f2_0 f2_5", "9-2-0-7 9-1-5-7", "f2_0 f1_5"),
-        ("a1 b1 c2", "m2", "-"),
-        ("8 9 10 11", "08 10", "8 10"),
-        ("8 9 10", "8 08", "8 -"),
-        ("f01 f02 f03", "m03_1", "f03"),
-        ("f01 f02 f03", "m03_1 m03_2", "f03 f03"),
-        ("f01 f02", "m01_1 m01_2", "f01 f02"),
-        ("0", "1", "-"),
-        ("0 1", "1 2", "0 1"),
-        ("0 1", "2 3", "- -"),
-        ("0 1 2", "1 2 4", "1 2 -"),
-        ("1_5 2_5 2_7", "16 26 28", "- - -"),
-    ],
-)
-def test_the_frame_of_each_name(frames, names, expected):
-    match = frame_pairing.match_names(frames.split(), names.split())
-    assert [match.frames.get(name, "-") for name in names.split()] == expected.split()

@@ -10,7 +10,7 @@ import numpy as np
 import pytest
 
 from helpers.moving_discs import KeptLines, save_image
-from vsodpipe.datasets.discovery import infer
+from vsodpipe.datasets.discovery import settling
 from vsodpipe.datasets.discovery.found import Convention, FileSet, FoundVideo
 from vsodpipe.datasets.discovery.patterns import PathPattern
 from vsodpipe.datasets.file_model import FrameFiles
@@ -59,9 +59,9 @@ def scan(masks=None, stored=None, stride=1, layout=(), **options):
     numbers = range(0, LENGTH, stride)
     frames = Frames("", SIZE, len(numbers), LENGTH, compress_numbers(numbers), ())
     source = FoundVideo("cat.mp4", "cat", frames=layout, masks=masks)
-    records = infer.MaskRecords()
+    records = settling.MaskRecords()
     reading = MaskSettings(**options).reading
-    (source,) = infer.settle_masks([source], records, lambda _: reading, KeptLines())
+    (source,) = settling.settle_masks([source], records, lambda _: reading, KeptLines())
     settings = MaskSettings(
         for_new_masks=MaskSettings(**options).reading or MaskReading(), **options
     )

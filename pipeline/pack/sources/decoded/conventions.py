@@ -1,11 +1,11 @@
 """Settle how the masks of the videos to scan are read, given the videos of the existing store.
 
-The `Labels` of each stored video record its convention. `datasets.discovery.infer` has the rules.
+The `Labels` of each stored video record its convention. `discovery.settling` has the rules.
 """
 
 from collections.abc import Sequence
 
-from vsodpipe.datasets.discovery import infer
+from vsodpipe.datasets.discovery import settling
 from vsodpipe.datasets.discovery.found import FoundVideo
 from vsodpipe.datasets.masks.mask_options import MaskReading
 from vsodpipe.pack.source import ListContext
@@ -28,9 +28,9 @@ def settle_masks(
         _, value_options = choose_reading(video, settings, labels)
         return value_options.reading
 
-    def read_stored(video: FoundVideo) -> infer.StoredMasks:
+    def read_stored(video: FoundVideo) -> settling.StoredMasks:
         if video.url not in labelled:
-            return infer.StoredMasks()
+            return settling.StoredMasks()
         parts = labelled[video.url]
         frames = {
             file: frame for part in parts for file, frame in index_stored_frames(part).items()
@@ -41,16 +41,16 @@ def settle_masks(
             labels.foreground
             and not context.is_rebuilt
             and options.reads_like(labels.chosen_reading)
-            and not frames.keys().isdisjoint(infer.list_masks(video))
+            and not frames.keys().isdisjoint(video.list_masks())
         )
-        return infer.StoredMasks(frames, labels.reading if is_evidence else "")
+        return settling.StoredMasks(frames, labels.reading if is_evidence else "")
 
     conventions = {url: parts[0].labels.convention for url, parts in labelled.items()}
-    records = infer.MaskRecords(
+    records = settling.MaskRecords(
         {url: convention for url, convention in conventions.items() if convention},
         read_stored,
         context.is_rebuilt,
     )
-    return infer.settle_masks(
+    return settling.settle_masks(
         videos, records, choose_options, context.reporter, is_official=settings.is_official
     )

@@ -15,14 +15,15 @@ from itertools import pairwise
 from typing import Any
 
 from vsodpipe.arrays import sort_names
-from vsodpipe.datasets.discovery import infer, locations, patterns
+from vsodpipe.datasets.discovery import locations, patterns, settling
 from vsodpipe.datasets.discovery.found import Convention, FileSet, FoundVideo
 from vsodpipe.datasets.discovery.locations import get_folder
-from vsodpipe.datasets.discovery.matching import FrameMatch
+from vsodpipe.datasets.discovery.matching import FrameMatch, Matcher
 from vsodpipe.datasets.frame_selection import ANY_FRAME_FLAG
 from vsodpipe.datasets.importing.mask_rules import LOSSLESS
 from vsodpipe.datasets.masks import class_values, mask_survey, source_encoding
 from vsodpipe.datasets.masks.mask_options import MaskReading, are_values
+from vsodpipe.datasets.pairing.matcher import read_offset
 from vsodpipe.errors import DataError, shell
 from vsodpipe.pack.sources.decoded.label_arrays import assign_object_ids, to_file_list
 from vsodpipe.pack.sources.decoded.label_reading import (
@@ -72,7 +73,7 @@ def scan_labels(
     if not masks.stamps and not masks.layout_files:
         return Labels()
 
-    inputs = _LabelInputs(masks, frames, is_filled, patterns.read_offset(source.pattern))
+    inputs = _LabelInputs(masks, frames, is_filled, read_offset(source.pattern))
     is_unchanged, settings = _compare_with_stored(inputs, stored, settings)
     stamp = inputs.compute_stamp(settings)
     reusable = None
@@ -116,9 +117,9 @@ class _MaskFiles:
             return FrameMatch({})
         masks, frames = self._masks, self._frames
         listed = masks if masks.placed else replace(masks, folder=None, files=tuple(self.stamps))
-        matcher = infer.make_matcher(self._source, listed)
+        matcher = Matcher.from_video(self._source, listed)
         matcher = replace(matcher, frames=matcher.frames or frames.total, dropped=frames.dropped)
-        match = infer.match_files(matcher, self._source.convention.names)
+        match = settling.match_files(matcher, self._source.convention.names)
         if not frames.span:  # masks may rightly end anywhere in a recording
             _check_numbering(self._source, match, frames)
         return match
