@@ -16,11 +16,13 @@ from vsodpipe.datasets.discovery.map_folders import MapFolder
 from vsodpipe.datasets.discovery.matching import Matcher
 from vsodpipe.datasets.importing import import_record
 from vsodpipe.datasets.importing.import_types import ImportSettings
-from vsodpipe.datasets.masks import source_encoding
+from vsodpipe.datasets.masks import mask_series, source_encoding
 from vsodpipe.datasets.masks.mask_decoding import MaskEncoding
 from vsodpipe.errors import DataError
 from vsodpipe.io import derived
 from vsodpipe.io.fingerprints import compute_fingerprints
+from vsodpipe.runtime.background import map_in_threads
+from vsodpipe.runtime.cores import choose_threads
 from vsodpipe.runtime.progress import Reporter
 
 MASKS = "gt"
@@ -57,10 +59,16 @@ def settle_masks(
     )
     with_masks = [video for video in videos if video.masks is not None]
     _check_names([*map(Matcher.from_video, with_masks)], [v.convention.names for v in with_masks])
-    for video in videos:
-        convention = video.convention
-        source_encoding.check_video(video.list_masks(), convention.encoding, convention.options)
-    return videos
+    with map_in_threads(_check_encoding, videos, choose_threads()) as checked:
+        return list(checked)
+
+
+def _check_encoding(video: FoundVideo) -> FoundVideo:
+    """Return `video`. Raises DataError if any of its masks contradicts the encoding."""
+    masks, convention = video.list_masks(), video.convention
+    source_encoding.check_video(masks, convention.encoding, convention.options)
+    mask_series.check_series(masks, convention.encoding, convention.options)
+    return video
 
 
 def _check_names(videos: Sequence[Matcher], names: Sequence[str]) -> None:

@@ -194,6 +194,8 @@ def survey_video(
 
 def check_video(files: Sequence[str | Path], encoding: str, options: MaskReading | None) -> None:
     """Raise UnclearMasksError if the masks of a video contradict the `encoding` of their source."""
+    if not encoding or (options and options.classes):  # named values cannot be contradicted
+        return
     try:
         _check_sample(files, FEW_MASKS, encoding, options)
     except UnclearMasksError:  # so few may be unlike the others
@@ -204,7 +206,7 @@ def _check_sample(
     files: Sequence[str | Path], count: int, encoding: str, options: MaskReading | None
 ) -> None:
     try:
-        stats = _read_sample(files, count) if encoding else []
+        stats = _read_sample(files, count)
         own = _survey_stats(stats, options)
     except DataError:  # `survey_video` reports these faults, for the masks that are used
         return

@@ -105,3 +105,52 @@ def test_a_segment_follows_the_masks_of_its_recording(vsodpipe):
     vsodpipe(*command)
     assert count_rows("mine.zarr") == {"late": 0}
     assert "up to date" in "".join(vsodpipe(*command)[1:])
+
+
+def write_long_video(frame_folder, mask_folder):
+    """Write more masks than a sample has; the third one is not in it."""
+    mask = np.zeros((24, 24), np.uint8)
+    mask[2:8, 2:-2] = 255
+    image = np.random.default_rng(0).integers(0, 255, (24, 24, 3), np.uint8)
+    for folder, pixels in (frame_folder, image), (mask_folder, mask):
+        Path(folder).mkdir(parents=True)
+        for frame in range(60):
+            Image.fromarray(pixels).save(f"{folder}/{frame:05d}.png")
+    return mask
+
+
+@pytest.mark.parametrize("command", [*COMMANDS.values(), ("manifest",)], ids=lambda c: c[0])
+@pytest.mark.parametrize(
+    ("convert", "finding"),
+    [(np.invert, "seems to be inverted"), (np.sign, "seems to have an object")],
+    ids=["inverted", "ones"],
+)
+def test_one_mask_that_was_saved_in_another_way_stops(vsodpipe, command, convert, finding):
+    mask = write_long_video("datasets/x/a/RGB", "datasets/x/a/GT")
+    command += ("x",) if command == ("manifest",) else ("datasets/x", "--stride", "1")
+    assert vsodpipe(*command)[0] == 0
+    Image.fromarray(convert(mask)).save("datasets/x/a/GT/00002.png")
+    code, _, said = vsodpipe(*command)
+    assert code == 2 and f"GT/00002.png: this mask {finding}" in said, said
+    if convert is np.invert:
+        assert "add --masks-as white" in said
+        assert vsodpipe(*command, "--masks-as", "white")[0] == 0
+
+
+def test_an_object_may_grow_to_a_close_up(vsodpipe):
+    write_long_video("rec/a", "masks/a")
+    for frame, rows in enumerate((12, 23, 24), 57):
+        mask = np.zeros((24, 24), np.uint8)
+        mask[:rows] = 255
+        Image.fromarray(mask).save(f"masks/a/{frame:05d}.png")
+    assert vsodpipe(*COMMANDS["mine"], "rec", "--masks", "masks")[0] == 0
+
+
+def test_a_manifest_checks_the_encoding_of_every_video(vsodpipe):
+    for number in range(60):
+        write_video(f"v{number:02d}", *((255, (0, 6)) if number == 2 else (0, (255, 6))))
+    Path("datasets/x").mkdir(parents=True)
+    Path("rec").rename("datasets/x/JPEGImages")
+    Path("masks").rename("datasets/x/Annotations")
+    code, _, said = vsodpipe("manifest", "x")
+    assert code == 2 and "v02/00000.png: the masks of this video look like black on white" in said
