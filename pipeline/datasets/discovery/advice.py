@@ -10,13 +10,14 @@ import re
 from collections import Counter
 from collections.abc import Callable, Container, Sequence
 from contextlib import suppress
-from itertools import combinations, islice
+from itertools import islice
 from pathlib import Path
 
 from vsodpipe import record_files
 from vsodpipe.datasets.discovery import locations, patterns, roboflow, video_patterns
 from vsodpipe.datasets.discovery.patterns import PathPattern, PatternFile
 from vsodpipe.datasets.naming import flat, folders
+from vsodpipe.datasets.pairing.forms import list_word_spans
 from vsodpipe.errors import DataError, UsageError, shell, use_slashes
 from vsodpipe.io import images
 from vsodpipe.io.files import shorten_location
@@ -138,12 +139,8 @@ def build_template(files: Sequence[str], videos: Container[str], source: str = "
 def _insert_video(path: str, videos: Container[str]) -> str:
     """Replace the longest video name in a path: `gt/cat_001.png` -> `gt/{video}_001.png`."""
     stem, extension = os.path.splitext(path)
-    # A word is a number, a sequence of letters, or any other single character.
-    words = re.findall(r"[0-9]+|[^\W\d_]+|.", stem)
-    spans = combinations(range(len(words) + 1), 2)
-    substrings = ("".join(words[start:stop]) for start, stop in spans)
-    names = (substring for substring in substrings if substring in videos)
-    name = max(names, key=len, default="")
+    parts = (stem[start:stop] for start, stop in list_word_spans(stem))
+    name = next((part for part in parts if part in videos), "")
     if not name:
         return path
     # The name, without a letter or digit on either side.

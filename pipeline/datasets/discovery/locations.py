@@ -7,6 +7,7 @@ stamps to notice that a video or mask has changed.
 import glob
 import os
 import re
+from collections.abc import Mapping
 from pathlib import Path, PurePosixPath
 from urllib.parse import unquote, urlsplit
 
@@ -86,34 +87,29 @@ def read_stamp(url: str) -> str:
     return f"{status.st_size} {status.st_mtime_ns}"
 
 
-def read_file_stamps(folder: str) -> dict[str, str]:
-    """Return a dict from each file in a folder to its stamp; empty if the folder is missing."""
-    if "://" not in folder:
-        paths = folders.list_entries(Path(folder))
-        stamps = {str(path): read_stamp(str(path)) for path in paths if path.is_file()}
-    else:
-        files = url_listing.list_folder(folder).items()
-        stamps = {url: status.stamp if status else read_stamp(url) for url, status in files}
-    return {url: stamps[url] for url in sorted(stamps, key=images.natural_key)}
-
-
-def read_image_stamps(folder: str) -> dict[str, str]:
-    """Like `read_file_stamps`, but only for images."""
-    return {url: stamp for url, stamp in read_file_stamps(folder).items() if is_image_file(url)}
-
-
 def read_mask_stamps(folder: str) -> dict[str, str]:
-    """Like `read_image_stamps`, but a folder without images has those of its objects' folders."""
-    masks = read_image_stamps(folder)
+    """Return the stamp of each image in a folder, or else in the folders of its objects."""
+    masks = _read_image_stamps(folder)
     if masks or not ("://" in folder or os.path.isdir(folder)):
         return masks
-    for subfolder in scan_tree(folder):
+    for subfolder in _scan_tree(folder):
         if is_object_folder(name := subfolder.rstrip("/")):
-            masks |= read_image_stamps(f"{folder}/{name}")
+            masks |= _read_image_stamps(f"{folder}/{name}")
     return masks
 
 
-def scan_tree(folder: str) -> file_tree.Tree:
+def _read_image_stamps(folder: str) -> dict[str, str]:
+    """Return the stamp of each image in a folder, in natural order; none if that is missing."""
+    files: Mapping[str, remote.FileStatus | None]
+    if "://" in folder:
+        files = url_listing.list_folder(folder)
+    else:
+        files = {str(path): None for path in folders.list_entries(Path(folder)) if path.is_file()}
+    urls = sorted(filter(is_image_file, files), key=images.natural_key)
+    return {url: status.stamp if (status := files[url]) else read_stamp(url) for url in urls}
+
+
+def _scan_tree(folder: str) -> file_tree.Tree:
     """Return the files in and below a folder, which may be a URL."""
     if "://" not in folder:
         return file_tree.scan_folder(Path(folder))

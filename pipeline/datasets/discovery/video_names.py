@@ -8,15 +8,14 @@ import os
 import re
 from collections.abc import Mapping, Sequence
 from functools import cache, cached_property
-from itertools import combinations
 from pathlib import Path
 
 from vsodpipe.datasets.discovery import found, locations, patterns
 from vsodpipe.datasets.discovery.found import FoundVideo
 from vsodpipe.datasets.naming import folders
+from vsodpipe.datasets.pairing.forms import list_word_spans
 from vsodpipe.io.text import make_name_key
 
-_WORD = re.compile(r"[0-9]+|[^\W\d_]+|.")
 _SMALL_NUMBER = re.compile(r"[0-9]{1,2}")
 
 
@@ -109,8 +108,7 @@ class VideoNames:
         A small number after other text counts something else, as in `day1` and `sam_2`.
         """
         text = make_name_key(text)
-        bounds = [0, *(word.end() for word in _WORD.finditer(text))]
-        for start, stop in sorted(combinations(bounds, 2), key=lambda span: span[0] - span[1]):
+        for start, stop in list_word_spans(text):
             name, rest = text[start:stop], text[:start] + text[stop:]
             if start and _SMALL_NUMBER.fullmatch(name):
                 continue

@@ -12,7 +12,7 @@ group at the same position in all names.
 """
 
 import re
-from collections.abc import Collection, Iterable, Sequence
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from datetime import date
 from itertools import pairwise
@@ -105,7 +105,7 @@ def find_step_and_gaps(names: Sequence[str], usual: int = 1) -> tuple[int, list[
     return step, [pair for pair, jump in jumps.items() if jump != step]
 
 
-def extract_digit_groups(names: Iterable[str]) -> dict[str, list[str]]:
+def _extract_digit_groups(names: Iterable[str]) -> dict[str, list[str]]:
     """Return the groups of digits in each name that has any, except those in random text.
 
     If the text between groups differs, as in `0001_jpg.rf.9c8f` and `0002_jpg.rf.b07d`, only the
@@ -135,17 +135,12 @@ def extract_digit_groups(names: Iterable[str]) -> dict[str, list[str]]:
     }
 
 
-def find_varying_columns(groups: Collection[Sequence[str]]) -> list[int]:
-    """Return the negative indices of the columns whose numbers differ; [-1] if none does."""
-    columns = range(-min(map(len, groups)), 0)
-    return [c for c in columns if len({int(digits[c]) for digits in groups}) > 1] or [-1]
-
-
 def _extract_varying_groups(names: Iterable[str]) -> dict[str, list[str]]:
     """Return the groups of digits that differ between names; the last one if none does."""
-    groups_of = extract_digit_groups(names)
-    columns = find_varying_columns(groups_of.values()) if groups_of else []
-    return {name: [groups[c] for c in columns] for name, groups in groups_of.items()}
+    groups_of = _extract_digit_groups(names)
+    columns = range(-min(map(len, groups_of.values()), default=0), 0)
+    varying = [c for c in columns if len({int(groups[c]) for groups in groups_of.values()}) > 1]
+    return {name: [groups[c] for c in varying or [-1]] for name, groups in groups_of.items()}
 
 
 def _pad_decimals(texts: dict[str, str]) -> dict[str, str]:

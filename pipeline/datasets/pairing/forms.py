@@ -74,11 +74,10 @@ def _split_at_number(place: int, video: NamedFiles, stem: str) -> _Parts | None:
 
 def _split_at_frame_name(video: NamedFiles, stem: str) -> _Parts | None:
     """Split a file name at the longest name of a frame in it, or else at its last number."""
-    bounds = [0, *(word.end() for word in _WORD.finditer(stem))]
-    spans = [(a, b) for a, b in combinations(bounds, 2) if stem[a:b] in video.frame_by_text]
+    spans = [(a, b) for a, b in list_word_spans(stem) if stem[a:b] in video.frame_by_text]
     if not spans:
         return None if video.are_stills else _split_at_number(-1, video, stem)
-    start, stop = max(spans, key=lambda span: span[1] - span[0])
+    start, stop = spans[0]
     before, after = (insert_video(text, video.aliases) for text in (stem[:start], stem[stop:]))
     return _Parts(before, stem[start:stop], after)
 
@@ -103,6 +102,12 @@ def _generalise(videos: Sequence[Sequence[tuple[str, str]]], placeholder: str) -
 
     is_object = all(middles) and any(map(has_objects, videos))
     return "".join([*head, placeholder if is_object else "*", *tail])
+
+
+def list_word_spans(text: str) -> list[tuple[int, int]]:
+    """Return start and stop of each part that cuts no word and no number, the longest first."""
+    bounds = [0, *(word.end() for word in _WORD.finditer(text))]
+    return sorted(combinations(bounds, 2), key=lambda span: span[0] - span[1])
 
 
 def insert_video(text: str, aliases: tuple[str, ...]) -> str:

@@ -2,8 +2,8 @@
 
 `FolderPairing` is for the masks, maps or flow of a dataset folder, all of which have to fit.
 `match_files` and `match_names` are for published data and saliency maps: they take one video, and
-return what does not fit. Their callers refuse or report an offset, since without a record, deleting
-the file that proves it would move all others.
+return what does not fit. Without a record, deleting the file that proves an offset would move all
+others. So an offset is refused, except in an official download and in flow, which has to be whole.
 """
 
 from collections.abc import Collection, Iterable, Mapping, Sequence
