@@ -4,8 +4,9 @@ from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import replace
 
-from vsodpipe.datasets.discovery import infer
+from vsodpipe.datasets.discovery import settling
 from vsodpipe.datasets.discovery.found import FoundVideo
+from vsodpipe.datasets.discovery.matching import Matcher
 from vsodpipe.errors import DataError
 from vsodpipe.provenance.records import label_checksums
 from vsodpipe.provenance.records.scanned import ScannedVideo
@@ -28,9 +29,9 @@ def _pair_masks(segments: Sequence[ScannedVideo], found: FoundVideo) -> dict[str
         return {frame.name: str(frame.gt) for frame in found.frames if frame.gt}
     names = next((v.labels.convention.names for v in segments if v.labels.convention), "")
     frames = segments[0].frames
-    matcher = infer.make_matcher(found)
+    matcher = Matcher.from_video(found)
     matcher = replace(matcher, frames=matcher.frames or frames.total, dropped=frames.dropped)
-    pairs = infer.match_files(matcher, names).files
+    pairs = settling.match_files(matcher, names).files
     return {name: files if len(files) > 1 else files[0] for name, files in pairs.items()}
 
 
