@@ -12,7 +12,7 @@ from numpy.typing import NDArray
 
 from vsodpipe.datasets.masks import class_values, mask_decoding, mask_values
 from vsodpipe.datasets.masks.encoding_detection import UnclearMasksError
-from vsodpipe.datasets.masks.mask_decoding import MaskEncoding, Pixels
+from vsodpipe.datasets.masks.mask_decoding import THRESHOLD, WHITE_ON_BLACK, MaskEncoding, Pixels
 from vsodpipe.datasets.masks.mask_options import MaskReading
 from vsodpipe.datasets.masks.mask_survey import describe_encoding
 from vsodpipe.errors import DataError
@@ -40,7 +40,7 @@ class SeriesCheck:
 
     def __init__(self, encoding: str, options: MaskReading | None) -> None:
         self.is_needed = bool(encoding) and not (options and (options.masks_as or options.classes))
-        self._encoding = MaskEncoding.parse(encoding) if encoding else mask_decoding.WHITE_ON_BLACK
+        self._encoding = MaskEncoding.parse(encoding) if encoding else WHITE_ON_BLACK
         self._previous: _Outline | None = None
 
     def add(self, file: str, data: bytes) -> None:
@@ -48,12 +48,13 @@ class SeriesCheck:
         if not self.is_needed:
             return
         pixels = mask_decoding.decode_pixels(file, data)
-        mask = mask_decoding.pixels_to_levels(pixels, self._encoding) > mask_decoding.THRESHOLD
-        if not mask.any() and self._hides_object(file, pixels):
+        levels = mask_decoding.pixels_to_levels(pixels, self._encoding)
+        if levels.max() <= THRESHOLD and self._hides_object(file, pixels):
             raise self._make_error(file, "seems to have an object, but would be empty")
-        if mask.all():  # it has no background to compare
+        if levels.min() > THRESHOLD:  # it has no background to compare
             return
-        outline = _Outline(file, np.concatenate([mask[0], mask[-1], mask[:, 0], mask[:, -1]]))
+        border = np.concatenate([levels[0], levels[-1], levels[:, 0], levels[:, -1]])
+        outline = _Outline(file, border > THRESHOLD)
         previous, self._previous = self._previous, outline
         if previous is None or len(previous.border) != len(outline.border):
             return
