@@ -1,7 +1,5 @@
 """Checkpoints in the format from before torch 1.6.
 
-`torch.load` reads some of them only with `weights_only=False`, which would run their code.
-
 This module uses a private class of torch. It is imported only for such a file, so that a change
 of that class cannot keep other weights from loading.
 """
