@@ -8,26 +8,19 @@ the interface.
 
 import math
 import os
-from collections import defaultdict
 from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import closing, suppress
 from dataclasses import dataclass, field, replace
-from functools import cached_property, lru_cache, partial
+from functools import cached_property, partial
 from typing import Any, NamedTuple
 
 from vsodpipe import record_files
-from vsodpipe.arrays import get_array
 from vsodpipe.attribute_table import AttributeTable
 from vsodpipe.datasets.attributes import dataset_file, matching, table_file
-from vsodpipe.datasets.discovery import locations
 from vsodpipe.datasets.discovery.found import FoundVideo, warn_of_conversion
 from vsodpipe.datasets.left_out import report_losses
-from vsodpipe.datasets.masks import cut_outs
-from vsodpipe.datasets.masks.mask_decoding import WHITE_ON_BLACK, MaskEncoding
 from vsodpipe.errors import DataError
 from vsodpipe.flows import Engine
-from vsodpipe.io import images
-from vsodpipe.io import video as video_files
 from vsodpipe.io.derived import Record
 from vsodpipe.manifest import inheritance
 from vsodpipe.manifest.schema import Selection
@@ -40,7 +33,6 @@ from vsodpipe.pack.source import (
     SourceSample,
     VideoOutline,
 )
-from vsodpipe.pack.sources.dataset.file_rows import plan_file_rows
 from vsodpipe.pack.sources.decoded import (
     checks,
     conventions,
@@ -48,12 +40,13 @@ from vsodpipe.pack.sources.decoded import (
     decode,
     label_arrays,
     listing,
-    mask_rows,
     naming,
     outlines,
+    sampling,
     scan,
 )
 from vsodpipe.pack.sources.decoded.credentials import Credentials, redact_video
+from vsodpipe.pack.sources.decoded.label_readers import plan_label_readers
 from vsodpipe.pack.sources.decoded.label_reading import MaskSettings
 from vsodpipe.pack.sources.decoded.recordings import (
     drop_left_labels,
@@ -66,7 +59,7 @@ from vsodpipe.pack.writer.rows import ReadContext, RowReader
 from vsodpipe.provenance import video_places
 from vsodpipe.provenance.records import source_list
 from vsodpipe.provenance.records.removed_videos import RemovedVideo
-from vsodpipe.provenance.records.scanned import Labels, ScannedVideo, compress
+from vsodpipe.provenance.records.scanned import Labels, ScannedVideo
 from vsodpipe.provenance.records.store_entries import record_removal
 from vsodpipe.provenance.records.store_record import DecodeSettings, read_cuts_setting
 from vsodpipe.redaction import redact
@@ -74,16 +67,12 @@ from vsodpipe.runtime.cluster import split_tasks
 from vsodpipe.runtime.cores import choose_threads
 from vsodpipe.runtime.option_fields import NONE
 from vsodpipe.runtime.progress import Reporter
-from vsodpipe.store.settings import Size, check_frame_count, check_video_count
+from vsodpipe.store.settings import check_frame_count, check_video_count
 from vsodpipe.updates.name_patterns import check_removal
 from vsodpipe.updates.record import vacate_path
 
 MAX_VIDEOS_PER_TASK = 64
 """Maximum videos that one task scans."""
-MEASURED_VIDEOS = 16
-"""Videos whose headers an estimate reads."""
-
-
 _UNDO_REMOVAL = "pack that video alone into the store"
 
 
@@ -234,7 +223,10 @@ class DecodedSource:
         """Return the videos that the store is to have, by their headers."""
         stored = list(map(self._credentials.restore_video, stored))
         return outlines.outline_videos(
-            self.videos, stored, self.keep_unlisted, lambda v: self._measure_video(v, 1)[:2]
+            self.videos,
+            stored,
+            self.keep_unlisted,
+            lambda video: sampling.measure_video(video, self.settings, 1)[:2],
         )
 
     def _collect_videos(
@@ -418,7 +410,7 @@ class DecodedSource:
             needed_size = None if has_engine else stored_size
             readers.append(decode.plan_decoded_rows(video, start, stop, computed, needed_size))
         if len(computed) < len(arrays):
-            readers += _plan_label_readers(video, start, stop, arrays)
+            readers += plan_label_readers(video, start, stop, arrays)
         return readers
 
     def check_unchanged(self, url: str) -> None:
@@ -488,90 +480,12 @@ class DecodedSource:
 
         It reads the headers of a few videos, and leaves out masks.
         """
-        step = math.ceil(len(self.videos) / MEASURED_VIDEOS)
-        sample = self.videos[::step]
-        counts: dict[Size, float] = defaultdict(float)
-        measured: list[tuple[Size, RowReader]] = []
-        faults = []
-        for video in sample:
-            try:
-                count, size, reader = self._measure_video(video, frames)
-            except DataError as error:
-                if not self.skip_bad:
-                    raise
-                faults.append(error)
-                continue
-            counts[size] += count * len(self.videos) / len(sample)
-            measured.append((size, reader))
-        if not measured:
-            raise faults[0]
-        videos = round(len(self.videos) * len(measured) / len(sample))
-        size, reader = measured[0]
-        names = [video.name for video in self.videos]
-        return SourceSample(videos, counts, self.settings.computed_arrays, size, [reader], names)
-
-    def _measure_video(self, video: FoundVideo, max_frames: int) -> tuple[float, Size, RowReader]:
-        """Look at the header of a video, without scanning it.
-
-        Returns:
-            The approximate number of frames to store, their native size, and a reader for the first
-            `max_frames` of them.
-        """
-        settings = self.settings
-        rate = None
-        stamp = video.stamp or locations.read_stamp(video.url)
-        if video.frames:
-            length = len(video.frames)
-            size = images.image_size(video.frames[0].img)
-        else:
-            location = locations.locate_file(video.url, stamp)
-            length = video_files.length(location)
-            size = video_files.size(location)
-            if settings.timed_flag:
-                rate = video_files.rate(location)
-        count, step = settings.estimate_frames(length, rate, video.url)
-        # Stay in the first half, since a header may promise more frames than there are.
-        numbers = range(0, max(1, length // 2), round(step))[:max_frames]
-        first_frames = (
-            [str(video.frames[n].img) for n in numbers] if video.frames else list(numbers)
-        )
-        part = decode.ShotPart(len(first_frames), has_previous=False, has_next=False)
-        arrays = settings.computed_arrays
-        reader = decode.DecodedRows(
-            arrays, (part,), video.url, stamp, compress(first_frames), None, video=video.name
-        )
-        return count, size, reader
+        return sampling.take_sample(self.videos, self.settings, frames, skip_bad=self.skip_bad)
 
 
 def decodes_whole_dataset(source: object) -> bool:
     """Return whether a source of any kind decodes the videos of a dataset, and no others."""
     return isinstance(source, DecodedSource) and not source.keep_unlisted
-
-
-def _plan_label_readers(
-    video: ScannedVideo, start: int, stop: int, arrays: Collection[str]
-) -> list[RowReader]:
-    """Return the readers of the masks and maps among `arrays`, for the frames `start` to `stop`."""
-    sources = _list_sources(video.labels)
-    files = {array: urls[start:stop] for array, urls in sources.items() if array in arrays}
-    reading = video.labels.reading
-    encoding = MaskEncoding.parse(reading) if reading else WHITE_ON_BLACK
-    mask_arrays = tuple(name for name in files if get_array(name).origin in ("masks", "objects"))
-    readers: list[RowReader] = []
-    if mask_arrays and video.labels.is_filled:  # --unlabelled empty
-        void_frames = video.labels.list_void_frames()
-        is_missing = {
-            name: [not file and n not in void_frames for n, file in enumerate(files[name], start)]
-            for name in mask_arrays
-        }
-        readers.append(mask_rows.EmptyRows(is_missing))
-    if mask_arrays and cut_outs.is_lossy(encoding):  # such masks are compared with their frames
-        frames = decode.plan_decoded_rows(video, start, stop, ["img"])
-        masks = label_arrays.assign_object_ids(video.labels)[start:stop]
-        readers.append(mask_rows.CutOutRows(frames, masks, mask_arrays, encoding))
-        files = {name: urls for name, urls in files.items() if name not in mask_arrays}
-    # only vectors are looked up by the name of their frame
-    return [*readers, plan_file_rows([""] * (stop - start), files, video.size, encoding)]
 
 
 def _describe_selection(
@@ -601,10 +515,6 @@ def _describe_selection(
         )
     part = inheritance.StoredPart(selections=selections or None, ends=ends, inner_ends=inner_ends)
     return part.add_extents({video.name: video.extent for video in videos})
-
-
-# The tasks of a video follow each other, so one cached video is enough.
-_list_sources = lru_cache(maxsize=1)(label_arrays.collect_source_files)
 
 
 def _is_deleted(url: str) -> bool:

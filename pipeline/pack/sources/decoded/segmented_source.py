@@ -33,6 +33,7 @@ from vsodpipe.pack.sources.decoded import (
     listing,
     outlines,
     recordings,
+    sampling,
     scan,
     segment_scan,
 )
@@ -403,9 +404,9 @@ class SegmentedSource(WatchedSource):
     def _measure_rows(
         self, url: str, rows: Sequence[SegmentRow], max_frames: int
     ) -> tuple[dict[str, float], Size, RowReader]:
-        """Do the same as `_measure_video`, but return the number of frames of each row."""
+        """Do the same as `measure_video`, but return the number of frames of each row."""
         video = self._by_url[url]
-        whole_count, size, reader = self._measure_video(video, max_frames)
+        whole_count, size, reader = sampling.measure_video(video, self.settings, max_frames)
         if length := len(video.frames):
             spans = segment_scan.RowLocator(self.skip_bad).locate_in_folder(video, rows)
         else:
