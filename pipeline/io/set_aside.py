@@ -57,7 +57,6 @@ class FileKeeper:
         self._staying_files: list[Path] = []
         self._replaced_videos: set[str] = set()
         self._can_copy_masks_back = True
-        self._restoring_command: str | None = None
         self._lock = threading.Lock()
 
     @cached_property
@@ -98,10 +97,9 @@ class FileKeeper:
         """Remember a video whose earlier masks may not fit the frames that it has now."""
         self._replaced_videos.add(video_dir.name)
 
-    def note_other_setting(self, command: str | None = None) -> None:
-        """Remember that a setting changes the masks. `command` returns to the earlier one."""
+    def note_other_setting(self) -> None:
+        """Remember that a setting changes the masks, so that copying them back is no remedy."""
         self._can_copy_masks_back = False
-        self._restoring_command = command or self._restoring_command
 
     def note_staying(self, files: Sequence[Path]) -> None:
         """Remember files of the user that stay in the result, in order to name them."""
@@ -160,9 +158,9 @@ class FileKeeper:
         stems = {v: {file.stem for file in (self._result / v / "RGB").glob("*")} for v in videos}
         if videos & self._replaced_videos or any(stem not in stems[v] for v, stem in frames):
             return None
-        if self._can_copy_masks_back:
-            return format_restoring_copy(folder, shorten_path(self._result))
-        return self._restoring_command
+        if not self._can_copy_masks_back:
+            return None
+        return format_restoring_copy(folder, shorten_path(self._result))
 
     def _describe_masks(self, names: Sequence[str]) -> str:
         """Return `changes 2 masks (...) and drops 1 mask (...)`; object IDs count as their mask."""

@@ -4,6 +4,7 @@ It passes the entries of the store and of the files found to `updates.plan`. `ta
 `map_changes` add what the store pairs with the videos of any source.
 """
 
+import glob
 import os
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
@@ -11,9 +12,10 @@ from dataclasses import replace
 from pathlib import Path
 
 from vsodpipe.arrays import get_array
-from vsodpipe.datasets.discovery.found import FoundVideo
+from vsodpipe.datasets.discovery.found import FoundVideo, make_found_video
 from vsodpipe.datasets.discovery.locations import has_frames
 from vsodpipe.datasets.discovery.search import Discovery
+from vsodpipe.datasets.file_model import DatasetFolder
 from vsodpipe.datasets.found_labels import (
     drop_unread_labels,
     hash_found_labels,
@@ -112,10 +114,28 @@ class _SourceSearch:
 
     def add_source(self, source: RecordedSource) -> None:
         """Add the videos that can be found without a request, and without unpacking."""
-        names = [n for n in source.names if "://" not in n and not video_search.is_archive(n)]
-        if (discovery := _discover_videos(names)) is None:
+        names = [name for name in source.names if "://" not in name]
+        paths = [path for name in names for path in _replace_archives(name)]
+        if (discovery := _discover_videos(paths)) is None:
             self.unreadable += (name for name in names if _has_stored_video(name, self._videos))
-            return
+        else:
+            self._add_videos(source, discovery)
+        if source.masks and "://" not in source.masks and (remote := self._list_remote(source)):
+            nothing_local = DatasetFolder("", Path(), ())
+            self._add_videos(source, Discovery(nothing_local, SilentReporter(), remote))
+
+    def _list_remote(self, source: RecordedSource) -> list[FoundVideo]:
+        """Return the video files that a source has at URLs, as they were when they were packed."""
+        files = {v.url: v.stamp for v in self._videos if "://" in v.url and not v.frames.files}
+        named = files.keys() & source.names
+        folders = set(source.names) - named
+        return [
+            make_found_video(url, stamp)
+            for url, stamp in files.items()
+            if url in named or any(mask_choices.contains(folder, url) for folder in folders)
+        ]
+
+    def _add_videos(self, source: RecordedSource, discovery: Discovery) -> None:
         entries = store_entries.describe_found(discovery.videos, self._recorded)
         try:
             labels = self._hash_labels(source, discovery)
@@ -151,6 +171,15 @@ class _SourceSearch:
                     self.unaffected.update(segment_masks.list_unaffected(store, segments, video))
                 all_labels.append(labels)
         return all_labels
+
+
+def _replace_archives(name: str) -> list[str]:
+    """Return an argument, or the folders into which `pack` has unpacked its archives."""
+    if not video_search.is_archive(name):
+        return [name]
+    files = [name] if os.path.isfile(name) else glob.glob(name, recursive=True)
+    folders = (archive.locate_unpacked(Path(file)) for file in files)
+    return [str(folder) for folder in folders if folder.is_dir()]
 
 
 def _has_stored_video(argument: str, videos: Sequence[ScannedVideo]) -> bool:

@@ -236,8 +236,8 @@ def test_the_way_back_from_a_wrong_class_is_the_earlier_one():
     before = read_folder(DATASET / "a")
     text = succeed(f"{IMPORT} --class 2").text
     assert read_folder(DATASET / "a") != before
-    (command,) = re.findall("To restore them: vsodpipe (.*--class 1.*)", text)
-    succeed(command)
+    assert "The previous versions are in" in text and "restore" not in text
+    succeed(f"{IMPORT} --class 1")
     assert "you have edited" not in succeed(IMPORT).text and read_folder(DATASET / "a") == before
 
 

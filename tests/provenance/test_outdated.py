@@ -231,3 +231,22 @@ def test_a_changed_mask_outdates_only_the_segments_that_have_its_frame():
     paint("cat", 0, 9)
     with pytest.raises(DataError, match=r"changed: a \(gt\), b \(gt\)\. "):
         vp.VideoDataset("s.zarr", keys=["gt"])
+
+
+@pytest.mark.parametrize(
+    "command",
+    [
+        "import --own lab clips.zip",
+        "pack clips.zip --size native --out lab.zarr",
+        "pack URL/cat.mp4 --size native --out lab.zarr",
+    ],
+)
+def test_masks_are_compared_although_their_videos_are_in_an_archive_or_at_a_url(command):
+    record("cat", 1)
+    shutil.make_archive("clips", "zip", "clips")
+    succeed(f"{command.replace('URL', Path('clips').absolute().as_uri())} --masks masks")
+    stats = "stats lab.zarr" if "pack" in command else "stats lab"
+    assert "warning" not in succeed("trace").text and succeed("trace").value["fits"]
+    paint("cat", 1, 9)
+    follow(refuse(stats))
+    succeed(stats)

@@ -30,7 +30,7 @@ from vsodpipe.datasets.importing import (
 )
 from vsodpipe.datasets.importing.attribute_import import AttributeImport
 from vsodpipe.datasets.importing.findings import Finding
-from vsodpipe.datasets.importing.import_types import ImportCommand, ImportSettings
+from vsodpipe.datasets.importing.import_types import ImportSettings
 from vsodpipe.errors import DataError, UsageError
 from vsodpipe.io import archive, images
 from vsodpipe.runtime.progress import SilentReporter
@@ -190,9 +190,11 @@ def _find_recorded(
     changed = source_record.list_changed(dataset) if is_costly else []
 
     all_findings = []
-    uncompared = [file for file in changed if file in archives]
+    uncompared: list[Path] = []
     for command in commands:
-        if _reads_any(command, archives):
+        if _select_files(archives, command.sources):
+            call = import_record.ImportCall.from_settings(*command)
+            uncompared += _select_files(changed, call.list_paths())
             continue
         try:
             all_findings.append(findings.find_videos(command, work_dir, SilentReporter()))
@@ -210,6 +212,7 @@ def _find_recorded(
     return all_findings, list(dict.fromkeys(map(str, uncompared)))
 
 
-def _reads_any(command: ImportCommand, files: Sequence[Path]) -> bool:
-    sources = [os.path.realpath(source) for source in command.sources]
-    return any(file.is_relative_to(s) or file.match(s) for file in files for s in sources)
+def _select_files(files: Sequence[Path], sources: Sequence[str]) -> list[Path]:
+    """Return those `files` that belong to any of some paths, globs and patterns."""
+    bases = [os.path.realpath(patterns.locate_base(source)) for source in sources]
+    return [file for file in files if any(file.is_relative_to(b) or file.match(b) for b in bases)]

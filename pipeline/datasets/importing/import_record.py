@@ -345,7 +345,6 @@ def write_record(
             calls.append(replace(earlier, removed=removed))
     if card is None:
         source_record.scan_and_record(folder, [*call.list_paths(), *map(str, files)])
-        source_record.forget_patterns(folder, (p for c in (*calls, call) for p in c.list_paths()))
     else:
         source_record.record_source_files(folder, files, {})
     record: dict[str, object] = {

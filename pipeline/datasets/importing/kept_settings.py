@@ -9,12 +9,11 @@ from dataclasses import replace
 from pathlib import Path
 from typing import TypeVar
 
-from vsodpipe.datasets import catalogue, user_maps
+from vsodpipe.datasets import user_maps
 from vsodpipe.datasets.importing import import_record, source_record
 from vsodpipe.datasets.importing.annotations.annotation_masks import LABEL_SUFFIXES
 from vsodpipe.datasets.importing.import_record import ImportCall
 from vsodpipe.datasets.importing.import_types import ImportCommand, ImportSettings
-from vsodpipe.datasets.masks.mask_options import NO_VOID
 from vsodpipe.errors import shell
 from vsodpipe.io.set_aside import FileKeeper
 from vsodpipe.runtime.option_fields import NONE, collect_given, format_flags, inherit_options
@@ -135,30 +134,14 @@ def inherit_reading(settings: Settings, folder: Path, reporter: Reporter) -> Set
 
 
 def note_changed_settings(folder: Path, call: ImportCall, keeper: FileKeeper) -> None:
-    """Tell the `keeper` if `call` reads masks otherwise than the last import of its sources.
-
-    That import restores the masks if its files are unchanged, and its options undo the new ones.
-    """
+    """Tell the `keeper` if `call` reads masks otherwise than the last import of its sources."""
     calls = import_record.read_calls(folder) if import_record.is_imported(folder) else []
     earlier = next((old for old in reversed(calls) if old.has_sources(call.sources)), None)
     if earlier is None:
         return
     has_same_files = (earlier.masks, earlier.unlabelled) == (call.masks, call.unlabelled)
-    if has_same_files and earlier.reads_like(call):
-        return
-    if call.void_values and not earlier.void_values:
-        earlier = replace(earlier, void=(NO_VOID,))
-    is_undone = earlier.complete_from(call).reads_like(earlier) and all(
-        getattr(earlier, name) or not getattr(call, name) for name in ("masks", "unlabelled")
-    )
-    is_intact = all(map(source_record.has_match, earlier.list_paths()))
-    if not (is_undone and is_intact) or source_record.list_changed(folder):
+    if not (has_same_files and earlier.reads_like(call)):
         keeper.note_other_setting()
-        return
-    card = import_record.read_card_key(folder)
-    words = ("vsodpipe", "import", *([card] if card else ["--own", folder.name]))
-    data_option = catalogue.data_option(folder.parent)
-    keeper.note_other_setting(shell(*words, *earlier.list_arguments(), *data_option))
 
 
 def _name_kind_of_masks(masks: str | None) -> str:

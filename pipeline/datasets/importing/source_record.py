@@ -1,7 +1,8 @@
 """Record the state of an imported dataset's source files, to tell later when they have changed.
 
 `scan_and_record` records whole folders, and `record_source_files` single files. `list_changed`
-compares the record with the disk, and the `forget_` functions remove entries.
+compares the record with the disk. It serves the sources that the plan of an update cannot read
+cheaply: downloads of benchmarks, archives, and the exports of labelling tools.
 
 For each source folder, the record has a hash of the file names, and digests of the files that were
 converted. Linked files need no digest, because the dataset shows their current content. A pattern
@@ -48,7 +49,7 @@ class _FolderState(BaseModel):
     stamps: dict[str, str] = {}
     """Size and time of each video file. While these stay the same, the file is not hashed again."""
     sample: tuple[str, str] | None = None
-    """Name and digest of one linked file, from which `older_records` knows the folder."""
+    """In earlier releases: name and digest of one linked file; see `older_records`."""
 
 
 _RECORD = TypeAdapter(dict[str, _FolderState])
@@ -144,18 +145,8 @@ def record_source_files(
             Their entries are replaced, whereas those of other folders are extended.
     """
     link_targets = _list_link_targets(dataset)
-    converted_files = []
-    linked_files: dict[Path, list[Path]] = {}
-    for file in files:
-        if os.path.realpath(file) in link_targets:
-            linked_files.setdefault(file.parent, []).append(file)
-        elif file.is_file():
-            converted_files.append(file)
+    converted_files = [f for f in files if os.path.realpath(f) not in link_targets and f.is_file()]
     new_entries = {folder: _FolderState(names=digest) for folder, digest in name_hashes.items()}
-    # The first frames of many videos are black, so the middle one tells more.
-    samples = [linked[len(linked) // 2] for linked in linked_files.values()]
-    for file, digest in zip(samples, compute_digests(samples), strict=True):
-        new_entries.setdefault(file.parent, _FolderState()).sample = file.name, digest
     for file in converted_files:
         if file.suffix.lower() in images.VIDEO_SUFFIXES:
             entry = new_entries.setdefault(file.parent, _FolderState())
@@ -168,7 +159,6 @@ def record_source_files(
         if entry.names is None and name in record:
             record[name].digests |= entry.digests
             record[name].stamps |= entry.stamps
-            record[name].sample = entry.sample or record[name].sample
         else:
             record[name] = entry
     _write_record(dataset, record)
@@ -183,67 +173,6 @@ def _list_link_targets(dataset: Path) -> set[str]:
             if os.path.islink(path):
                 targets.add(os.path.realpath(path))
     return targets
-
-
-def forget_patterns(dataset: Path, active_sources: Iterable[str]) -> None:
-    """Remove the recorded patterns that are not in `active_sources`, as others replaced them."""
-    names = {name_in_project(path, dataset) for path in active_sources}
-    record = _read_record(dataset)
-    dataset_dir = os.path.realpath(dataset)
-    stale_patterns = {
-        n for n in record.keys() - names if patterns.is_pattern(os.path.join(dataset_dir, n))
-    }
-    if stale_patterns:
-        _write_record(
-            dataset, {name: record[name] for name in record if name not in stale_patterns}
-        )
-
-
-def forget_videos(
-    dataset: Path,
-    videos: Collection[str],
-    dropped_sources: Iterable[str],
-    active_sources: Iterable[str],
-) -> None:
-    """Remove the sources of deleted videos from the record, so their changes are not reported.
-
-    Args:
-        dataset: The folder of the dataset.
-        videos: The names of the deleted videos.
-        dropped_sources: The paths of the imports that have no video left.
-        active_sources: The paths of the other imports. Below these, only files and folders that are
-            named like the `videos` are removed.
-    """
-    dropped_paths = [Path(os.path.realpath(path)) for path in dropped_sources]
-    active_paths = [Path(os.path.realpath(path)) for path in active_sources]
-
-    def is_forgotten(path: Path) -> bool:
-        subpaths = [path.relative_to(base) for base in active_paths if path.is_relative_to(base)]
-        if not subpaths:
-            return any(map(path.is_relative_to, dropped_paths))
-        return all(any(name in videos for name in _list_video_names(p)) for p in subpaths)
-
-    record = {}
-    for name, entry in _read_record(dataset).items():
-        folder = Path(os.path.realpath(dataset / name))
-        digests = {f: digest for f, digest in entry.digests.items() if not is_forgotten(folder / f)}
-        current_names = _list_names(folder)
-        forgotten_names = entry.digests.keys() - digests.keys()
-        if is_forgotten(folder):
-            entry.names = entry.inner = entry.sample = None
-        elif entry.names == hash_names({*current_names, *forgotten_names}):
-            # The user may have deleted the removed videos' files; do not report that as a change.
-            entry.names = hash_names(current_names)
-        if digests or entry.names or entry.inner or entry.sample:
-            stamps = {file: stamp for file, stamp in entry.stamps.items() if file in digests}
-            record[name] = entry.model_copy(update={"digests": digests, "stamps": stamps})
-    _write_record(dataset, record)
-
-
-def _list_video_names(path: Path) -> tuple[str, ...]:
-    """Return what may name a video in a path below a source. In `cat/001.png`, 001 is a frame."""
-    is_frame = len(path.parts) > 1 and path.suffix.lower() not in images.VIDEO_SUFFIXES
-    return path.parts if is_frame else (*path.parts, path.stem)
 
 
 def list_changed(dataset: Path) -> list[Path]:
