@@ -181,7 +181,9 @@ class StoreResult(Result):
 
     @cached_property
     def inputs(self) -> Sequence[Result]:
-        return () if self._origin is None else [self.graph.open(self._origin)]
+        if self._origin is not None:
+            return [self.graph.open(self._origin)]
+        return list(map(self.graph.open, store_origin.list_imported_sources(self.store)))
 
     @cached_property
     def plan(self) -> UpdatePlan:

@@ -96,6 +96,13 @@ def _has_recorded_folder(store: Store) -> bool:
     return not is_copy(store) and Path(origin).name == store.metadata["dataset"]
 
 
+def list_imported_sources(store: Store) -> list[Path]:
+    """Return the imported datasets among the recorded sources of a store, as of its segments."""
+    names = [name for table in read_tables(store.url, store.metadata) for name in table.sources]
+    names += read_arguments(store.url, store.metadata)
+    return [shorten_path(path) for path in map(Path, dict.fromkeys(names)) if is_imported(path)]
+
+
 def mirrors_folder(store: Store) -> bool:
     """Return whether a store was packed from a whole dataset, which was given by its name."""
     if not is_whole(store) or read_tables(store.url, store.metadata):

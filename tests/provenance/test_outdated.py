@@ -250,3 +250,30 @@ def test_masks_are_compared_although_their_videos_are_in_an_archive_or_at_a_url(
     paint("cat", 1, 9)
     follow(refuse(stats))
     succeed(stats)
+
+
+def test_a_corrected_mask_stops_a_training_without_validation(made):
+    write_masks("cat", SHORT)
+    assert "changed: cat (gt)" in refuse(f"{TRAIN} --run runs/a").error
+
+
+def test_a_corrected_mask_outdates_the_object_ids():
+    record("cat", 1)
+    for frame in range(3):
+        paint("cat/ear", frame, 4, folder="parts"), paint("cat/eye", frame, 8, folder="parts")
+    succeed("pack clips --masks 'parts/{video}/{object}/{frame}.png' --size native --out s.zarr")
+    paint("cat/ear", 1, 9, folder="parts")
+    with pytest.raises(DataError, match=r"changed: cat \(gt\)"):
+        vp.VideoDataset("s.zarr", keys=["object_ids"])
+
+
+def test_the_segments_of_a_dataset_follow_the_sources_of_their_recording():
+    record("cat", 1), record("dog", 2)
+    Path("p.csv").write_text("video,start_frame,end_frame,name\ncat,1,3,part\n")
+    succeed("import --own lab clips --masks masks")
+    succeed("pack lab --segments p.csv --size native --out s.zarr")
+    paint("dog", 1, 9)
+    assert vp.VideoDataset("s.zarr", keys=["gt"])
+    paint("cat", 1, 9)
+    follow(refuse("stats s.zarr"))
+    assert vp.Store("s.zarr").read("part", 0, "gt").sum() == 18

@@ -6,6 +6,7 @@ import pytest
 
 from vsodpipe.errors import DataError
 from vsodpipe.updates.confirmation import propose_confirming, require_confirmation
+from vsodpipe.updates.hashes import hash_labels
 from vsodpipe.updates.plan import plan_update
 from vsodpipe.updates.record import VideoEntry, is_vacated
 
@@ -94,3 +95,16 @@ def test_the_stop_names_the_videos_that_no_pattern_confirms():
 def test_two_copies_of_a_video_keep_their_names():
     copies = [VideoEntry("first", "/x/1", "same"), VideoEntry("second", "/x/2", "same")]
     assert plan_update(copies, copies[::-1]).entries == copies
+
+
+def test_a_folder_has_other_frames_if_one_shared_image_differs():
+    plan = plan_update([FOX], [replace(FOX, content="g", images={"0": "a", "1": "x"})])
+    assert (plan.replaced, list(plan.parted)) == (["fox"], ["fox"])
+
+
+def test_the_hash_of_labels_covers_their_numbers_but_not_their_names(tmp_path):
+    def hash_mask(name):
+        (tmp_path / name).write_bytes(b"mask")
+        return hash_labels([[str(tmp_path / name)]])
+
+    assert hash_mask("cat_1.png") == hash_mask("dog_1.png") != hash_mask("cat_2.png")
