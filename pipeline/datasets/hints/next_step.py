@@ -133,9 +133,12 @@ def _propose_missing_flow(datasets: Sequence[DatasetProgress], manifest: str | N
     if read_only := {name: [str(path)] for name, path in folders.items() if is_read_only(path)}:
         return propose_import(read_only)
     flow_command = _propose_flow(datasets, first.root)
-    if manifest and is_selection:  # `flow` itself leads on to the newest selection only
-        return f"{flow_command} && {manifest_commands.format_command(Path(manifest))}"
-    return flow_command
+    if not (manifest and is_selection):
+        return flow_command
+    newest = manifest_commands.find_selection(folders, first.root)
+    if newest and newest.samefile(manifest):  # `flow` itself leads on to that one
+        return flow_command
+    return f"{flow_command} && {manifest_commands.format_command(Path(manifest))}"
 
 
 def propose_import(sources_by_name: Mapping[str, Sequence[str]]) -> str:
