@@ -34,8 +34,8 @@ class SeriesCheck:
     """Examines the masks of a video in their order.
 
     Args:
-        encoding: That of their source as text. Nothing is examined without one.
-        options: The user's options. Nothing is examined if they name the foreground.
+        encoding: That of their source as text. Without one, no check `is_needed`.
+        options: The user's options. Nor is one needed if they name the foreground.
     """
 
     def __init__(self, encoding: str, options: MaskReading | None) -> None:
@@ -43,16 +43,20 @@ class SeriesCheck:
         self._encoding = MaskEncoding.parse(encoding) if encoding else WHITE_ON_BLACK
         self._previous: _Outline | None = None
 
-    def add(self, file: str, data: bytes) -> None:
-        """Raise UnclearMasksError if the next mask seems inverted, or would lose its object."""
-        if not self.is_needed:
-            return
+    def add(self, file: str, data: bytes) -> tuple[int, int]:
+        """Decode the next mask, and return its (height, width), so that nobody decodes it for that.
+
+        Raises UnclearMasksError if the mask seems inverted, or would lose its object.
+        """
         pixels = mask_decoding.decode_pixels(file, data)
         levels = mask_decoding.pixels_to_levels(pixels, self._encoding)
         if levels.max() <= THRESHOLD and self._hides_object(file, pixels):
             raise self._make_error(file, "seems to have an object, but would be empty")
-        if levels.min() > THRESHOLD:  # it has no background to compare
-            return
+        if levels.min() <= THRESHOLD:  # else it has no background to compare
+            self._compare_border(file, levels)
+        return levels.shape[0], levels.shape[1]
+
+    def _compare_border(self, file: str, levels: NDArray[np.uint8]) -> None:
         border = np.concatenate([levels[0], levels[-1], levels[:, 0], levels[:, -1]])
         outline = _Outline(file, border > THRESHOLD)
         previous, self._previous = self._previous, outline
