@@ -5,9 +5,8 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 
 from vsodpipe.arrays import get_array
-from vsodpipe.datasets import given_flow
+from vsodpipe.datasets import given_flow, source_paths
 from vsodpipe.datasets.discovery.map_folders import MapFolder
-from vsodpipe.datasets.importing import source_record
 from vsodpipe.datasets.user_maps import MapName
 from vsodpipe.errors import DataError
 from vsodpipe.manifest.inheritance import METADATA_KEY, read_part
@@ -66,7 +65,7 @@ def _open_folders(
     return [
         MapFolder(key, Path(path), names, list_frames, stored_map.forms.get(folder, ""))
         for folder in stored_map.folders
-        if source_record.has_match(path := locate(folder))
+        if source_paths.has_match(path := locate(folder))
     ]
 
 

@@ -11,6 +11,7 @@ from functools import cache
 from pathlib import Path
 
 from vsodpipe.attribute_table import AttributeTable
+from vsodpipe.datasets import source_paths
 from vsodpipe.datasets.attributes.matching import hash_rows, list_other_rows
 from vsodpipe.datasets.discovery import locations, patterns
 from vsodpipe.datasets.discovery.found import FoundVideo
@@ -127,7 +128,7 @@ def _describe_finding(
     labels = hash_found_labels(finding.videos, finding.map_files)
     read = list_mask_sources(finding.videos)
     read.update(os.path.realpath(folder.root) for folder in finding.maps)
-    has_files = cache(source_record.has_any_file)
+    has_files = cache(source_paths.has_any_file)
     for entry, video, hashes in zip(entries, finding.videos, labels, strict=True):
         if (old := by_path.get(entry.path)) is not None:
             own = {key: c[old.name] for key, c in conventions.items() if old.name in c}

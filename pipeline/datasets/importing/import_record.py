@@ -14,7 +14,7 @@ from pathlib import Path
 from pydantic import TypeAdapter
 
 from vsodpipe import record_files
-from vsodpipe.datasets import user_maps
+from vsodpipe.datasets import source_paths, user_maps
 from vsodpipe.datasets.attributes.kept_tables import KeptTable
 from vsodpipe.datasets.discovery import patterns
 from vsodpipe.datasets.discovery.found import Convention
@@ -90,7 +90,7 @@ class ImportCall(FrameSelection, MaskOptions):
 
     def replaces_moved(self, earlier: "ImportCall") -> bool:
         """Return whether this call wrote all videos of an `earlier` one whose sources are gone."""
-        is_gone = not any(map(source_record.has_match, earlier.sources))
+        is_gone = not any(map(source_paths.has_match, earlier.sources))
         return (
             is_gone and earlier.videos is not None and {*earlier.videos} <= {*(self.videos or ())}
         )

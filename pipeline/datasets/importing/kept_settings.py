@@ -9,8 +9,8 @@ from dataclasses import replace
 from pathlib import Path
 from typing import TypeVar
 
-from vsodpipe.datasets import user_maps
-from vsodpipe.datasets.importing import import_record, source_record
+from vsodpipe.datasets import source_paths, user_maps
+from vsodpipe.datasets.importing import import_record
 from vsodpipe.datasets.importing.annotations.annotation_masks import LABEL_SUFFIXES
 from vsodpipe.datasets.importing.import_record import ImportCall
 from vsodpipe.datasets.importing.import_types import ImportCommand, ImportSettings
@@ -66,7 +66,7 @@ def _repeat_call(call: ImportCall, settings: ImportSettings) -> ImportCommand:
         maps=(*filter(_has_map_files, kept_maps), *(settings.maps or ())),
         **settings.inherit_from(call),
     )
-    return ImportCommand(tuple(filter(source_record.has_any_file, call.sources)), repeated)
+    return ImportCommand(tuple(filter(source_paths.has_any_file, call.sources)), repeated)
 
 
 def _has_masks(folder: Path, call: ImportCall) -> bool:
@@ -74,7 +74,7 @@ def _has_masks(folder: Path, call: ImportCall) -> bool:
 
 
 def _has_map_files(text: str) -> bool:
-    return source_record.has_any_file(text.partition("=")[2])
+    return source_paths.has_any_file(text.partition("=")[2])
 
 
 def inherit_settings(
@@ -155,7 +155,7 @@ def _find_earlier_masks(calls: Sequence[ImportCall]) -> str | None:
         if call.masks:
             # A missing source is no error: the dataset keeps the masks that it has.
             return (
-                call.masks if call.masks == NONE or source_record.has_any_file(call.masks) else None
+                call.masks if call.masks == NONE or source_paths.has_any_file(call.masks) else None
             )
     return None
 

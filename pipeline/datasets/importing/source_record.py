@@ -10,18 +10,18 @@ is recorded like a folder that holds its matches. A missing folder is not a chan
 are copied to other machines.
 """
 
-import glob
 import hashlib
 import json
 import os
 import re
-from collections.abc import Collection, Iterable, Iterator, Mapping
+from collections.abc import Collection, Iterable, Mapping
 from contextlib import suppress
 from pathlib import Path
 
 from pydantic import BaseModel, TypeAdapter
 
 from vsodpipe import record_files
+from vsodpipe.datasets import source_paths
 from vsodpipe.datasets.discovery import patterns
 from vsodpipe.errors import DataError
 from vsodpipe.io import archive, images
@@ -64,7 +64,7 @@ def scan_and_record(dataset: Path, sources: Iterable[str]) -> None:
     for source in sources:
         if patterns.is_pattern(source):
             listed_folders.append(Path(source))
-        for path in _expand_to_paths(source):
+        for path in source_paths.expand_to_paths(source):
             if os.path.isfile(path):
                 files.append(Path(path))
             for folder, subfolders, _ in os.walk(path):
@@ -83,33 +83,6 @@ def scan_and_record(dataset: Path, sources: Iterable[str]) -> None:
     for parent, subfolder_names in subfolders_by_parent.items():
         record.setdefault(name_in_project(parent, dataset), _FolderState()).inner = subfolder_names
     _write_record(dataset, record)
-
-
-def has_match(source: str) -> bool:
-    """Return whether a file or folder is there, or a glob or a pattern has a match."""
-    return bool(_expand_to_paths(source))
-
-
-def has_any_file(source: str) -> bool:
-    """Do the same, but return False for a folder whose last file was deleted."""
-    files = list_files(source)
-    return os.path.isfile(source) or any(os.path.basename(file)[0] != "." for file in files)
-
-
-def list_files(source: str) -> Iterator[str]:
-    """Yield the files that a file, folder, glob or pattern stands for."""
-    for path in _expand_to_paths(source):
-        if os.path.isfile(path):
-            yield path
-        for folder, _, names in os.walk(path):
-            yield from (os.path.join(folder, name) for name in names)
-
-
-def _expand_to_paths(source: str) -> list[str]:
-    """Return the existing paths that a path, glob or pattern stands for."""
-    if patterns.is_pattern(source):
-        return list(patterns.PathPattern(source).files)
-    return [source] if os.path.exists(source) else glob.glob(source, recursive=True)
 
 
 def read_samples(dataset: Path) -> dict[Path, str]:

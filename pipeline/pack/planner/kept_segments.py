@@ -20,8 +20,7 @@ from dataclasses import replace
 from itertools import zip_longest
 from typing import NamedTuple
 
-from vsodpipe.datasets import segments
-from vsodpipe.datasets.importing import source_record
+from vsodpipe.datasets import segments, source_paths
 from vsodpipe.errors import DataError, UsageError, shell
 from vsodpipe.io.files import shorten_location
 from vsodpipe.pack.planner.command import PackCommand, Target
@@ -72,7 +71,7 @@ class ChosenTables(NamedTuple):
 
 
 def is_available(name: str) -> bool:
-    return "://" in name or source_record.has_match(name)
+    return "://" in name or source_paths.has_match(name)
 
 
 def lacks_video_column(file: str) -> bool:

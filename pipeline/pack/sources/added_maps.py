@@ -14,11 +14,10 @@ from pathlib import Path
 from typing import Any
 
 from vsodpipe.arrays import VECTOR_ARRAYS, Array, get_array
-from vsodpipe.datasets import array_files, given_flow, user_maps
+from vsodpipe.datasets import array_files, given_flow, source_paths, user_maps
 from vsodpipe.datasets.discovery import matching, patterns, settling, source_patterns
 from vsodpipe.datasets.discovery.found import FileSet
 from vsodpipe.datasets.discovery.map_folders import MapFolder
-from vsodpipe.datasets.importing import source_record
 from vsodpipe.datasets.left_out import ArrayCount, report_losses
 from vsodpipe.datasets.masks.mask_decoding import WHITE_ON_BLACK
 from vsodpipe.datasets.naming import frame_names
@@ -165,7 +164,7 @@ class MappedSource:
                     forms.get(path, ""),
                 )
                 for path in paths
-                if path in given_paths or source_record.has_match(path)
+                if path in given_paths or source_paths.has_match(path)
             ]
             names_of = {f: self._settle_names(f, folders, by_name, context) for f in folders}
             array, video_maps = self._match_all_videos(name, names_of, listing.videos, stored)

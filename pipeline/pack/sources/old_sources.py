@@ -10,9 +10,9 @@ from pathlib import Path, PurePath
 from typing import Any
 
 from vsodpipe.arrays import Array, get_array
-from vsodpipe.datasets import catalogue
+from vsodpipe.datasets import catalogue, source_paths
 from vsodpipe.datasets.file_model import FrameFiles
-from vsodpipe.datasets.importing import import_record, source_record
+from vsodpipe.datasets.importing import import_record
 from vsodpipe.datasets.importing.remaking import ImportSources
 from vsodpipe.errors import DataError, UsageError
 from vsodpipe.manifest import inheritance
@@ -210,7 +210,7 @@ class OldSources:
                 path for key, path in self.request.maps.items() if key.key == get_array(array).key
             )
             sources = {*map(locate, stored_map.folders), *map(str, given)}
-            files = (file for source in sources for file in source_record.list_files(source))
+            files = (file for source in sources for file in source_paths.list_files(source))
             checksums[array] = {*filter(None, (_read_checksum(array, file) for file in files))}
         return checksums
 

@@ -5,7 +5,7 @@ from collections.abc import Mapping, Sequence
 from typing import Any, NamedTuple
 
 from vsodpipe.datasets.discovery.patterns import is_pattern
-from vsodpipe.datasets.importing.source_record import has_any_file, has_match, list_files
+from vsodpipe.datasets.source_paths import has_any_file, has_match, list_files
 from vsodpipe.provenance.records import mask_choices, older_records, source_arguments
 from vsodpipe.provenance.records.mask_choices import MaskChoice, contains
 from vsodpipe.provenance.records.relocation import Relocator
