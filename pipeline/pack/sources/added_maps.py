@@ -147,65 +147,80 @@ class MappedSource:
         """List the videos of the wrapped source, and match the files of each map to them."""
         inner_context = replace(context, stored=[video.video for video in context.stored])
         listing = self._source.list_videos(inner_context)
-        stored = {} if context.is_rebuilt else {video.name: video for video in context.stored}
-        by_name = {_name_owner(video): video for video in listing.videos}
-        video_names = index_names(by_name)
-        given_paths = set(map(str, self._given_maps.values()))
-
         maps_by_video: dict[str, dict[str, VideoMap]] = {v.name: {} for v in listing.videos}
-        for name, paths in self._paths_by_map.items():
-            forms = {} if context.is_rebuilt else self._recall(name.key, lambda entry: entry.forms)
-            folders = [
-                MapFolder(
-                    name,
-                    Path(path),
-                    video_names,
-                    lambda video: by_name[video].list_names(),
-                    forms.get(path, ""),
-                )
-                for path in paths
-                if path in given_paths or source_paths.has_match(path)
-            ]
-            names_of = {f: self._settle_names(f, folders, by_name, context) for f in folders}
-            array, video_maps = self._match_all_videos(name, names_of, listing.videos, stored)
-            pairs = list(zip(listing.videos, video_maps, strict=True))
-            if name.key in given_flow.KEYS:
-                mapped_flow.require_all_videos(
-                    name.key, [v.name for v, found in pairs if not found]
-                )
-            if array is None or not any(video_maps):
-                continue
-            if name.key == "flow" and name in self._given_maps:
-                files = [file for folder in folders for file in folder.list_files()]
-                sparse_flow.note_unknown_vectors(f"--map {name.key}", files, self._reporter)
-            names = self.context.settings.flow_arrays if name.key == "flow" else (array.name,)
-            hashes = {}
-            for video, video_map in pairs:
-                if video_map is not None:
-                    maps_by_video[video.name] |= dict.fromkeys(names, video_map)
-                    hashes[video.name] = video_map.content_hash
-            entry = StoredMap(
-                has_named_role=self._has_named_role(name, array),
-                folders=paths,
-                videos=hashes,
-                pixels=self._hash_pixels(array, {v.name: found for v, found in pairs if found}),
-                files=self._fingerprint_map(array, paths, folders),
-                names=self._recall(name.key, lambda entry: entry.names)
-                | {str(f.root): n for f, n in names_of.items() if n},
-                forms=forms | {str(f.root): f.folders for f in folders if f.folders},
-            )
-            if not entry.has_named_role:
-                old = self._stored_maps.get(array.name, entry).videos
-                changed = {
-                    _name_owner(v) for v, _ in pairs if hashes.get(v.name) != old.get(v.name)
-                }
-                for folder in folders:
-                    folder.check_role(sorted(changed))
-            self._new_record |= dict.fromkeys(names, entry)
+        for name in self._paths_by_map:
+            for array, video_maps in self._read_map(name, listing.videos, context).items():
+                for video, video_map in video_maps.items():
+                    maps_by_video[video][array] = video_map
         keys = {name.key for name in self._paths_by_map}
         videos = [MappedVideo(video, maps_by_video[video.name], keys) for video in listing.videos]
         is_stored = listing.is_stored and self._new_record == self._stored_maps
         return replace(listing, videos=videos, is_stored=is_stored)
+
+    def _read_map(
+        self, name: MapName, videos: Sequence[PackVideo], context: ListContext[MappedVideo]
+    ) -> dict[str, dict[str, VideoMap]]:
+        """Return each array of one map -> video -> its files, and add the map to the record."""
+        stored = {} if context.is_rebuilt else {video.name: video for video in context.stored}
+        by_name = {_name_owner(video): video for video in videos}
+        forms = {} if context.is_rebuilt else self._recall(name.key, lambda entry: entry.forms)
+        folders = self._open_folders(name, by_name, forms)
+        names_of = {f: self._settle_names(f, folders, by_name, context) for f in folders}
+        array, matches = self._match_all_videos(name, names_of, videos, stored)
+        video_maps = {v.name: found for v, found in zip(videos, matches, strict=True) if found}
+        if name.key in given_flow.KEYS:
+            lacking = [video.name for video in videos if video.name not in video_maps]
+            mapped_flow.require_all_videos(name.key, lacking)
+        if array is None or not video_maps:
+            return {}
+        if name.key == "flow" and name in self._given_maps:
+            files = [file for folder in folders for file in folder.list_files()]
+            sparse_flow.note_unknown_vectors(f"--map {name.key}", files, self._reporter)
+
+        entry = self._describe_map(name, array, video_maps, names_of, forms)
+        if not entry.has_named_role:
+            old, new = self._stored_maps.get(array.name, entry).videos, entry.videos
+            changed = {_name_owner(v) for v in videos if new.get(v.name) != old.get(v.name)}
+            for folder in folders:
+                folder.check_role(sorted(changed))
+        arrays = self.context.settings.flow_arrays if name.key == "flow" else (array.name,)
+        self._new_record |= dict.fromkeys(arrays, entry)
+        return dict.fromkeys(arrays, video_maps)
+
+    def _open_folders(
+        self, name: MapName, videos: Mapping[str, PackVideo], forms: Mapping[str, str]
+    ) -> list[MapFolder]:
+        """Return the folder of a map that the command names, and the earlier ones that exist."""
+        given_paths = set(map(str, self._given_maps.values()))
+        names = index_names(videos)
+        return [
+            MapFolder(
+                name, Path(path), names, lambda v: videos[v].list_names(), forms.get(path, "")
+            )
+            for path in self._paths_by_map[name]
+            if path in given_paths or source_paths.has_match(path)
+        ]
+
+    def _describe_map(
+        self,
+        name: MapName,
+        array: Array,
+        video_maps: Mapping[str, VideoMap],
+        names_of: Mapping[MapFolder, str],
+        forms: dict[str, str],
+    ) -> StoredMap:
+        """Return the record of a map. `names_of` has its folders with their file name patterns."""
+        paths = self._paths_by_map[name]
+        names = {str(folder.root): pattern for folder, pattern in names_of.items() if pattern}
+        return StoredMap(
+            has_named_role=self._has_named_role(name, array),
+            folders=paths,
+            videos={video: video_map.content_hash for video, video_map in video_maps.items()},
+            pixels=self._hash_pixels(array, video_maps),
+            files=self._fingerprint_map(array, paths, list(names_of)),
+            names=self._recall(name.key, lambda entry: entry.names) | names,
+            forms=forms | {str(f.root): f.folders for f in names_of if f.folders},
+        )
 
     def _hash_pixels(self, array: Array, video_maps: Mapping[str, VideoMap]) -> dict[str, str]:
         """Return `StoredMap.pixels`. Only the files of new and changed maps are decoded."""
