@@ -47,6 +47,7 @@ outcome_receiver: ContextVar[Callable[[Outcome, Reporter], None] | None] = Conte
 owns_process: ContextVar[bool] = ContextVar("owns_process", default=False)
 """Whether the process ends with the command, as it does in a shell."""
 
+_HELP = {"help_option_names": ["-h", "--help"]}
 _HOME = re.compile(r"(?:^|(?<==))~[\w.-]*(?=[/\\]|$)")
 """`~` or `~user` at the start of an argument, or after its `=`."""
 
@@ -97,7 +98,8 @@ class _Application(typer.Typer):
     """Makes every command a `_StrictCommand`."""
 
     def command(self, name: str | None = None, **settings: Any) -> Any:
-        return super().command(name, cls=_StrictCommand, **settings)
+        # Python calls parse a command without the program, from which it would inherit -h.
+        return super().command(name, cls=_StrictCommand, context_settings=_HELP, **settings)
 
 
 app = _Application(
@@ -108,7 +110,7 @@ app = _Application(
     epilog="First time here? Run: vsodpipe demo",
     no_args_is_help=True,
     pretty_exceptions_enable=False,
-    context_settings={"help_option_names": ["-h", "--help"]},
+    context_settings=_HELP,
 )
 
 DataOption = Annotated[

@@ -82,6 +82,11 @@ def test_the_short_page_of_a_long_command_has_only_its_main_options(show, name: 
     assert options == {*MAIN_OPTIONS[name], "--help"} and f"vsodpipe {name} --help" in page
 
 
+def test_a_command_knows_the_short_option_without_the_program() -> None:
+    context = COMMANDS["report"].make_context("report", ["runs/first"])
+    assert "-h" in context.help_option_names
+
+
 def test_main_options_come_first_and_mask_options_stand_together(show) -> None:
     page = show("pack", "--help")
     flags = " ".join(term for term in parse_rows(page) if term.startswith("--"))
