@@ -85,10 +85,9 @@ def format_commands() -> Iterator[str]:
     for name in commands.__all__:
         function = getattr(commands, name)
         command = name.rstrip("_").replace("_", "-")
-        summary = re.split(r"(?<=\.) ", join_lines(function.__doc__))[0]
         yield f"### `commands.{name}`"
         yield format_signature(f"vsodpipe.commands.{name}", list_parameters(function))
-        yield f"{summary} [`vsodpipe {command}`](commands.md#{command}) has the details."
+        yield f"This function runs [`vsodpipe {command}`](commands.md#{command})."
 
 
 def list_parameters(value: Any) -> list[str]:
