@@ -13,7 +13,7 @@ from sequences.shell import TRAIN, refuse, run_command, succeed
 
 import vsodpipe as vp
 from helpers.videos import SIZE, render_shot, write_file
-from vsodpipe.datasets.importing import frame_times, source_record
+from vsodpipe.datasets.importing import frame_times
 from vsodpipe.errors import UsageError
 from vsodpipe.io.fingerprints import compute_digests
 from vsodpipe.store.reader import Store
@@ -276,9 +276,8 @@ def test_a_folder_that_shares_one_image_is_not_the_renamed_video():
     record("a", 0, as_images=True, with_masks=False)
     succeed("import --own lab_train clips"), succeed(FLOW)
     rename("a", "other", as_images=True)
-    (sample,) = source_record.read_samples(DATASET)
     for file in Path("clips/other").iterdir():
-        if file.name != sample.name:
+        if file.stem != "00002":
             save(file, render_shot(5, 1)[0])
     result = run_command("import --own lab_train clips".split())
     assert "moved or renamed" not in result.text and (DATASET / "other").is_dir()

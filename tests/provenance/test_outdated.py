@@ -1,5 +1,6 @@
 """Data whose sources have changed is not used, unless the user says that it is meant."""
 
+import json
 import shutil
 from dataclasses import replace
 from pathlib import Path
@@ -12,6 +13,7 @@ from sequences.shell import refuse, run_command, succeed
 
 import vsodpipe as vp
 from vsodpipe.errors import DataError
+from vsodpipe.io.fingerprints import compute_digests
 
 CAT = replace(SHORT, empty_masks=(2,))
 DOG = replace(SHORT, recording=1)
@@ -277,3 +279,26 @@ def test_the_segments_of_a_dataset_follow_the_sources_of_their_recording():
     paint("cat", 1, 9)
     follow(refuse("stats s.zarr"))
     assert vp.Store("s.zarr").read("part", 0, "gt").sum() == 18
+
+
+@pytest.mark.parametrize("stride", [1, 2])
+def test_a_dataset_without_a_record_of_its_videos_is_current_until_it_changes(stride):
+    record("cat", 1, is_folder=True, length=12)
+    succeed(f"import --own lab clips --masks masks --stride {stride}")
+    Path("datasets/lab/.videos.json").unlink()
+    assert succeed("trace").value["fits"]
+    record("cat", 1, is_folder=True, length=13)
+    assert not succeed("trace").value["fits"]
+
+
+def test_an_earlier_release_knows_linked_frames_by_one_image():
+    record("cat", 1, is_folder=True)
+    succeed("import --own lab clips --masks masks")
+    Path("datasets/lab/.videos.json").unlink()
+    file = Path("datasets/lab/.sources.json")
+    sources = json.loads(file.read_text())
+    sources["../../clips/cat"]["sample"] = ["00001.png", *compute_digests(["clips/cat/00001.png"])]
+    file.write_text(json.dumps(sources))
+    Path("masks").rename("old"), record("cat", 2, is_folder=True)
+    shutil.rmtree("masks"), Path("old").rename("masks")
+    assert "cat has other frames, but the same masks" in refuse("import --own lab").error

@@ -111,6 +111,7 @@ def plan_import(
             files = found[entry.path].label_files
             old = recorded[position]
             recorded[position] = older_records.recall_labels(dataset, old, entry, files, converted)
+    recorded = older_records.adopt_skipped_frames(dataset, recorded, entries)
     return ImportPlan(recorded, found, plan_update(recorded, entries, unread))
 
 

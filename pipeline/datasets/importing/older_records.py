@@ -15,7 +15,7 @@ from vsodpipe.datasets import given_flow, user_maps
 from vsodpipe.datasets.discovery.patterns import is_pattern
 from vsodpipe.datasets.importing import import_record, source_record
 from vsodpipe.datasets.importing.label_folders import MAP_INPUT
-from vsodpipe.datasets.naming import folders
+from vsodpipe.datasets.naming import folders, frame_names
 from vsodpipe.errors import DataError
 from vsodpipe.io import derived
 from vsodpipe.io.files import read_json
@@ -73,6 +73,8 @@ def _convert_frames(
 ) -> VideoEntry:
     """Return the entry of linked or copied frames. Links may show other frames by now."""
     files = {file.stem: file for file in folders.list_images(rgb_dir)}
+    with suppress(DataError):  # the command that reads the frames reports their names
+        files = folders.index_frames(rgb_dir)
     link = next(filter(Path.is_symlink, files.values()), None)
     path = os.path.dirname(os.path.realpath(link)) if link else copied_path
     digests: Mapping[str, str] = {}
@@ -107,6 +109,26 @@ def adopt_paths(
         return replace(old, path=new.path) if old.path or is_imported else old
 
     return list(map(adopt_path, recorded))
+
+
+def adopt_skipped_frames(
+    dataset: Path, recorded: Sequence[VideoEntry], found: Sequence[VideoEntry]
+) -> list[VideoEntry]:
+    """Add to the entries of unchanged folders the images that `--stride` has left out."""
+    by_path = {video.path: video for video in found}
+    calls = import_record.read_calls(dataset)
+    strides = {name: call.stride or 1 for call in calls for name in call.videos or ()}
+
+    def adopt_frames(old: VideoEntry) -> VideoEntry:
+        new = by_path.get(old.path)
+        if new is None or not 0 < len(old.images) < len(new.images):
+            return old
+        stride = strides.get(old.name) or import_record.read_stride(dataset) or 1
+        names = frame_names.subsample_frames(list(new.images), stride)
+        is_same = old.images == {name: new.images[name] for name in names}
+        return replace(old, content=new.content, images=new.images) if is_same else old
+
+    return list(map(adopt_frames, recorded))
 
 
 def recall_labels(
