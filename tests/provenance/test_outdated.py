@@ -302,3 +302,14 @@ def test_an_earlier_release_knows_linked_frames_by_one_image():
     Path("masks").rename("old"), record("cat", 2, is_folder=True)
     shutil.rmtree("masks"), Path("old").rename("masks")
     assert "cat has other frames, but the same masks" in refuse("import --own lab").error
+
+
+def test_an_earlier_import_of_a_mask_for_each_object_is_current_until_one_is_gone():
+    record("cat", 1)
+    for frame in range(3):
+        paint("cat/ear", frame, 4, folder="parts"), paint("cat/eye", frame, 8, folder="parts")
+    succeed("import --own lab clips --masks 'parts/{video}/{object}/{frame}.png'")
+    Path("datasets/lab/.videos.json").unlink()
+    assert succeed("trace").value["fits"]
+    shutil.rmtree("parts/cat/eye")
+    assert not succeed("trace").value["fits"]

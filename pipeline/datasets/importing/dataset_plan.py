@@ -106,11 +106,10 @@ def plan_import(
     recorded = older_records.adopt_paths(dataset, recorded, entries)
     unread = {v.path for v in recorded if v.path not in found and os.path.exists(v.path)}
     if any(older_records.UNKNOWN in video.labels.values() for video in recorded):
-        converted = source_record.read_converted_files(dataset)
+        older_labels = older_records.OlderLabels(dataset)
         for position, entry in recognise_videos(recorded, entries, unread).items():
             files = found[entry.path].label_files
-            old = recorded[position]
-            recorded[position] = older_records.recall_labels(dataset, old, entry, files, converted)
+            recorded[position] = older_labels.recall_hashes(recorded[position], entry, files)
     recorded = older_records.adopt_skipped_frames(dataset, recorded, entries)
     return ImportPlan(recorded, found, plan_update(recorded, entries, unread))
 

@@ -1,12 +1,13 @@
 """Derive the entries of the videos that earlier releases, or a killed command, have imported.
 
-The hashes of their labels are unknown until an import has found the files: see `recall_labels`.
+The hashes of their labels are unknown until an import has found the files: see `OlderLabels`.
 """
 
 import os
 from collections.abc import Container, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
+from functools import cached_property
 from pathlib import Path
 
 from vsodpipe import record_files
@@ -131,34 +132,51 @@ def adopt_skipped_frames(
     return list(map(adopt_frames, recorded))
 
 
-def recall_labels(
-    dataset: Path,
-    old: VideoEntry,
-    new: VideoEntry,
-    files: Mapping[str, Sequence[str]],
-    converted: Mapping[str, str],
-) -> VideoEntry:
-    """Return `old` with the hashes of `new` for the labels that it has got from these `files`.
+class OlderLabels:
+    """Compares the labels that earlier releases have imported with the files that are found."""
 
-    `converted` has the digests of the source files that have no link to them, by their paths.
-    """
-    labels = dict(old.labels)
-    is_whole = not new.images or old.images.keys() >= new.images.keys()
-    for key, inputs in _list_label_records(dataset / old.name, labels):
-        if labels.get(key) == UNKNOWN and files.get(key):
-            present = _fingerprint_digests(compute_digests(files[key]))
-            if isinstance(inputs, Path):
-                imported = _recall_map_sources(inputs, files[key], converted)
-            else:
-                imported = set(inputs.values()) - {combine_digests({})}  # --unlabelled empty
-            is_strided = not is_whole or (import_record.read_stride(dataset) or 1) > 1
-            if imported == present or (is_strided and imported <= present):
-                labels[key] = new.labels[key]
-            elif imported & present:  # another hash that shares files
-                labels[key] = f"{UNKNOWN} {new.labels[key]}"
-        elif labels.get(key) == UNKNOWN and isinstance(inputs, Path):
-            del labels[key]  # the user may have made this folder
-    return replace(old, labels=labels)
+    def __init__(self, dataset: Path) -> None:
+        self._dataset = dataset
+        self._converted = source_record.read_converted_files(dataset)
+        self._has_stride = (import_record.read_stride(dataset) or 1) > 1
+
+    def recall_hashes(
+        self, old: VideoEntry, new: VideoEntry, files: Mapping[str, Sequence[str]]
+    ) -> VideoEntry:
+        """Return `old` with the hashes of `new` for the labels that it has got from `files`."""
+        labels = dict(old.labels)
+        is_in_place = old.path == new.path and not old.is_unchecked
+        is_strided = self._has_stride or not old.images.keys() >= new.images.keys()
+        for key, inputs in _list_label_records(self._dataset / old.name, labels):
+            if labels.get(key) == UNKNOWN and files.get(key):
+                present = _fingerprint_digests(compute_digests(files[key]))
+                if isinstance(inputs, Path):
+                    imported = _recall_map_sources(inputs, files[key], self._converted)
+                else:
+                    imported = set(inputs.values()) - {combine_digests({})}  # --unlabelled empty
+                is_same = imported == present or (is_strided and imported <= present)
+                if is_same or (is_in_place and self._are_untouched(files[key])):
+                    labels[key] = new.labels[key]
+                elif imported & present:  # another hash that shares files
+                    labels[key] = f"{UNKNOWN} {new.labels[key]}"
+            elif labels.get(key) == UNKNOWN and isinstance(inputs, Path):
+                del labels[key]  # the user may have made this folder
+        return replace(old, labels=labels)
+
+    def _are_untouched(self, files: Sequence[str]) -> bool:
+        """Return whether `files` are as the import has found them, and none beside them is gone.
+
+        This serves a frame with a mask for each object, which has one fingerprint for all of them.
+        """
+        paths = list(map(os.path.realpath, files))
+        if [self._converted.get(path) for path in paths] != compute_digests(paths):
+            return False
+        return self._reduced_folders.isdisjoint(f for path in paths for f in Path(path).parents[:2])
+
+    @cached_property
+    def _reduced_folders(self) -> set[Path]:
+        gone = (file for file in self._converted if not os.path.exists(file))
+        return {folder for file in gone for folder in Path(file).parents[:2]}
 
 
 def _recall_map_sources(
