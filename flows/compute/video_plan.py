@@ -15,6 +15,7 @@ from typing import Any, Literal
 
 from vsodpipe import record_files
 from vsodpipe.datasets.catalogue import DatasetFolder, VideoFiles
+from vsodpipe.datasets.hints.import_commands import propose_dropping_flow
 from vsodpipe.datasets.importing.download_flow import has_linked_flow
 from vsodpipe.datasets.naming import folders
 from vsodpipe.datasets.video_layouts import get_class_path
@@ -283,6 +284,11 @@ def is_done(
                 raise DataError(
                     f"{output.folder}: links to the flow of the download, which is ready to use. "
                     "To replace the links, run vsodpipe flow with your engine and with --force."
+                )
+            if stamp is None and (output.folder / record_files.CONVERTED_MASKS).is_file():
+                raise DataError(
+                    f"{output.folder}: has imported flow, which is ready to use. To compute flow "
+                    f"instead, first run: {propose_dropping_flow(output.folder.parent)}"
                 )
             return derived.can_reuse_result(
                 output.record_file,

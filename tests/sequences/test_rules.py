@@ -331,3 +331,13 @@ def test_options_take_the_present_name(command):
     ]
     succeed(f"{command} --remove d")
     assert read_labels(command) == {2: 2, 3: 3}
+
+
+def test_flow_names_the_import_that_takes_given_flow_back():
+    record("a", 1, is_folder=True), Path("raft/a").mkdir(parents=True)
+    for frame in range(2):
+        cv2.writeOpticalFlow(f"raft/a/{frame:05d}.flo", np.zeros((32, 48, 2), np.float32))
+    succeed(f"{IMPORT} --map flow=raft")
+    (remedy,) = refuse("flow lab --engine dis --force").list_remedies()
+    succeed(" ".join(remedy)), succeed("flow lab --engine dis"), succeed(IMPORT)
+    assert "dis" in Path("datasets/lab/a/FLOW/flow.json").read_text()

@@ -3,10 +3,12 @@
 import os
 from pathlib import Path
 
-from vsodpipe.datasets import catalogue
+from vsodpipe import record_files
+from vsodpipe.datasets import catalogue, given_flow
 from vsodpipe.datasets.importing import import_record
 from vsodpipe.datasets.naming import folders
 from vsodpipe.errors import few, shell
+from vsodpipe.runtime.option_fields import NONE
 from vsodpipe.updates.plan import UpdatePlan
 
 
@@ -35,6 +37,17 @@ def explain_update(folder: Path, plan: UpdatePlan) -> tuple[str, list[str]] | No
         return f"{reason}. Restore them, or import them from their new place.", []
     removals = (word for name in lost for word in ("--remove", name))
     return reason, [_format_import(folder, "--own", folder.name, *removals), *commands]
+
+
+def propose_dropping_flow(video_dir: Path) -> str:
+    """Return the command that takes the flow of `--map` out of the dataset of an imported video."""
+    words = [
+        word
+        for key, suffix in given_flow.FOLDER_SUFFIXES.items()
+        if (video_dir / f"FLOW{suffix}" / record_files.CONVERTED_MASKS).is_file()
+        for word in ("--map", f"{key}={NONE}")
+    ]
+    return _format_import(video_dir.parent, "--own", video_dir.parent.name, *words)
 
 
 def describe_plan(plan: UpdatePlan) -> str:
