@@ -61,7 +61,7 @@ def digest_frames(folder: Path) -> dict[str, str]:
 
     Only the frames that an import has decoded tell whether they are edited.
     """
-    files = folders.list_images(folder)
+    files = sorted(folders.list_images(folder))
     digests = {file: digest for file, digest in zip(files, compute_digests(files), strict=True)}
     record = derived.read_record(folder / record_files.DECODED_FRAMES)
     if written := record and FileInventory.parse(record.made):

@@ -78,7 +78,7 @@ def prepare_batch(
     sources = {entry.name: found[entry.path] for entry in own if not entry.is_removed}
     call = replace(
         import_record.ImportCall.from_settings(finding.command.sources, settings),
-        videos=tuple(sources),
+        videos=tuple(sorted(sources)),
         removed=tuple(entry.name for entry in own if entry.is_removed),
     )
     recorded = own_update.import_plan.recorded
