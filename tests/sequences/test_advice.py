@@ -20,7 +20,8 @@ from vsodpipe.store.reader import Store
 def test_a_selection_made_before_the_flow_reaches_the_training() -> None:
     files.add_dataset("datasets/A_train", 3)
     last = succeed("""manifest A_train --where "video != 'v1'" --name chosen""")
-    for expected, command in zip(("flow", "manifest"), last.list_next(), strict=True):
+    for expected in ("flow", "manifest"):
+        (command,) = last.list_next()
         assert command[0] == expected
         last = succeed(shlex.join(command))
     assert last.list_next() == [("train", "dbsnet", "--manifest", "manifests/chosen.json")]

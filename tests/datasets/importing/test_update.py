@@ -78,7 +78,8 @@ def test_a_video_that_has_left_its_source_is_named(update: Callable[..., str]) -
     update("--remove", "bee", "--remove", "cat")
     assert plan_dataset(DATASET).is_empty
     assert [call.videos for call in import_record.read_calls(DATASET)] == [("ant",)]
-    assert "painted" not in (DATASET / ".sources.json").read_text()
+    shutil.copy(*sorted(Path("painted").rglob("*.png"))[:2])
+    assert plan_dataset(DATASET).is_empty
     Path("files/ant.avi").unlink()
     record("dog", 3)
     for _ in range(2):
