@@ -83,7 +83,7 @@ def prepare_batch(
     )
     recorded = own_update.import_plan.recorded
     is_trusted = data_folder.is_finished(dataset_dir) and not settings.force
-    unchanged = find_unchanged(dataset_dir, sources, recorded if is_trusted else ())
+    unchanged = find_unchanged(dataset_dir, sources, own_update.import_plan) if is_trusted else {}
     all_videos = [replace(source.video, name=name) for name, source in sources.items()]
     videos = [video for video in all_videos if video.name not in unchanged]
 

@@ -5,27 +5,29 @@ then has. While `hash_state` returns the same, the import would write the same a
 """
 
 import os
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping
 from contextlib import suppress
+from itertools import filterfalse
 from pathlib import Path
 
 from vsodpipe import record_files
 from vsodpipe.datasets import given_flow
 from vsodpipe.datasets.importing import import_record
-from vsodpipe.datasets.importing.dataset_plan import FoundSource
+from vsodpipe.datasets.importing.dataset_plan import FoundSource, ImportPlan
+from vsodpipe.io.files import is_leftover
 from vsodpipe.updates.hashes import hash_texts
-from vsodpipe.updates.record import MASKS, VideoEntry
+from vsodpipe.updates.record import MASKS
 
 
 def find_unchanged(
-    dataset: Path, sources: Mapping[str, FoundSource], recorded: Sequence[VideoEntry]
+    dataset: Path, sources: Mapping[str, FoundSource], import_plan: ImportPlan
 ) -> dict[str, str]:
     """Return name -> state, for those found videos that have their recorded state."""
     conventions = import_record.read_conventions(dataset).get(MASKS, {})
     return {
         video.name: video.written
-        for video in recorded
-        if video.written and video.name in sources
+        for video in import_plan.recorded
+        if video.written and video.name in sources and video.name not in import_plan.plan.changed
         if video.name in conventions or not video.labels.get(MASKS)
         if video.written == hash_state(dataset, video.name, sources[video.name])
     }
@@ -42,7 +44,8 @@ def hash_state(dataset: Path, name: str, source: FoundSource) -> str:
     options = [settings.reading_arguments, settings.unlabelled, settings.damaged]
     map_names = sorted(text.partition("=")[0] for text in settings.maps or ())
     given = [*options, settings.require_stride(), map_names, sorted(settings.dropped_keys)]
-    found = [entry.content, entry.images, entry.labels, *_name_sources(dataset, source)]
+    labels = sorted(item for item in entry.labels.items() if item[1])
+    found = [entry.content, entry.images, labels, *_name_sources(dataset, source)]
     return hash_texts([repr(given), repr(found), *_list_files(dataset / name)])
 
 
@@ -60,9 +63,11 @@ def _name_sources(dataset: Path, source: FoundSource) -> Iterator[str]:
 
 
 def _list_files(video_dir: Path) -> Iterator[str]:
-    """Yield the name and size of each file of a video, apart from its computed flow."""
+    """Yield the name and size of each file of a video, but for computed flow and leftovers."""
     for folder, _, names in os.walk(video_dir):
-        for name in () if record_files.FLOW in names else names:
+        if record_files.FLOW in names or is_leftover(os.path.basename(folder)):
+            continue
+        for name in filterfalse(is_leftover, names):
             with suppress(OSError):  # a broken link counts as missing
                 size = os.path.getsize(os.path.join(folder, name))
                 yield f"{os.path.basename(folder)}/{name} {size}"
