@@ -90,7 +90,7 @@ def test_an_hdf5_store_grows(pack):
     assert pack(*FILES, "--format", "hdf5")["computed"] == 1
     pack(*FILES, "--format", "hdf5", "--out", "fresh.h5")
     fresh, grown = Store("fresh.h5"), Store("datasets/OLD_train.h5")
-    assert grown.attributes == {**fresh.attributes, "keeps_soft_masks": False}
+    assert grown.metadata == {**fresh.metadata, "keeps_soft_masks": False}
     everything = dict.fromkeys(fresh.arrays, range(len(fresh)))
     assert grown.read_chunks(everything) == fresh.read_chunks(everything)
 
