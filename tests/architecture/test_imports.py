@@ -51,7 +51,6 @@ IMPORTERS = ("import_module", "__import__", "resolve_name", "run_module")
 COMPUTED_IMPORTS = {
     "vsodpipe": "its public names",
     "vsodpipe.flows": "its engines",
-    "vsodpipe.manifest.schema": "its released names that are in `source`",
     "vsodpipe.models": "its networks",
     "vsodpipe.models.optimisers": "classes of other libraries",
     "vsodpipe.train.logs": "other libraries",

@@ -23,7 +23,7 @@ from vsodpipe.pack.sources.decoded.decoded_source import DecodedSource
 from vsodpipe.pack.sources.decoded.recordings import has_unchanged_source
 from vsodpipe.pack.sources.memory.source import MemorySource
 from vsodpipe.pack.writer.request import PackRequest
-from vsodpipe.provenance.records import source_list
+from vsodpipe.provenance.records import label_checksums, source_list
 from vsodpipe.provenance.records.relocation import Relocator
 from vsodpipe.provenance.records.scanned import ScannedVideo
 from vsodpipe.provenance.records.stored_maps import StoredMap, read_stored_maps
@@ -64,6 +64,20 @@ class OldSources:
             frames = range(len(self.store.frames(name)))
             return not self._find_frames_without_file(name, "img", frames)
         return False
+
+    def keeps_frames(self, store: Store, name: str, frames: Sequence[str]) -> bool:
+        """Return whether a copied video with these `frames` has the images that a `store` has."""
+        source = self.request.source
+        with suppress(DataError):
+            stored = label_checksums.index_checksums(store, name, "img")
+            if type(source) is FileSource and not stored.keys().isdisjoint(frames):
+                files = zip(frames, source.list_files(name)["img"], strict=True)
+                return all(
+                    label_checksums.compute_checksums("img", [file]) == {stored[frame]}
+                    for frame, file in files
+                    if frame in stored
+                )
+        return isinstance(source, FileSource) and self.has_frames(name)
 
     def find_lost_labels(self, name: str, array: str, frames: Sequence[int]) -> list[int]:
         """Return those of a video's stored `frames` whose mask or map cannot be made again."""

@@ -5,7 +5,6 @@
 
 from collections import defaultdict
 from collections.abc import Collection, Container, Mapping, Sequence, Set
-from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import cached_property
 from typing import Any
@@ -15,9 +14,7 @@ from vsodpipe.attribute_table import AttributeTable
 from vsodpipe.datasets.attributes.matching import hash_rows, list_other_rows
 from vsodpipe.datasets.discovery.found import derive_video_name
 from vsodpipe.datasets.owners import VideoPlace
-from vsodpipe.errors import DataError
 from vsodpipe.pack.source import Listing, PackVideo
-from vsodpipe.pack.sources.dataset.file_source import FileSource
 from vsodpipe.pack.sources.decoded.decoded_source import decodes_whole_dataset
 from vsodpipe.pack.sources.decoded.label_arrays import collect_source_files
 from vsodpipe.pack.sources.decoded.recordings import has_other_recording
@@ -178,18 +175,8 @@ class Turnover:
 
     def _keeps_frames(self, video: PackVideo) -> bool:
         """Return whether a copied video only gains or loses frames."""
-        source, store = self.request.source, self._store
-        with suppress(DataError):
-            stored = label_checksums.index_checksums(store, video.name, FRAMES)
-            if type(source) is FileSource and not stored.keys().isdisjoint(video.list_names()):
-                files = zip(video.list_names(), source.list_files(video.name)[FRAMES], strict=True)
-                return all(
-                    label_checksums.compute_checksums(FRAMES, [file]) == {stored[frame]}
-                    for frame, file in files
-                    if frame in stored
-                )
-        is_copied = isinstance(source, FileSource)
-        return is_copied and OldSources(self.request, store.metadata).has_frames(video.name)
+        sources = OldSources(self.request, self._store.metadata)
+        return sources.keeps_frames(self._store, video.name, video.list_names())
 
     def _describe_labels(
         self, name: str, places: Mapping[str, VideoPlace]
