@@ -119,7 +119,8 @@ def plan_export(
         plan.folder_records[f"{folder}/{record_files.INHERITED}"] = record.dump()
     for reason, by_dataset in plan.changes.items():
         changed = [name for of_dataset in by_dataset.values() for name in of_dataset]
-        plan.notes.append(f"{', '.join(by_dataset)}: {len(changed)} {reason} (first: {changed[0]})")
+        example = changed[0] if len(changed) == 1 else f"{len(changed)}; first: {changed[0]}"
+        plan.notes.append(f"{', '.join(by_dataset)}: {reason} ({example})")
     return plan
 
 

@@ -114,7 +114,7 @@ def find_folders(
             below = list(_find_map_folders(top, datasets, names))
         if not below:
             pattern = propose_pattern(top, [dataset.split for dataset in datasets])
-            raise DataError(f"{path}: {_describe_expected(datasets)}{pattern}")
+            raise DataError(f"{path}: {_describe_expected(top, datasets)}{pattern}")
         for folder in below:
             _check_no_frames(folder)
             first = by_place.setdefault((folder.root, folder.dataset.name), folder)
@@ -127,14 +127,16 @@ def find_folders(
     return [replace(folder, method=methods[folder.root]) for folder in by_place.values()]
 
 
-def _describe_expected(datasets: Sequence[Dataset]) -> str:
-    """Return which maps a folder should have had, and the remedy."""
+def _describe_expected(top: Path, datasets: Sequence[Dataset]) -> str:
+    """Return which maps the folder `top` should have had, and the remedy."""
     first = datasets[0]
     frame = first.videos[0].frames[0]
     if not frame.has_image:
-        return (
-            f"expected maps that are named like the masks, such as {frame.gt}. Name their folder."
-        )
+        expected = f"expected maps that are named like the masks, such as {frame.gt}"
+        for below in _list_subfolders(top):
+            if any(_find_map_folders(below, [first], {})):
+                return f"{expected}. Name their folder, as in {shell(below)}."
+        return f"{expected}. Name their folder."
     names = ", ".join(dataset.name for dataset in datasets)
     return (
         f"expected maps for one of the datasets {names} of {first.source.file}. Create them with "

@@ -269,7 +269,8 @@ def _describe_seen_videos(
         return [name for name, entry in details.items() if entry.get(flag)]
 
     def count_videos(videos: Collection[str]) -> str:
-        return format_share(len(videos), len(folder.dataset.videos), "video")
+        scored = {video for video, _ in folder.matched.files}.union(videos)
+        return format_share(len(videos), len(scored), "video")
 
     trained, related = list_videos("trained_on"), list_videos("trained_on_recording")
     refuse_training_videos(folder.dataset, {*trained, *related})

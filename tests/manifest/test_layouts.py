@@ -148,11 +148,10 @@ def test_export_and_read_back(layout: str, awkward: Path, tmp_path: Path, quiet:
     assert (again.linked, again.converted, again.lists) == (0, 0, 0)
     assert again.kept == done.linked + done.converted + done.lists > 0
     if layout in ("dpa", "tmo", "ianet", "a2s"):
-        assert any("2 frames without a mask are skipped" in note for note in done.notes)
+        assert any("are skipped; the loader needs masks (2; first: " in note for note in done.notes)
     if layout == "dpa":
-        assert "a.b_2 is a-b-2" in "".join(
-            note for note in done.notes if "3 videos are renamed" in note
-        )
+        (renamed,) = (note for note in done.notes if "videos are renamed" in note)
+        assert renamed.endswith("(3; first: a.b_2 is a-b-2)")
 
 
 def test_files_that_the_loaders_look_for(awkward: Path, tmp_path: Path, quiet: Reporter) -> None:

@@ -100,13 +100,20 @@ def test_masks_are_not_compared_with_the_frames_that_test_has_recorded(videos):
     assert evaluate()["notes"][0].startswith("trained on")
 
 
+def test_a_remark_counts_only_the_videos_that_are_scored(videos):
+    shutil.rmtree("maps/goat")
+    record = Record("vsodpipe test", {}, {"00000": "a frame"}, {"chosen_on": True})
+    Path("maps/camel/maps.json").write_bytes(record.dump())
+    assert "checkpoint chosen on this video, so optimistic" in evaluate(partial=True)["notes"]
+
+
 def test_other_folders_are_refused(videos):
     for number, frame in enumerate(render_shot(1, 4)):
         write(Path(f"frames/camel/{number:05d}.png"), frame)
     write(Path("deep/DAVIS/camel/00000.png"), columns(5))
     for arguments, cause in {
         "maps --truth frames": "not a mask",
-        "deep --truth masks": "named like the masks",
+        "deep --truth masks": "Name their folder, as in deep/DAVIS.",
         "maps --truth deep": "Name the folder of one dataset",
         "maps --truth none": "Check the path",
         "maps --truth masks --manifest masks": "Remove one",
