@@ -47,7 +47,6 @@ outcome_receiver: ContextVar[Callable[[Outcome, Reporter], None] | None] = Conte
 owns_process: ContextVar[bool] = ContextVar("owns_process", default=False)
 """Whether the process ends with the command, as it does in a shell."""
 
-_HELP = {"help_option_names": ["-h", "--help"]}
 _HOME = re.compile(r"(?:^|(?<==))~[\w.-]*(?=[/\\]|$)")
 """`~` or `~user` at the start of an argument, or after its `=`."""
 
@@ -98,8 +97,7 @@ class _Application(typer.Typer):
     """Makes every command a `_StrictCommand`."""
 
     def command(self, name: str | None = None, **settings: Any) -> Any:
-        # Python calls parse a command without the program, from which it would inherit -h.
-        return super().command(name, cls=_StrictCommand, context_settings=_HELP, **settings)
+        return super().command(name, cls=_StrictCommand, **settings)
 
 
 app = _Application(
@@ -110,7 +108,7 @@ app = _Application(
     epilog="First time here? Run: vsodpipe demo",
     no_args_is_help=True,
     pretty_exceptions_enable=False,
-    context_settings=_HELP,
+    context_settings={"help_option_names": ["-h", "--help"]},
 )
 
 DataOption = Annotated[

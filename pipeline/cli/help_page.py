@@ -49,6 +49,10 @@ class Command(TyperCommand):
             if is_argument(parameter):
                 parameter.metavar = parameter.metavar or str(parameter.name).upper()
 
+    def get_help_option_names(self, ctx: Any) -> list[str]:
+        # Typer keeps the names of the first context, which in a Python call has no program.
+        return ["-h", "--help"]
+
     def parse_args(self, ctx: Any, args: list[str]) -> list[str]:
         ctx.meta[_IS_SHORT] = "--help" not in args
         return super().parse_args(ctx, args)

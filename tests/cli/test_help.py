@@ -83,8 +83,8 @@ def test_the_short_page_of_a_long_command_has_only_its_main_options(show, name: 
 
 
 def test_a_command_knows_the_short_option_without_the_program() -> None:
-    context = COMMANDS["report"].make_context("report", ["runs/first"])
-    assert "-h" in context.help_option_names
+    command = typer.main.get_command(app).commands["report"]
+    assert "-h" in command.get_help_option(command.context_class(command)).opts
 
 
 def test_main_options_come_first_and_mask_options_stand_together(show) -> None:
