@@ -64,6 +64,10 @@ class _CommandGroup(TyperGroup):
     def list_commands(self, ctx: Any) -> list[str]:
         return [name for names in GROUPS.values() for name in names if name in self.commands]
 
+    def format_help(self, ctx: Any, formatter: Any) -> None:
+        help_page.clear_flag_placeholders(self, ctx)
+        super().format_help(ctx, formatter)
+
     def parse_args(self, ctx: Any, args: list[str]) -> list[str]:
         """Replace the `~` of home folders, which shells leave in `--data=~/data` and in quotes."""
         expanded = [_HOME.sub(lambda home: os.path.expanduser(home[0]), word) for word in args]

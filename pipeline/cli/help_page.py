@@ -64,7 +64,15 @@ class Command(TyperCommand):
         if ctx.meta.get(_IS_SHORT) and (main := MAIN_OPTIONS.get(str(self.name))):
             page.params = [p for p in page.params if is_argument(p) or p.opts[0] in main]
             page.epilog = f"All options and an example: {ctx.command_path} --help"
+        clear_flag_placeholders(page, ctx)
         TyperCommand.format_help(page, ctx, formatter)
+
+
+def clear_flag_placeholders(command: Any, ctx: Any) -> None:
+    """Keep typer from showing `<bool>` behind flags, which take nothing, its own included."""
+    for parameter in command.get_params(ctx):
+        if not is_argument(parameter) and parameter.is_flag:
+            parameter.metavar = ""
 
 
 def describe_parameters(command: Any) -> list[Any]:
@@ -97,7 +105,7 @@ def _choose_section(option: Any, main: tuple[str, ...]) -> str | None:
 
 
 def _choose_placeholder(option: Any, annotation: Any) -> str:
-    """Return what follows an option. Typer would show `<bool>` behind a flag that takes nothing."""
+    """Return what follows an option: nothing for a flag."""
     if option.is_flag:
         return ""
     by_type = (PLACEHOLDERS[part] for part in walk_type(annotation) if part in PLACEHOLDERS)

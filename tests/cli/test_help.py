@@ -82,6 +82,12 @@ def test_the_short_page_of_a_long_command_has_only_its_main_options(show, name: 
     assert options == {*MAIN_OPTIONS[name], "--help"} and f"vsodpipe {name} --help" in page
 
 
+@pytest.mark.parametrize("words", [("--help",), ("run", "-h"), ("report", "--help")])
+def test_the_flags_that_typer_adds_have_no_placeholder(show, words) -> None:
+    assert parse_rows(page := show(*words))["--help"] == "-h Show this message and exit."
+    assert "<bool>" not in page
+
+
 def test_a_command_knows_the_short_option_without_the_program() -> None:
     command = typer.main.get_command(app).commands["report"]
     assert "-h" in command.get_help_option(command.context_class(command)).opts
