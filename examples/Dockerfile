@@ -1,4 +1,4 @@
-FROM python:3.12-slim
+FROM python:3.14-slim
 RUN useradd --create-home vsod && install -d -o vsod /work /work/datasets
 COPY . /src
 RUN pip install --no-cache-dir '/src[serve]' && rm -r /src

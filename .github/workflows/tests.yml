@@ -17,23 +17,13 @@ concurrency:
 
 jobs:
   linux:
-    name: ${{ matrix.part }}, Python ${{ matrix.python }}
+    name: ${{ matrix.part }}
     runs-on: ubuntu-latest
     timeout-minutes: 45
     strategy:
       fail-fast: false
       matrix:
-        include:
-          - { part: default, python: "3.11" }
-          - { part: default, python: "3.12" }
-          - { part: default, python: "3.13" }
-          - { part: default, python: "3.14" }
-          - { part: checkout, python: "3.11" }
-          - { part: slow, python: "3.11" }
-          - { part: slurm, python: "3.11" }
-          - { part: cuda, python: "3.11" }
-          - { part: newest, python: "3.14" }
-          - { part: oldest, python: "3.11" }
+        part: [default, checkout, slow, slurm, cuda, newest, oldest]
     env:
       # The runner has no GPU, and the CUDA builds of torch take gigabytes.
       PIP_EXTRA_INDEX_URL: https://download.pytorch.org/whl/cpu
@@ -44,7 +34,7 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-python@v6
         with:
-          python-version: ${{ matrix.python }}
+          python-version-file: .python-version
           cache: pip
           cache-dependency-path: constraints.txt
       - run: .ci/run ${{ matrix.part }}
@@ -68,6 +58,6 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-python@v6
         with:
-          python-version: "3.13"
+          python-version-file: .python-version
       - run: python -m pip install ".[test]"
       - run: python -m pytest -m main_job tests/environments

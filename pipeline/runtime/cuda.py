@@ -16,7 +16,6 @@ _BLACKWELL_BUILD = "cu128"
 """The first build with kernels for compute capabilities 10.0 and 12.0."""
 _BLACKWELL_DRIVER = 12080
 """The CUDA version of the first driver for these cards, as torch prints it."""
-_CUDA_11_BUILD = "cu118"
 _LOOK_UP_BUILD = "Install the build that https://pytorch.org/get-started/locally names for it"
 
 BUSY = "busy or unavailable"
@@ -72,8 +71,9 @@ def propose_free_gpu() -> str:
 def _propose_build(cause: str, capability: tuple[int, int] | None) -> str:
     install = f"pip install --force-reinstall torch torchvision --index-url {_WHEELS}"
     if driver := re.search(r"too old \(found version (\d+)", cause):
-        build = _WIDEST_BUILD if int(driver[1]) >= 12000 else _CUDA_11_BUILD
-        remedy = f"Update the driver, or install a build for it ({install}/{build})"
+        if int(driver[1]) < 12000:
+            return "Update the driver, since no build of torch for this Python runs with CUDA 11"
+        remedy = f"Update the driver, or install a build for it ({install}/{_WIDEST_BUILD})"
         if int(driver[1]) >= _BLACKWELL_DRIVER:  # without a working torch, the card is unknown
             remedy += f"; RTX 50 and other Blackwell cards need {_BLACKWELL_BUILD} instead"
         return remedy

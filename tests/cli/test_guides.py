@@ -27,7 +27,7 @@ from vsodpipe.manifest.source import read_manifest
 TESTED_APART = ("api", "commands", "clusters", "papers", "server", "tutorial")
 """Pages with a test of their own."""
 IN_DEMO = "run in the folder that `vsodpipe demo` writes"
-INSTALLS = ("pip", "python3")
+INSTALLS = ("pip", "python3.14")
 """Commands that `.ci/run` takes from the README, and runs."""
 
 

@@ -1,4 +1,4 @@
-"""Print the lower bounds of what users install, as constraints for pip: `torch==2.6`."""
+"""Print the lower bounds of what users install, as constraints for pip: `torch==2.9`."""
 
 import re
 import tomllib

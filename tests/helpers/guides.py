@@ -29,7 +29,7 @@ from vsodpipe.run import demo
 from vsodpipe.train import options as train_options
 
 PROGRAMS = (
-    *("vsodpipe", "pip", "python", "python3", "export", "torchrun", "dask", "curl", "docker"),
+    *("vsodpipe", "pip", "python", "python3.14", "export", "torchrun", "dask", "curl", "docker"),
     *("tensorboard",),
 )
 """First words of shell blocks; other indented blocks show files or output."""

@@ -27,7 +27,7 @@ def find(name):
     [
         ("torch.cuda.init", OLD_DRIVER.format(12040), (8, 6), "whl/cu126"),
         ("torch.cuda.init", OLD_DRIVER.format(12080), (12, 0), "Blackwell cards need cu128"),
-        ("torch.cuda.init", OLD_DRIVER.format(11080), (8, 6), "whl/cu118"),
+        ("torch.cuda.init", OLD_DRIVER.format(11080), (8, 6), "Update the driver, since no build"),
         ("torch.ones", NO_KERNEL, (7, 0), "whl/cu126"),
         ("torch.ones", NO_KERNEL, (12, 0), "pytorch.org/get-started"),
         ("torch.ones", "CUDA error: out of memory", (7, 0), "other programs occupy"),
