@@ -16,8 +16,6 @@ The table of jobs runs whole commands on a video file. It has the CPU time of th
 launches the kernels, beside its floor: that of `FlowEstimator` on frames that are on the device.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import math

@@ -8,8 +8,6 @@ returns the number of requests and bytes so far. For s3fs, it is an S3 server wh
 the folder.
 """
 
-from __future__ import annotations
-
 import asyncio
 import sys
 from pathlib import Path

@@ -14,8 +14,6 @@ MosaicML Streaming, LitData, WebDataset and h5py are included if they are instal
 `make_loader(data, cache, ...)` returns the batches of this project, for use in other benchmarks.
 """
 
-from __future__ import annotations
-
 import argparse
 import itertools
 import json

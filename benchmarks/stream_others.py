@@ -5,8 +5,6 @@ the frames to a folder, as uint8 arrays at training size, another one reads them
 images are channels-last views here too, so no variant needs additional copies.
 """
 
-from __future__ import annotations
-
 import importlib
 from collections.abc import Callable
 from functools import partial

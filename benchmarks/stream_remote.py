@@ -1,7 +1,5 @@
 """Measure the first epoch of a remote store over HTTP and S3, for benchmarks/stream.py."""
 
-from __future__ import annotations
-
 import json
 import os
 import shutil

@@ -9,7 +9,7 @@ import os
 from collections.abc import Iterator, Mapping, Sequence
 from copy import deepcopy
 from itertools import pairwise
-from typing import TYPE_CHECKING, Any, Literal, Never, Self, TypeVar, overload
+from typing import TYPE_CHECKING, Any, Literal, Never, Self, overload
 
 import numpy as np
 import torch
@@ -23,8 +23,6 @@ from vsodpipe.flows.engines.resized import Resized, fit_size, unwrap_engine
 from vsodpipe.flows.function import Function
 from vsodpipe.runtime import devices
 from vsodpipe.runtime.python_call import name_keywords, use_keywords
-
-Frames = TypeVar("Frames", Tensor, NDArray[Any])
 
 _PRECISION_ADVICE = "For 16 bits, create the FlowEstimator with precision='bf16' or 'fp16'."
 
@@ -164,7 +162,7 @@ class FlowEstimator:
         return f"<FlowEstimator {self._get_engine().fingerprint.get('engine', '')}>"
 
     @overload
-    def __call__(
+    def __call__[Frames: (Tensor, NDArray[Any])](
         self,
         first: Frames,
         second: Frames | None = None,
@@ -172,10 +170,10 @@ class FlowEstimator:
         direction: Literal["forward", "backward"] = "forward",
     ) -> Frames: ...
     @overload
-    def __call__(
+    def __call__[Frames: (Tensor, NDArray[Any])](
         self, first: Frames, second: Frames | None = None, *, direction: Literal["both"]
     ) -> tuple[Frames, Frames]: ...
-    def __call__(
+    def __call__[Frames: (Tensor, NDArray[Any])](
         self, first: Frames, second: Frames | None = None, *, direction: str = "forward"
     ) -> Frames | tuple[Frames, Frames]:
         """Return the flow of pairs of frames, or of the consecutive frames of clips.

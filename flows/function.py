@@ -49,7 +49,7 @@ class FunctionEngine(StagedEngine):
 
     def _compute_pairs(
         self, direction: str, gap: int, frames: Iterator[Image]
-    ) -> Generator[PendingPair, None, None]:
+    ) -> Generator[PendingPair]:
         whole_frame = (slice(None), slice(None))
         for pair in pair_frames(frames, gap):
             orders = {"forward": [pair], "backward": [pair[::-1]], "both": [pair, pair[::-1]]}
@@ -76,7 +76,7 @@ def create_from_function(function: Function) -> Engine:
     name = getattr(function, "__name__", type(function).__name__)
     try:
         source = inspect.getsource(function)
-    except (OSError, TypeError):  # typed at a prompt, or an object
+    except OSError, TypeError:  # typed at a prompt, or an object
         source = repr(function)
     return FunctionEngine(function, name, source.encode())
 

@@ -3,7 +3,7 @@
 import os
 from collections.abc import Callable, Iterator
 from functools import wraps
-from typing import Any, ParamSpec, TypeVar, cast
+from typing import Any, cast
 
 from PIL.Image import Image as PilImage
 
@@ -15,11 +15,8 @@ from vsodpipe.flows import pipeline
 from vsodpipe.flows.function import Function
 from vsodpipe.runtime.python_call import keep_keywords, name_keywords
 
-P = ParamSpec("P")
-T = TypeVar("T")
 
-
-def _refuse_second_frames(function: Callable[P, T]) -> Callable[P, T]:
+def _refuse_second_frames[**P, T](function: Callable[P, T]) -> Callable[P, T]:
     """Explain `optical_flow(first, second, engine=...)`, which Python itself would refuse."""
 
     @wraps(function)

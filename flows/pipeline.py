@@ -20,7 +20,7 @@ from dataclasses import dataclass
 from functools import cache, partial
 from inspect import signature
 from itertools import chain
-from typing import Any, TypeVar, cast
+from typing import Any, cast
 
 import numpy as np
 
@@ -28,9 +28,6 @@ from vsodpipe.errors import DataError, counted
 from vsodpipe.flows.interface import Engine, Flow, Image, check_clip, validate_frames
 from vsodpipe.runtime.background import map_lazily, postpone_error, read_ahead
 from vsodpipe.runtime.cores import choose_threads
-
-T = TypeVar("T")
-R = TypeVar("R")
 
 PREPARED_AHEAD = 2
 """Frames that are prepared in advance, each in a thread. Shrinking 1080p takes up to 20 ms."""
@@ -55,7 +52,7 @@ class Stages:
 
     prepare: Callable[[Image], Any] | None
     """Turns a valid frame into what `launch` takes, in any thread; None if it takes frames."""
-    launch: Callable[[Iterator[Any]], Generator[PendingPair, None, None]]
+    launch: Callable[[Iterator[Any]], Generator[PendingPair]]
     """Yields the flow of each pair of the prepared frames."""
 
 
@@ -67,7 +64,7 @@ class StagedEngine(ABC):
         """Whether it collects frames into batches for a GPU, and so is not meant for live ones."""
         return False
 
-    def adapt_to_live_frames(self) -> "StagedEngine":
+    def adapt_to_live_frames(self) -> StagedEngine:
         """Return an engine with the same flow that launches each pair as soon as it is read."""
         return self
 
@@ -111,7 +108,7 @@ def launch_flows(
     *,
     is_live: bool = False,
     in_parallel: bool = False,
-) -> Generator[PendingPair, None, None]:
+) -> Generator[PendingPair]:
     """Yield what `engine.clip` would, but unfinished. Each flow is finished once, when called.
 
     Unless the frames are live, some are read ahead, so they must not share a buffer. With
@@ -124,7 +121,7 @@ def launch_flows(
 
 def compute_flows(
     engine: Engine, frames: Iterable[Image], direction: str, gap: int, *, in_parallel: bool = False
-) -> Generator[Any, None, None]:
+) -> Generator[Any]:
     """Yield what `engine.clip` would, for frames that are not live; see `launch_flows`."""
     stages = split_into_stages(engine, direction, gap, in_parallel)
     return _run_all_stages(stages, frames, is_live=False)
@@ -132,7 +129,7 @@ def compute_flows(
 
 def compute_recorded_flows(
     engine: Engine, frames: Iterator[Image], direction: str, gap: int
-) -> Generator[Any, None, None]:
+) -> Generator[Any]:
     """Do the same for the frames of a file, which a thread decodes. Few large ones are queued."""
     first = next(frames, None)
     if first is None:
@@ -146,19 +143,19 @@ def compute_recorded_flows(
         yield from _run_all_stages(stages, decoded, is_live=False, finishing_threads=threads)
 
 
-def decode_ahead(frames: Iterable[T]) -> AbstractContextManager[Iterator[T]]:
+def decode_ahead[T](frames: Iterable[T]) -> AbstractContextManager[Iterator[T]]:
     """Have a thread decode `frames` during the block. They must not come from a user's code."""
     return read_ahead(frames, DECODED_AHEAD)
 
 
-def end_clip_at_error(frames: Iterable[T]) -> AbstractContextManager[Iterator[T]]:
+def end_clip_at_error[T](frames: Iterable[T]) -> AbstractContextManager[Iterator[T]]:
     """For an engine with batches: end `frames` at a corrupt one, and raise after the block."""
     return postpone_error(frames)
 
 
-def finish_ahead(
-    finish: Callable[[T], R], launched: Generator[T, None, None], threads: int
-) -> Generator[R, None, None]:
+def finish_ahead[T, R](
+    finish: Callable[[T], R], launched: Generator[T], threads: int
+) -> Generator[R]:
     """Yield `finish(item)` for the items of `launched`, computed by `threads`; with 0, by none."""
     with closing(launched):  # which ends the threads of an engine, also after NaN
         yield from map_lazily(finish, launched, threads, depth=threads, name="finish")
@@ -166,7 +163,7 @@ def finish_ahead(
 
 def _launch_stages(
     stages: Stages, frames: Iterable[Image], is_live: bool
-) -> Generator[PendingPair, None, None]:
+) -> Generator[PendingPair]:
     if stages.prepare is None:
         prepared = (frame for frame in frames)
     else:
@@ -180,7 +177,7 @@ def _launch_stages(
 
 def _run_all_stages(
     stages: Stages, frames: Iterable[Image], is_live: bool, finishing_threads: int = FINISHED_AHEAD
-) -> Generator[Any, None, None]:
+) -> Generator[Any]:
     def finish_pair(pair: PendingPair) -> Any:
         flows = tuple(finish() for finish in pair)
         return flows if len(flows) > 1 else flows[0]
@@ -192,7 +189,7 @@ def _run_all_stages(
 
 def _compute_clip(
     engine: Engine, direction: str, gap: int, frames: Iterator[Image]
-) -> Generator[PendingPair, None, None]:
+) -> Generator[PendingPair]:
     # a simple engine may lack the argument `gap`, or its default
     omits_gap = gap == 1 and _takes_two_arguments(engine.clip)
     arguments = (direction,) if omits_gap else (direction, gap)
@@ -202,9 +199,9 @@ def _compute_clip(
         yield tuple(partial(np.asarray, np.array(flow)) for flow in flows)
 
 
-def require_all_flows(
+def require_all_flows[T](
     clip: Callable[[Iterator[Image]], Iterable[T]], frames: Iterable[Image], gap: int
-) -> Generator[T, None, None]:
+) -> Generator[T]:
     """Yield the results of `clip(frames)`. Raises DataError if they end before the frames do."""
     frame_count = 0
     flow_count = 0
@@ -235,7 +232,7 @@ def _takes_two_arguments(function: Callable[..., Any]) -> bool:
 
 def _compute_pairs_in_threads(
     engine: Engine, direction: str, gap: int, frames: Iterator[Image]
-) -> Generator[PendingPair, None, None]:
+) -> Generator[PendingPair]:
     """Compute each pair as a clip of its own, in a thread."""
     frames = validate_frames(frames)
     first = next(frames, None)
@@ -255,7 +252,7 @@ def _compute_pairs_in_threads(
     yield from map_lazily(compute_pair, pairs, threads, depth=threads, name="flow")
 
 
-def pair_frames(frames: Iterable[T], gap: int) -> Iterator[tuple[T, T]]:
+def pair_frames[T](frames: Iterable[T], gap: int) -> Iterator[tuple[T, T]]:
     """Yield the frames t and t + gap."""
     recent_frames: deque[T] = deque(maxlen=gap)
     for frame in frames:

@@ -26,7 +26,7 @@ class StillFrames:
     videos: set[str] = field(default_factory=set)
     """The videos that have still frames."""
 
-    def add(self, other: "StillFrames") -> None:
+    def add(self, other: StillFrames) -> None:
         self.still += other.still
         self.computed += other.computed
         self.videos |= other.videos

@@ -33,7 +33,7 @@ def parse_range(value_range: Any) -> Range:
     """Return the argument `value_range` as floats. Raises UsageError."""
     try:
         black, white = map(float, value_range)
-    except (TypeError, ValueError):
+    except TypeError, ValueError:
         black = white = math.nan
     if not -math.inf < black < white < math.inf:
         raise UsageError(

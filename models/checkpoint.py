@@ -281,7 +281,7 @@ def _find_network_file(content: Mapping[str, Any]) -> str:
     """Return the file name of a user's network from its checkpoint, for an error message."""
     try:
         return str(content["provenance"]["network"]["file"])[:1000]
-    except (KeyError, TypeError, IndexError):
+    except KeyError, TypeError, IndexError:
         return "my_network.py"
 
 

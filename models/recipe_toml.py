@@ -12,7 +12,7 @@ import typing
 from collections.abc import Iterable, Mapping
 from dataclasses import MISSING, asdict, fields, is_dataclass, replace
 from functools import cache
-from typing import Any, Literal, TypeVar
+from typing import Any, Literal
 
 import tomlkit
 from pydantic import TypeAdapter
@@ -21,8 +21,6 @@ from tomlkit.items import Item, Table
 from vsodpipe.errors import UsageError, names_of, unknown
 from vsodpipe.runtime.python_call import name_option
 
-R = TypeVar("R")
-
 
 def to_dict(recipe: Any) -> dict[str, Any]:
     """Return `recipe` as nested dictionaries, lists and numbers, ready for TOML or JSON."""
@@ -30,7 +28,7 @@ def to_dict(recipe: Any) -> dict[str, Any]:
     return values
 
 
-def from_dict(kind: type[R], values: Mapping[str, Any], where: str = "") -> R:
+def from_dict[R](kind: type[R], values: Mapping[str, Any], where: str = "") -> R:
     """Build dataclass `kind` from `values` as of `to_dict`. Raises UsageError for wrong ones.
 
     `where` is the prefix of the keys in error messages, such as `network.`.
@@ -47,7 +45,7 @@ def from_dict(kind: type[R], values: Mapping[str, Any], where: str = "") -> R:
     return kind(**{k: _convert_value(kinds[k], v, where + k) for k, v in values.items()})
 
 
-def update(recipe: R, values: Mapping[str, Any], where: str = "") -> R:
+def update[R](recipe: R, values: Mapping[str, Any], where: str = "") -> R:
     """Return `recipe` with the nested `values` of a TOML file. Raises UsageError for wrong ones."""
     current = {field.name: getattr(recipe, field.name) for field in fields(recipe)}  # type: ignore[arg-type]
     for key, value in values.items():
@@ -57,7 +55,7 @@ def update(recipe: R, values: Mapping[str, Any], where: str = "") -> R:
     return from_dict(type(recipe), current, where)
 
 
-def override(recipe: R, assignments: Iterable[str]) -> R:
+def override[R](recipe: R, assignments: Iterable[str]) -> R:
     """Return `recipe` with `key.sub=value` applied; values are TOML (`[384, 640]`) or a bare word.
 
     Keys that depend on each other are checked after the last assignment, so they can be given in
@@ -82,7 +80,7 @@ def parse_assignments(recipe: Any, assignments: Iterable[str]) -> dict[str, Any]
 def _parse_value(raw: str) -> Any:
     try:
         return tomllib.loads(f"x = {raw}")["x"]
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return raw  # a string without quotes
 
 

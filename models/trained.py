@@ -88,7 +88,7 @@ def _read_edited_recipe(saved: checkpoint.Checkpoint) -> dict[str, Any] | None:
     try:
         table = read_toml(file)[saved.stage.name]
         return recipe.to_dict(recipe.stage_from_dict(table, models.load(saved.model).Options))
-    except (VsodpipeError, KeyError, TypeError):
+    except VsodpipeError, KeyError, TypeError:
         return {}
 
 

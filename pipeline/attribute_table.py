@@ -67,7 +67,7 @@ class AttributeTable:
             if not self.columns[name]:
                 del self.kinds[name], self.columns[name]
 
-    def update(self, other: "AttributeTable") -> None:
+    def update(self, other: AttributeTable) -> None:
         """Take over the values of `other`. A column gets the kind that holds the values of both."""
         for name, column in other.columns.items():
             kept = {v: x for v, x in self.columns.get(name, {}).items() if v not in column}

@@ -382,7 +382,7 @@ class _VideoWork:
         images: Iterator[Image],
         say: Callable[[str], None],
         advance: Callable[[], None],
-    ) -> Generator[flow_pairs.FrameFlow, None, None]:
+    ) -> Generator[flow_pairs.FrameFlow]:
         """Yield the flow of the missing entries."""
         video = self._task.video
         options = self._options

@@ -53,11 +53,11 @@ class FramePlace:
 
 
 def locate_errors(
-    launch: Callable[[Iterator[Image]], Generator[PendingPair, None, None]],
+    launch: Callable[[Iterator[Image]], Generator[PendingPair]],
     images: Iterable[Image],
     place: FramePlace,
     first_position: int,
-) -> Generator[PendingPair, None, None]:
+) -> Generator[PendingPair]:
     """Yield the pairs of `launch(images)`, the first of which belongs to `first_position`.
 
     Errors of the engine name their place, also those of a pending flow. Errors of `images` stay as

@@ -78,7 +78,7 @@ def compute_frame_flows(
     with_reverse: bool = False,
     first_pair: int = 0,
     is_live: bool = False,
-) -> Generator[FrameFlow, None, None]:
+) -> Generator[FrameFlow]:
     """Yield the flow of all frame pairs, then of the frames that the tail rule fills.
 
     Args:
@@ -116,7 +116,7 @@ def compute_frame_flows(
 
 def _compute_tail_flows(
     engine: Engine,
-    ends: "_VideoEnds",
+    ends: _VideoEnds,
     ways: Sequence[Way],
     gap: int,
     tail: Tail,

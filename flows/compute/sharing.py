@@ -62,7 +62,7 @@ class _SharingJob:
         engine: Engine,
         options: FlowOptions,
         tasks: Sequence[FlowTask],
-        progress: "_JointProgress",
+        progress: _JointProgress,
         say: Callable[[str], None],
     ) -> None:
         self._launch = partial(launch_video_flow, engine, options, say, wait=False)

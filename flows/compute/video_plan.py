@@ -302,7 +302,7 @@ def is_done(
             if video.flow_inner:  # the video has its own folder already
                 raise
             raise _propose_own_folder(video, output) from error
-        except (DataError, OSError):
+        except DataError, OSError:
             if output.read_stamp() == stamp:  # else another job has published during the check
                 raise
 

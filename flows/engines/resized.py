@@ -59,7 +59,7 @@ class Resized(StagedEngine):
         """The inner engine's."""
         return isinstance(self.engine, StagedEngine) and self.engine.reads_ahead
 
-    def adapt_to_live_frames(self) -> "Resized":
+    def adapt_to_live_frames(self) -> Resized:
         """See `StagedEngine`."""
         return Resized(
             adapt_engine_to_live_frames(self.engine), self.max_side, upscales=self.upscales
@@ -79,7 +79,7 @@ class Resized(StagedEngine):
         def finish(pending: PendingFlow) -> Flow:
             return upscale_flow(pending(), size)
 
-        def launch(frames: Iterator[Any]) -> Generator[PendingPair, None, None]:
+        def launch(frames: Iterator[Any]) -> Generator[PendingPair]:
             with closing(inner.launch(frames)) as pairs:
                 for pair in pairs:
                     yield tuple(partial(finish, pending) for pending in pair)

@@ -14,7 +14,7 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import cache
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 from vsodpipe import record_files
 from vsodpipe.datasets.catalogue import DatasetFolder, VideoFiles
@@ -31,8 +31,6 @@ from vsodpipe.flows.records.record import FlowMetadata
 from vsodpipe.io import derived, images
 from vsodpipe.io.text import make_name_key
 from vsodpipe.runtime.progress import Counter, Reporter
-
-T = TypeVar("T")
 
 UNKNOWN_METADATA: FlowMetadata = {
     "engine": {"engine": "unknown"},
@@ -232,7 +230,7 @@ def _is_converted(video: VideoFiles, flows: Mapping[str, Path]) -> bool:
     return record is not None and record.inputs == conversion.hash_flow_files(flows)
 
 
-def fill_end_frame(names: Sequence[str], flows: Mapping[str, T]) -> dict[str, T]:
+def fill_end_frame[T](names: Sequence[str], flows: Mapping[str, T]) -> dict[str, T]:
     """Return the flow of every frame; with N - 1 flows, the first or last frame reuses the nearest.
 
     `names` are the frames in order. If more flows are missing, nothing is filled in.

@@ -191,7 +191,7 @@ def count_drafted_pairs(target: Path) -> int:
 def _list_workspaces(target: Path) -> list[Path]:
     try:
         return list(get_partial_path(target).iterdir())
-    except (FileNotFoundError, NotADirectoryError):
+    except FileNotFoundError, NotADirectoryError:
         return []
 
 

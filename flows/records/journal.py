@@ -87,7 +87,7 @@ class Journal:
                 fields = json.loads(line)
                 changes.update(fields.pop("files"))
                 checkpoint = Checkpoint(**fields)
-        except (ValueError, TypeError, KeyError, AttributeError):
+        except ValueError, TypeError, KeyError, AttributeError:
             return self._start_over(record_files.JOURNAL)
         checksums = {name: checksum for name, checksum in changes.items() if checksum is not None}
         existing_names = self._keep_only({record_files.JOURNAL, *checksums})
@@ -125,7 +125,7 @@ def count_finished_pairs(folder: Path) -> int:
     try:
         *_, last_line, _ = (folder / record_files.JOURNAL).read_bytes().split(b"\n")
         return int(json.loads(last_line)["pairs"])
-    except (OSError, ValueError, TypeError, KeyError):
+    except OSError, ValueError, TypeError, KeyError:
         return 0
 
 

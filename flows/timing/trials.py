@@ -90,7 +90,7 @@ class Measurement:
     timed_pairs: int
     """The number of pairs over which `pair_seconds` is averaged."""
 
-    def compare(self, reference: "Measurement") -> tuple[np.ndarray, np.ndarray]:
+    def compare(self, reference: Measurement) -> tuple[np.ndarray, np.ndarray]:
         """Return each pair's mean and largest end-point error against `reference`, in pixels."""
         means = []
         peaks = []

@@ -3,8 +3,6 @@
 Legend: N images, L tokens, r c their rows and columns, C channels, which always come last.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Iterator, Mapping
 from typing import Any

@@ -83,7 +83,7 @@ class Motion(nn.Module):
 
         def compare(step: int) -> Tensor:
             neighbours = [_find_neighbour(t, step, len(shot.img)) for t in frames]
-            flow = torch.stack(list(map(shot.flow_between, frames, neighbours)))
+            flow = torch.stack(list(map(shot.flow_between, frames, neighbours, strict=True)))
             return compare_frames(grey[:, frames], grey[:, neighbours], flow[None])
 
         img = torch.stack([resize(shot.img[t], size) for t in frames])

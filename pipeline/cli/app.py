@@ -11,7 +11,7 @@ from collections.abc import Callable
 from contextvars import ContextVar
 from importlib import import_module
 from pathlib import Path
-from typing import Annotated, Any, TypeVar, get_type_hints
+from typing import Annotated, Any, get_type_hints
 
 import typer
 from typer import Argument, Option
@@ -26,8 +26,6 @@ from vsodpipe.runtime.launcher import read_launch
 from vsodpipe.runtime.outcome import Outcome
 from vsodpipe.runtime.progress import Reporter, escape_unprintable
 from vsodpipe.runtime.tables import print_tables
-
-Function = TypeVar("Function", bound=Callable[..., Any])
 
 GROUPS = {
     "Try it": ("demo", "doctor"),
@@ -263,7 +261,7 @@ def _declare_global_options(
     """Only declares --version, which acts through its callback."""
 
 
-def command(
+def command[Function: Callable[..., Any]](
     name: str | None = None, *, job: str = "", **settings: Any
 ) -> Callable[[Function], Function]:
     """Return a decorator that registers a function as a command, with --json and --quiet.

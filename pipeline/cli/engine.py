@@ -11,13 +11,14 @@ from typing import Annotated, Any
 from typer import Option
 
 from vsodpipe.cli import choices, completion
-from vsodpipe.cli.app import Function
 
 ENGINE_SECTION = "Flow engine"
 """Title of the section of --help with the options of the flow engine."""
 
 
-def add_engine_flags(batch_flag: str = "--batch") -> Callable[[Function], Function]:
+def add_engine_flags[Function: Callable[..., Any]](
+    batch_flag: str = "--batch",
+) -> Callable[[Function], Function]:
     """Return a decorator that adds the engine's flags to a command, after its parameter `engine`.
 
     The command declares `engine` itself, as its default differs. `batch_flag` names RAFT's batch

@@ -120,7 +120,7 @@ def translate_step(step: str) -> str:
     try:
         parts = groupby(_split_words(match["commands"]), lambda word: word == "&&")
         calls = [_format_call(*words) for is_joint, words in parts if not is_joint]
-    except (ValueError, main.ParserError):  # a sentence, or a command that is no function
+    except ValueError, main.ParserError:  # a sentence, or a command that is no function
         return step
     return match["lead"] + "; ".join(calls)
 

@@ -16,7 +16,6 @@ import re
 from collections.abc import Callable, Collection, Hashable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from itertools import pairwise
-from typing import TypeVar
 
 from vsodpipe.errors import DataError, UsageError, counted, few
 from vsodpipe.manifest import subset
@@ -29,8 +28,6 @@ from vsodpipe.stats.duplicates import connect_items
 from vsodpipe.stats.leaks import RelatedVideos, find_related
 from vsodpipe.stats.recordings import Relation, group_videos, name_recording, place_video
 from vsodpipe.stats.subjects import VideoKey
-
-T = TypeVar("T", bound=Hashable)
 
 MAX_NAMED_VIDEOS = 6
 """Maximum number of videos of one unit that a message names."""
@@ -514,7 +511,9 @@ def _make_too_few_error(
     )
 
 
-def _merge_groups(videos: Iterable[T], groups: Iterable[Collection[T]]) -> list[frozenset[T]]:
+def _merge_groups[T: Hashable](
+    videos: Iterable[T], groups: Iterable[Collection[T]]
+) -> list[frozenset[T]]:
     """Merge overlapping groups into connected components.
 
     The videos a, b, c, d with the groups (a, b) and (b, c) give {a, b, c} and {d}.

@@ -71,10 +71,10 @@ class EngineOptions:
             files["weights"] = str(weights)
         return files
 
-    def replaces_engine(self, recorded: "EngineOptions") -> bool:
+    def replaces_engine(self, recorded: EngineOptions) -> bool:
         return self.engine not in (None, recorded.engine)
 
-    def inherit_engine(self, recorded: "EngineOptions") -> dict[str, Any]:
+    def inherit_engine(self, recorded: EngineOptions) -> dict[str, Any]:
         """Return the `recorded` options that an update keeps; none if it names another engine."""
         displaced = recorded.engine_arguments if self.replaces_engine(recorded) else ()
         return inherit_options(self.engine_arguments, recorded.engine_arguments, displaced)

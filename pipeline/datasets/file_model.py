@@ -32,7 +32,7 @@ class FrameFiles:
     """Further files by kind, such as depth."""
 
     @classmethod
-    def from_files(cls, name: str, files: Mapping[str, Path]) -> "FrameFiles":
+    def from_files(cls, name: str, files: Mapping[str, Path]) -> FrameFiles:
         """Return the frame that has these `files`, by kind."""
         maps = dict(files)
         img, gt, flow = maps.pop("img"), maps.pop("gt", None), maps.pop("flow", None)
@@ -102,9 +102,7 @@ class VideoFiles:
             return self.flow_folder
         return self.flow_base.with_name(self.flow_base.name + suffix) / self.flow_inner
 
-    def images(
-        self, warn: video_files.Warn | None = None
-    ) -> Generator[NDArray[np.uint8], None, None]:
+    def images(self, warn: video_files.Warn | None = None) -> Generator[NDArray[np.uint8]]:
         """Yield the frames as uint8 RGB (H, W, 3), one at a time.
 
         Damaged frames of a video file are reported to `warn`; without it they raise DataError. So

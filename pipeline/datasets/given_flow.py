@@ -6,13 +6,11 @@ file of forward flow and occlusion, and the first frame a file of backward flow.
 
 from collections.abc import Collection, Generator, Mapping, Sequence
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 from vsodpipe.errors import DataError, UsageError
 from vsodpipe.io.files import make_read_error
 from vsodpipe.runtime.python_call import name_option
-
-T = TypeVar("T")
 
 FOLDER_SUFFIXES = {"flow": "", "flow_backward": "_BACKWARD", "occlusion": "_OCCLUSION"}
 """Key -> what its folder in a dataset adds to the name FLOW."""
@@ -27,10 +25,10 @@ SKIPS_FRAMES = (
 """Why given flow does not go with a stride."""
 
 
-class PairFlows(Generator[T, None, None]):
+class PairFlows[T](Generator[T]):
     """The result of `optical_flow`, which is known to have no flow for the last frame."""
 
-    def __init__(self, flows: Generator[T, None, None]) -> None:
+    def __init__(self, flows: Generator[T]) -> None:
         self._flows = flows
 
     def send(self, value: None) -> T:
@@ -69,7 +67,7 @@ def locate_flow(key: str, frame: int, length: int) -> int:
     return max(frame - 1, 0) if key == "flow_backward" else min(frame, length - 2)
 
 
-def fill_end(key: str, names: Sequence[str], files: Mapping[str, T]) -> dict[str, T]:
+def fill_end[T](key: str, names: Sequence[str], files: Mapping[str, T]) -> dict[str, T]:
     """Return `files` by frame, completed by `locate_flow` if only the end frame has none."""
     pair_names = names[1:] if key == "flow_backward" else names[:-1]
     if not pair_names or [name for name in names if name in files] != list(pair_names):
@@ -78,7 +76,9 @@ def fill_end(key: str, names: Sequence[str], files: Mapping[str, T]) -> dict[str
     return {**files, **{name: files[source] for name, source in zip(names, sources, strict=True)}}
 
 
-def complete_files(key: str, video: str, names: Sequence[str], files: Mapping[str, T]) -> list[T]:
+def complete_files[T](
+    key: str, video: str, names: Sequence[str], files: Mapping[str, T]
+) -> list[T]:
     """Return the file of each of the frames `names`; the end frame may reuse its neighbour's.
 
     Raises DataError if any other frame has none.

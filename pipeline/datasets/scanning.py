@@ -14,7 +14,7 @@ from collections.abc import Callable, Iterable, Mapping
 from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 from vsodpipe import arrays, record_files
 from vsodpipe.datasets.card import find_card
@@ -38,8 +38,6 @@ MIN_STILL_SIZES = 3
 """Sizes among images that show them to be no video; two may be a video with a faulty frame."""
 MEASURED_STILLS = 16
 """Images whose headers are read for that."""
-
-T = TypeVar("T")
 
 
 class _Listing(NamedTuple):
@@ -239,7 +237,7 @@ def make_one_video_dataset(folder: Path, frames: dict[str, Path], name: str) -> 
     return DatasetFolder(name, folder, _pair_videos(folder, {name: listing}))
 
 
-def _read_noting_faults(
+def _read_noting_faults[T](
     names: Iterable[str], read: Callable[[str], T], faults: dict[str, str] | None
 ) -> dict[str, T]:
     """Return the result of `read` for each video name.

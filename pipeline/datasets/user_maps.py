@@ -44,7 +44,7 @@ class MapName:
     """Whether the role is that of the existing map, and not one that the command names."""
 
     @classmethod
-    def parse(cls, text: str) -> "MapName":
+    def parse(cls, text: str) -> MapName:
         """Parse `edge` or `edge:mask`. Raises UsageError if a map cannot have this name or role."""
         key, has_role, role = text.partition(":")
         if key not in (*arrays.MAP_KINDS, *given_flow.KEYS):
@@ -54,7 +54,7 @@ class MapName:
             raise UsageError(f"map {key}: is built in, and has its role. Remove :{role}.")
         return cls(key, role or None)
 
-    def inherit_role(self, names: Iterable[str]) -> "MapName":
+    def inherit_role(self, names: Iterable[str]) -> MapName:
         """Return a copy whose role, if omitted, is that of an existing map with the same key.
 
         `names` are the names of the existing arrays, such as `img` and `edge.mask`.

@@ -16,7 +16,7 @@ from vsodpipe.runtime.own_code import call_in_loop
 Video = str | os.PathLike[str] | Iterable[Any]
 
 
-class FileFrames(Generator[NDArray[np.uint8], None, None]):
+class FileFrames(Generator[NDArray[np.uint8]]):
     """The frames of a video on the disk, whose `video` tells `write_store` its pixel ratio."""
 
     def __init__(self, video: file_model.VideoFiles) -> None:

@@ -203,7 +203,7 @@ def _open_archive(path: Path) -> Iterator[_Archive]:
         else:
             with tarfile.open(path, "r:*", tarinfo=_BoundedTarInfo) as archive:
                 yield archive
-    except (VsodpipeError, MemoryError):
+    except VsodpipeError, MemoryError:
         raise
     except Exception as error:  # corrupt files raise anything in the decompressors
         if getattr(error, "errno", None):  # the disk failed, not the archive

@@ -58,7 +58,7 @@ def read_time_stamp(file: str) -> str | None:
     """
     try:
         status = os.stat(file)
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return None
     return f"{status.st_size} {status.st_mtime_ns}"
 

@@ -63,14 +63,14 @@ class FileInventory:
     @classmethod
     def take(
         cls, files: Mapping[str, Path], digests: Mapping[str, str] | None = None
-    ) -> "FileInventory":
+    ) -> FileInventory:
         """Return the inventory of `files`, by relative path. `digests` saves reading them."""
         digests = digest_files(files) if digests is None else digests
         links = {name: read_link(file) for name, file in files.items() if file.is_symlink()}
         return cls(frozenset(_mark(*item) for item in (*digests.items(), *links.items())))
 
     @classmethod
-    def parse(cls, made: Mapping[str, Any]) -> "FileInventory | None":
+    def parse(cls, made: Mapping[str, Any]) -> FileInventory | None:
         """Return the inventory in the section `made` of a record; None for earlier releases."""
         text = made.get(KEY)
         if not isinstance(text, str):

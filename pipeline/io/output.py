@@ -7,14 +7,10 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from itertools import islice
 from pathlib import Path
-from typing import TypeVar
 
 from vsodpipe.errors import MissingFileError, RefusedError
 from vsodpipe.io import files, remote, sync
 from vsodpipe.io.remote import url_listing
-
-T = TypeVar("T")
-R = TypeVar("R")
 
 PARALLEL_REQUESTS = 32
 """Files at a URL that are read or moved at the same time."""
@@ -64,7 +60,7 @@ class OutputFolder:
             if folder := self._local_folder:
                 return (folder / name).read_bytes()
             return remote.read_file(remote.join_url(self.url, name))
-        except (FileNotFoundError, NotADirectoryError, MissingFileError):
+        except FileNotFoundError, NotADirectoryError, MissingFileError:
             return None
 
     def read_many(self, names: Iterable[str]) -> Iterator[bytes | None]:
@@ -134,7 +130,7 @@ class OutputFolder:
         """Move files, given by name and target, as `move` does; at a URL, many at once."""
         list(self._map_requests(lambda pair: self.move(*pair), pairs))
 
-    def _map_requests(self, request: Callable[[T], R], items: Iterable[T]) -> Iterator[R]:
+    def _map_requests[T, R](self, request: Callable[[T], R], items: Iterable[T]) -> Iterator[R]:
         if self.is_local:
             yield from map(request, items)
             return

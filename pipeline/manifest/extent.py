@@ -30,7 +30,7 @@ class Extent:
     def is_segment(self) -> bool:
         return self.span is not None
 
-    def overlaps(self, other: "Extent") -> bool:
+    def overlaps(self, other: Extent) -> bool:
         """Return whether two extents of one recording have a frame in common."""
         if self.span is None or other.span is None:
             return True

@@ -55,7 +55,7 @@ class Source:
         return self.store.url if self.store else self.root
 
     @property
-    def store(self) -> "StoreReference | None":
+    def store(self) -> StoreReference | None:
         """The store that the root refers to; None for a root of files."""
         return parse_store_root(self.root)
 

@@ -7,7 +7,7 @@ for each missing range of frames, and `check_unchanged` before the commit.
 
 from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import Any, Generic, Protocol, TypedDict, TypeVar
+from typing import Any, Protocol, TypedDict
 
 from vsodpipe.attribute_table import AttributeRows
 from vsodpipe.datasets.attributes.kept_tables import KeptTable
@@ -63,9 +63,6 @@ class PackVideo(Protocol):
         """Return whether each stored frame has `array`, which is one of the video's."""
 
 
-V = TypeVar("V", bound=PackVideo)
-
-
 class SkippedRecord(TypedDict):
     """An entry of `skipped` in a store's metadata: a video that was left out, and why."""
 
@@ -86,7 +83,7 @@ class BadVideo:
 
 
 @dataclass(frozen=True, kw_only=True)
-class ListContext(Generic[V]):
+class ListContext[V: PackVideo]:
     """What `PackSource.list_videos` needs to know about the existing store and the job."""
 
     metadata: Mapping[str, Any]
@@ -114,7 +111,7 @@ class ListContext(Generic[V]):
 
 
 @dataclass(frozen=True)
-class Listing(Generic[V]):
+class Listing[V: PackVideo]:
     """The videos that a store is to have, in order."""
 
     videos: Sequence[V]
@@ -202,7 +199,7 @@ class SourceAttributes:
         return {video for video, recording in self.recordings.items() if recording}
 
 
-class PackSource(Protocol[V]):
+class PackSource[V: PackVideo](Protocol):
     """Videos to pack, with the settings that they are read with."""
 
     @property

@@ -61,7 +61,7 @@ def make_jobs(
     networks: Mapping[str, Predictor],
     forms: Sequence[str],
     options: PredictOptions,
-) -> list["VideoJob"]:
+) -> list[VideoJob]:
     """Return the job of each video; its results go next to it, or to the folder `options.out`.
 
     `forms` are keys of `exports.SUFFIXES`. Raises UsageError for a video of a dataset without

@@ -17,7 +17,7 @@ class Usage(NamedTuple):
     def reads(self, key: str) -> bool:
         return self.keys is None or key in self.keys
 
-    def add_keys(self, keys: Collection[str]) -> "Usage":
+    def add_keys(self, keys: Collection[str]) -> Usage:
         return self if self.keys is None else self._replace(keys=self.keys.union(keys))
 
 

@@ -38,13 +38,13 @@ class Result:
     kind = "frames"
     """What `trace` calls it."""
 
-    def __init__(self, path: str | Path, graph: "ResultGraph") -> None:
+    def __init__(self, path: str | Path, graph: ResultGraph) -> None:
         self.location = shorten_location(str(path))
         """The path or URL, as messages show it."""
         self.graph = graph
 
     @property
-    def inputs(self) -> Sequence["Result"]:
+    def inputs(self) -> Sequence[Result]:
         """The results that it is made from."""
         return ()
 
@@ -90,7 +90,7 @@ class FolderResult(Result):
 
     kind = "dataset"
 
-    def __init__(self, folder: Path, graph: "ResultGraph") -> None:
+    def __init__(self, folder: Path, graph: ResultGraph) -> None:
         super().__init__(folder, graph)
         self.folder = folder
 
@@ -126,7 +126,7 @@ class ManifestResult(Result):
 
     kind = "manifest"
 
-    def __init__(self, datasets: Sequence[Dataset], graph: "ResultGraph") -> None:
+    def __init__(self, datasets: Sequence[Dataset], graph: ResultGraph) -> None:
         self.source = datasets[0].source
         super().__init__(self.source.file, graph)
         self.datasets = datasets
@@ -166,7 +166,7 @@ class StoreResult(Result):
 
     kind = "store"
 
-    def __init__(self, url: str, graph: "ResultGraph", store: Store | None = None) -> None:
+    def __init__(self, url: str, graph: ResultGraph, store: Store | None = None) -> None:
         super().__init__(url, graph)
         self.url = url
         self._opened = store

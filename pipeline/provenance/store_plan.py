@@ -139,7 +139,7 @@ class _SourceSearch:
         entries = store_entries.describe_found(discovery.videos, self._recorded)
         try:
             labels = self._hash_labels(source, discovery)
-        except (DataError, UsageError):
+        except DataError, UsageError:
             labels = [{}] * len(entries)
             self.unreadable.append(source.masks or source.names[0])
         for entry, hashes in zip(entries, labels, strict=True):

@@ -39,7 +39,7 @@ def add_changed_rows(store: Store, videos: Sequence[ScannedVideo], plan: UpdateP
             else:
                 own_values = values.select_columns(values.kinds.keys() - {*sources.of_segments})
                 _compare_attributes(store, table, places, own_values, plan)
-        except (DataError, UsageError):  # `pack` says what is wrong
+        except DataError, UsageError:  # `pack` says what is wrong
             plan.files.append(table.file)
 
 

@@ -95,7 +95,7 @@ def read_curves(file: Path) -> list[StageCurves]:
                 _append_if_finite(validations.setdefault(stage, []), validation)
             else:
                 _append_if_finite(steps, {"loss": row["loss"], "lr": row["lr"]})
-        except (ValueError, KeyError, TypeError, OverflowError, RecursionError):
+        except ValueError, KeyError, TypeError, OverflowError, RecursionError:
             continue
     return [
         _build_curves(stage, steps, validations.get(stage, []))

@@ -9,7 +9,7 @@ import math
 import statistics
 from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path
-from typing import Any, TypedDict, TypeVar
+from typing import Any, TypedDict
 
 from vsodpipe.runtime.progress import Reporter, escape_unprintable
 from vsodpipe.score import evaluate, saved, tables
@@ -20,8 +20,6 @@ from vsodpipe.score.metrics.table import METRICS
 from vsodpipe.score.results import DatasetResult, EvalResult, ResultsByMethod
 
 CURVES = ("precision", "recall", "f_curve")
-
-Number = TypeVar("Number", bound=float)
 
 
 class NetworkCost(TypedDict, total=False):
@@ -148,7 +146,7 @@ def read_cost(folder: Folder) -> NetworkCost:
     return cost
 
 
-def _keep_positive(numbers: Iterable[Number | None]) -> list[Number]:
+def _keep_positive[Number: float](numbers: Iterable[Number | None]) -> list[Number]:
     """Return the finite, positive numbers. A damaged record can have values of any type."""
     return [n for n in numbers if isinstance(n, int | float) and 0 < n < math.inf]
 

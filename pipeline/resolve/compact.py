@@ -59,7 +59,7 @@ def describe_grown_stores(
     for (url, fingerprint), splits in splits_by_store.items():
         try:
             store = open_url(url)
-        except (DataError, RemoteError):  # whoever reads the store reports that
+        except DataError, RemoteError:  # whoever reads the store reports that
             continue
         changes = (snapshot.describe_changes(store, fingerprint, split) for split in splits)
         if store.fingerprint != fingerprint and not any(changes):

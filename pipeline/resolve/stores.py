@@ -88,7 +88,7 @@ def _open_unless_copy(name: str, path: Path) -> Store | None:
         return None
     try:
         store = Store(str(path))
-    except (UnfinishedUpdateError, DamagedMetadataError):
+    except UnfinishedUpdateError, DamagedMetadataError:
         raise
     except DataError:  # commands that name its path report this
         return None

@@ -72,7 +72,7 @@ class Splits:
         """Whether the test data are videos, not still images."""
         return all(map(has_videos, self.test))
 
-    def follow(self, source: Source) -> "Splits":
+    def follow(self, source: Source) -> Splits:
         """Return the splits with the videos that their manifest has on each side."""
         own = {d.name: _list_videos(Dataset.from_name(source, d.name)) for d in self.own}
         return replace(

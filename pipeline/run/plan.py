@@ -46,7 +46,7 @@ def make_plan(options: RunOptions, reporter: Reporter) -> list[PlanStep]:
     """
     try:
         splits = find_splits(options, options.root)
-    except (UsageError, DataError):
+    except UsageError, DataError:
         if options.source is None:
             raise
         return _plan_with_import(options, options.source, reporter)
@@ -221,7 +221,7 @@ def format_plan(steps: Sequence[PlanStep]) -> list[str]:
     rows = [("step", "state", "time", "")]
     rows += [(step.name, step.state, _format_time(step), step.detail) for step in steps]
     widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
-    lines = ["  ".join(map(str.ljust, row, widths)).rstrip() for row in rows]
+    lines = ["  ".join(map(str.ljust, row, widths, strict=True)).rstrip() for row in rows]
     if any(step.state != "done" and step.seconds is None for step in steps):
         lines.append("?: not measured. The step shows its remaining time once it runs.")
     return lines

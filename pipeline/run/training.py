@@ -73,7 +73,7 @@ def _choose_network(word: str, options: RunOptions, splits: Splits) -> Network:
     names = options.stage or _choose_stage_names(name, run, options)
     try:
         begun = run_folder.read_recipe(run, name)
-    except (DataError, UsageError):  # a new run, or one that `check_run` will refuse
+    except DataError, UsageError:  # a new run, or one that `check_run` will refuse
         begun = ()
     stages = choose.choose_stages(
         name, names, options.assignments, options.backbone_weights, begun=begun

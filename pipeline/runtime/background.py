@@ -13,13 +13,10 @@ from concurrent.futures import CancelledError, Executor, Future, ThreadPoolExecu
 from contextlib import closing, contextmanager
 from contextvars import copy_context
 from queue import SimpleQueue
-from typing import Any, Generic, ParamSpec, TypeVar
+from typing import Any
 
 from vsodpipe.runtime.task_messages import current_outbox
 
-P = ParamSpec("P")
-T = TypeVar("T")
-R = TypeVar("R")
 Submit = Callable[[Callable[[], Any]], Future[Any]]
 """Starts a task in a thread, and returns its future."""
 _END: Any = object()
@@ -28,9 +25,9 @@ _running_task = threading.local()
 """In a thread of `map_in_threads` or of a `Consumer`: the event `ended`, which cancels it."""
 
 
-def map_ahead(
+def map_ahead[T, R](
     function: Callable[[T], R], items: Iterable[T], pool: Executor, depth: int
-) -> Generator[R, None, None]:
+) -> Generator[R]:
     """Yield `function(item)` in the order of `items`, computed in `pool` up to `depth` ahead.
 
     An error of `items` comes after the results of the items before it.
@@ -57,9 +54,9 @@ def map_ahead(
             future.cancel()
 
 
-def map_lazily(
+def map_lazily[T, R](
     function: Callable[[T], R], items: Iterable[T], threads: int, depth: int, name: str
-) -> Generator[R, None, None]:
+) -> Generator[R]:
     """Do `map_ahead` in `threads` of its own, called `name`; with 0, in the caller's thread."""
     if threads == 0:
         for item in items:  # `map` would end at a StopIteration of the function
@@ -88,7 +85,7 @@ class _LastingPool(ThreadPoolExecutor):
         self.unfinished: set[Future[Any]] = set()
         self._is_refused = False
 
-    def submit(self, fn: Callable[P, R], /, *args: P.args, **kwargs: P.kwargs) -> Future[R]:
+    def submit[**P, R](self, fn: Callable[P, R], /, *args: P.args, **kwargs: P.kwargs) -> Future[R]:
         if not self._is_refused:
             try:
                 started = super().submit(fn, *args, **kwargs)
@@ -124,7 +121,7 @@ def _open_pool(threads: int, name: str) -> Iterator[ThreadPoolExecutor]:
 
 
 @contextmanager
-def map_in_threads(
+def map_in_threads[T, R](
     function: Callable[[T], R], items: Iterable[T], threads: int
 ) -> Iterator[Iterator[R]]:
     """Yield an iterator over `function(item)` in the order of `items`, computed by `threads`.
@@ -149,11 +146,11 @@ def check_cancelled() -> None:
 
 
 @contextmanager
-def read_ahead(items: Iterable[T], depth: int) -> Iterator[Iterator[T]]:
+def read_ahead[T](items: Iterable[T], depth: int) -> Iterator[Iterator[T]]:
     """Yield an iterator over `items` that a thread reads up to `depth` items ahead, from now on."""
     iterator = iter(items)
 
-    def take_items() -> Generator[T, None, None]:
+    def take_items() -> Generator[T]:
         while True:
             pending.append(pool.submit(next, iterator, _END))
             if (item := pending.popleft().result()) is _END:
@@ -166,7 +163,7 @@ def read_ahead(items: Iterable[T], depth: int) -> Iterator[Iterator[T]]:
 
 
 @contextmanager
-def postpone_error(items: Iterable[T]) -> Iterator[Iterator[T]]:
+def postpone_error[T](items: Iterable[T]) -> Iterator[Iterator[T]]:
     """Yield an iterator over `items` that ends at their error, which the block raises at its end.
 
     So code that collects batches still delivers the results of the items before the error.
@@ -192,7 +189,7 @@ def run_behind(threads: int, depth: int) -> Iterator[Submit]:
     """
     pending: deque[Future[Any]] = deque()
 
-    def submit(task: Callable[[], R]) -> Future[R]:
+    def submit[R](task: Callable[[], R]) -> Future[R]:
         future = pool.submit(task)
         pending.append(future)
         while len(pending) > depth or (pending and pending[0].done()):
@@ -208,7 +205,7 @@ def run_behind(threads: int, depth: int) -> Iterator[Submit]:
         pool.shutdown(cancel_futures=True)
 
 
-class Consumer(Generic[T, R]):
+class Consumer[T, R]:
     """A thread that calls `consume` with the items of `feed`, and goes on after these have ended.
 
     At most `depth` items wait for it. The caller ends with `wait` or `cancel`.
@@ -285,7 +282,7 @@ class Consumer(Generic[T, R]):
 
 
 @contextmanager
-def write_in_order(
+def write_in_order[T, R](
     encode: Callable[[T], R], write: Callable[[R], None], threads: int, depth: int
 ) -> Iterator[Callable[[T], None]]:
     """Yield a function that has `threads` encode an item, and one thread write the results.

@@ -19,7 +19,7 @@ from contextlib import AbstractContextManager, ExitStack, contextmanager
 from contextvars import ContextVar
 from dataclasses import dataclass
 from functools import partial
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any
 from urllib.parse import urlsplit
 from weakref import WeakKeyDictionary
 
@@ -36,8 +36,6 @@ if TYPE_CHECKING:
 
 log = logging.getLogger(__name__)
 
-T = TypeVar("T")
-R = TypeVar("R")
 Advance = Callable[[], None]
 CoreShare = int | Mapping[str | None, int]
 """The cores of each task on `local:N`; on other clusters, the tasks that each host runs at once."""
@@ -75,7 +73,7 @@ _worker_locks: WeakKeyDictionary[Worker, threading.Lock] = WeakKeyDictionary()
 """Held by the task that has reserved a worker."""
 
 
-def map_unordered(
+def map_unordered[R, T](
     function: Callable[..., R],
     items: Iterable[T],
     cluster: str | None = None,
@@ -83,7 +81,7 @@ def map_unordered(
     advance: Advance | None = None,
     say: Callable[[str], None] = lambda _: None,
     threads: int = 1,
-) -> Generator[R, None, None]:
+) -> Generator[R]:
     """Yield `function(item)` for each item, in order of completion.
 
     `cluster` is None (run here, in so many `threads`), `local:N` (N worker processes on this
@@ -114,7 +112,7 @@ class Cluster(ExitStack):
         """Whether tasks run in other processes, and not here."""
         return self._where is not None
 
-    def map_unordered(
+    def map_unordered[R, T](
         self,
         function: Callable[..., R],
         items: Iterable[T],
@@ -122,7 +120,7 @@ class Cluster(ExitStack):
         advance: Advance | None = None,
         list_files: Callable[[T], Iterable[object]] = lambda _: (),
         threads: int = 1,
-    ) -> Generator[R, None, None]:
+    ) -> Generator[R]:
         """Yield `function(item)` for each item; see the function `map_unordered`.
 
         `list_files` gives the files and folders that a task reads. Raises UsageError if this
@@ -174,7 +172,7 @@ class _Inbox:
                 self._show[kind](text)
 
 
-def _bind_advance(function: Callable[..., R], advance: Advance | None) -> Callable[[object], R]:
+def _bind_advance[R](function: Callable[..., R], advance: Advance | None) -> Callable[[object], R]:
     """Return `function` as a task of this process, whose threads call `advance` in turn."""
     lock = threading.Lock()
 
@@ -190,7 +188,7 @@ def _bind_advance(function: Callable[..., R], advance: Advance | None) -> Callab
     return run_task
 
 
-def split_tasks(items: Sequence[T], max_items: int) -> list[Sequence[T]]:
+def split_tasks[T](items: Sequence[T], max_items: int) -> list[Sequence[T]]:
     """Split `items` into batches of at most `max_items`, to send to workers.
 
     The batches are smaller if there would otherwise be fewer than MIN_TASKS.
@@ -207,7 +205,7 @@ def _count_host_tasks(client: Client) -> dict[str | None, int]:
     return dict(tasks)
 
 
-def _run_tasks(
+def _run_tasks[R, T](
     client: Client,
     function: Callable[..., R],
     items: list[T],

@@ -44,7 +44,7 @@ def count_cores() -> int:
 def _read_core_limit() -> int:
     try:
         cores = len(psutil.Process().cpu_affinity())
-    except (AttributeError, psutil.Error):  # macOS has no affinity
+    except AttributeError, psutil.Error:  # macOS has no affinity
         cores = os.cpu_count() or 1
     return max(1, min([cores, *cgroups.list_core_limits()]))
 

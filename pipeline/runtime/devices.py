@@ -5,7 +5,7 @@ import time
 from collections.abc import Callable
 from contextlib import AbstractContextManager, nullcontext
 from functools import cache
-from typing import Any, TypeVar
+from typing import Any
 
 import torch
 from numpy.typing import NDArray
@@ -16,8 +16,6 @@ from vsodpipe.runtime.python_call import spell_options
 from vsodpipe.runtime.torch_threads import limit_threads
 
 log = logging.getLogger(__name__)
-
-T = TypeVar("T")
 
 
 ACCELERATORS = ("cuda", "xpu", "mps")
@@ -153,7 +151,7 @@ class Stopwatch:
         self._device = torch.device(device)
         self._intervals: list[tuple[Any, Any]] = []
 
-    def wrap(self, function: Callable[..., T]) -> Callable[..., T]:
+    def wrap[T](self, function: Callable[..., T]) -> Callable[..., T]:
         """Return `function` with its calls timed; those that fail do not count."""
         mark_time = (
             self._record_event if self._device.type == "cuda" else self._read_clock_when_idle

@@ -74,7 +74,7 @@ def describe_holder(path: Path) -> str:
             for words in map(str.split, table):
                 if words[1] == "FLOCK" and words[5].endswith(f":{inode}"):
                     return f"process {words[4]}"
-    except (OSError, ValueError, IndexError):
+    except OSError, ValueError, IndexError:
         pass
     return "another process"
 

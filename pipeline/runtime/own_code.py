@@ -10,12 +10,9 @@ from collections.abc import Callable, Iterator, Sequence
 from functools import cache, lru_cache
 from pathlib import Path
 from types import ModuleType
-from typing import TypeVar
 
 from vsodpipe.errors import UsageError
 from vsodpipe.runtime.stamps import read_stamp
-
-R = TypeVar("R")
 
 _FILE_SPEC = re.compile(r"(?P<file>.+\.py)(?::(?P<name>\w*))?")
 _PREFIX = "vsodpipe_own_"
@@ -95,7 +92,7 @@ def _find_imported_files(file: Path, folders: Sequence[Path]) -> Iterator[Path]:
     """Yield the files that the imports of `file` run; absolute ones are looked up in `folders`."""
     try:
         imports = _parse_imports(file.read_bytes())
-    except (OSError, SyntaxError, ValueError):  # which importing it reports, too
+    except OSError, SyntaxError, ValueError:  # which importing it reports, too
         return
     for level, name in imports:
         parts = name.strip(".").split(".")
@@ -261,7 +258,7 @@ def _format_error_line(error: BaseException, file: Path) -> str:
     return f", line {lines[-1]}" if lines else ""
 
 
-def call_in_loop(name: str, function: Callable[..., R], *arguments: object) -> R:
+def call_in_loop[R](name: str, function: Callable[..., R], *arguments: object) -> R:
     """Call the user's function `name`; its StopIteration becomes a RuntimeError, as in a generator.
 
     Otherwise a loop over a DataLoader or a `map` would take that error for its own end.

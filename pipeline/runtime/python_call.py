@@ -10,12 +10,8 @@ import sys
 from collections.abc import Callable, Generator, Iterator
 from contextlib import contextmanager
 from contextvars import ContextVar
-from typing import ParamSpec, TypeVar
 
 from vsodpipe.errors import shell
-
-P = ParamSpec("P")
-T = TypeVar("T")
 
 _find_keyword: ContextVar[Callable[[str], str | None]] = ContextVar(
     "find_keyword", default=lambda option: None
@@ -60,7 +56,7 @@ def use_keywords(find_keyword: Callable[[str], str | None] = str) -> Iterator[No
         _find_keyword.reset(token)
 
 
-def keep_keywords(items: Iterator[T]) -> Generator[T, None, None]:
+def keep_keywords[T](items: Iterator[T]) -> Generator[T]:
     """Return the lazy result of the running call, whose later messages name its keywords too."""
     find_keyword = _find_keyword.get()
 
@@ -68,7 +64,7 @@ def keep_keywords(items: Iterator[T]) -> Generator[T, None, None]:
         with use_keywords(find_keyword):
             return next(items)
 
-    def yield_items() -> Generator[T, None, None]:
+    def yield_items() -> Generator[T]:
         try:
             while True:
                 yield take_item()
@@ -81,7 +77,7 @@ def keep_keywords(items: Iterator[T]) -> Generator[T, None, None]:
     return yield_items()
 
 
-def name_keywords(
+def name_keywords[**P, T](
     *, advises_command: bool = False, **renamed: str
 ) -> Callable[[Callable[P, T]], Callable[P, T]]:
     """Decorate a public function whose messages may name options.

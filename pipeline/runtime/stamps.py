@@ -18,7 +18,7 @@ class Stamp(NamedTuple):
     """It changes even if a copy keeps the modification time, as `cp -p` does."""
 
     @classmethod
-    def from_status(cls, status: os.stat_result) -> "Stamp":
+    def from_status(cls, status: os.stat_result) -> Stamp:
         return cls(status.st_size, status.st_ino, status.st_mtime_ns, status.st_ctime_ns)
 
     @property
@@ -31,5 +31,5 @@ def read_stamp(file: str | os.PathLike[str]) -> Stamp | None:
     """Return the stamp of a local file or folder; None if it is not there."""
     try:
         return Stamp.from_status(os.stat(file))
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return None

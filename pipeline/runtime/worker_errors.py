@@ -4,11 +4,8 @@ import os
 import socket
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
-from typing import TypeVar
 
 from vsodpipe.errors import DataError, UsageError, VsodpipeError
-
-R = TypeVar("R")
 
 
 @dataclass(frozen=True)
@@ -47,7 +44,7 @@ def _find_path(error: BaseException | None) -> str | None:
     return None
 
 
-def run_checked(task: Callable[[], R], files: Iterable[str]) -> R | Failure:
+def run_checked[R](task: Callable[[], R], files: Iterable[str]) -> R | Failure:
     """On a worker, return `task()`, or its failure; it does not start without all `files`."""
     from dask.distributed import get_worker
 

@@ -38,7 +38,7 @@ class Experiment:
     """Those that all runs record; a missing one differs from any value."""
     details: Facts = field(default_factory=dict)
     """Those that count only if both runs have them, such as the flow of a dataset."""
-    stages: dict[str, "Experiment"] = field(default_factory=dict)
+    stages: dict[str, Experiment] = field(default_factory=dict)
     """The facts about each stage."""
     seeds: tuple[int, ...] = ()
     """The seed of each stage."""
@@ -92,7 +92,7 @@ def read_experiment(run: Path, reporter: Reporter) -> Experiment | None:
     """Return the facts about a run; None, with a warning, if its files cannot be read."""
     try:
         return _describe_run(read_run_json(run), read_toml(run / record_files.RECIPE))
-    except (DataError, KeyError, TypeError, AttributeError):
+    except DataError, KeyError, TypeError, AttributeError:
         reporter.warn(
             f"{run}: run.json or recipe.toml is missing or damaged, so its settings are not "
             "compared with those of other runs."

@@ -62,7 +62,7 @@ class Folder:
         return owner[0] if owner else None
 
     @cached_property
-    def matched(self) -> "Matched":
+    def matched(self) -> Matched:
         """The maps, matched to frames."""
         if patterns.is_pattern(self.path):
             pattern = patterns.PathPattern(self.path)

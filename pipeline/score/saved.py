@@ -70,7 +70,7 @@ def load(folder: Folder, protocol: Protocol, reporter: Reporter) -> DatasetResul
             m.key in scores["total"] for m in METRICS.values() if protocol.defines(m)
         )
         json.dumps(scores, allow_nan=False)  # raises for NaN
-    except (DataError, KeyError, TypeError, ValueError, AttributeError):
+    except DataError, KeyError, TypeError, ValueError, AttributeError:
         return None
     if not is_same_protocol or not is_complete or scores["record"] != build_record(folder):
         return None

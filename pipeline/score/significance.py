@@ -136,7 +136,7 @@ def _compare_metric(
     ]
     if not pairs:
         return None
-    ours, theirs = np.array(pairs).T
+    ours, theirs = np.array(pairs, np.float64).T
     gain = theirs - ours if metric.less else ours - theirs
     return {
         "metric": metric.key,

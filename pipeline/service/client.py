@@ -17,7 +17,7 @@ from contextlib import ExitStack, contextmanager
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 from urllib.parse import urlsplit
 
 import httpx2
@@ -31,8 +31,6 @@ from vsodpipe.service.input_files import compute_checksum
 from vsodpipe.service.part_size import PartSize
 from vsodpipe.service.senders import Sender
 from vsodpipe.updates.confirmation import split_remedy
-
-T = TypeVar("T")
 
 RETRY_SECONDS = 300.0
 """Seconds for which a server that does not respond is tried again, as it may be restarting."""
@@ -60,7 +58,7 @@ class Server:
             parts = urlsplit(url if "://" in url else f"http://{url}")
             port = parts.port
             httpx2.URL(parts.geturl()).host.encode("idna")
-        except (ValueError, httpx2.InvalidURL):
+        except ValueError, httpx2.InvalidURL:
             parts = urlsplit("")
             port = None
         if parts.scheme not in ("http", "https") or not parts.hostname:
@@ -132,7 +130,7 @@ class Server:
         status = response.status_code
         try:
             reason = str(json.loads(response.read())["error"])
-        except (ValueError, KeyError, TypeError):
+        except ValueError, KeyError, TypeError:
             reason = f"answered {status} {response.reason_phrase}"
             if status == 413:
                 return _TooLargeError(
@@ -153,10 +151,10 @@ class Server:
         """Send a POST request; return the id of the job in the response. Raises UsageError."""
         try:
             return int(self._request_json("POST", path, body)["id"])
-        except (ValueError, KeyError, TypeError):
+        except ValueError, KeyError, TypeError:
             raise UsageError(f"{self.url}: this is not a vsodpipe serve.") from None
 
-    def retry(self, reporter: Reporter, step: Callable[[], T]) -> T:
+    def retry[T](self, reporter: Reporter, step: Callable[[], T]) -> T:
         """Return `step()`, and repeat it until the connection has failed for RETRY_SECONDS.
 
         The retries of httpx2 only repeat connecting, so they would continue no upload or stream.

@@ -81,7 +81,7 @@ class InputFile(BaseModel):
         status = file.stat()
         return cls(path=path, bytes=status.st_size, modified=status.st_mtime_ns)
 
-    def is_copy_of(self, original: "InputFile") -> bool:
+    def is_copy_of(self, original: InputFile) -> bool:
         """Return whether size and time are those of `original`."""
         times = (original.modified // tick * tick for tick in _CLOCK_TICKS_NS)
         return self.bytes == original.bytes and self.modified in times

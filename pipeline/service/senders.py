@@ -31,7 +31,7 @@ class Sender:
     def describe_this_user(cls) -> Self:
         try:
             user = getpass.getuser()
-        except (KeyError, OSError):  # a container may have no entry for its user
+        except KeyError, OSError:  # a container may have no entry for its user
             user = "user"
         # The id is part of the paths of copies, which existing stores refer to.
         place = json.dumps([socket.gethostname(), os.path.expanduser("~")])

@@ -10,7 +10,7 @@ from bisect import bisect_left
 from collections.abc import Iterable, Iterator, Sequence
 from enum import IntEnum
 from itertools import accumulate
-from typing import Generic, NamedTuple, TypeVar
+from typing import NamedTuple
 
 import numpy as np
 
@@ -19,8 +19,6 @@ from vsodpipe.manifest.extent import Extent
 from vsodpipe.manifest.schema import Video
 from vsodpipe.stats.candidates import find_candidates
 from vsodpipe.stats.thumbnails import MAX_DISTANCE, Thumbnails, measure_lengths, normalise
-
-T = TypeVar("T")
 
 EDGE_FRAMES = 3
 """Frames at the end of a video and at the start of another that are compared."""
@@ -93,7 +91,7 @@ def relate_videos(first: Placement, second: Placement) -> Relation:
     return Relation.NONE
 
 
-class RecordingIndex(Generic[T]):
+class RecordingIndex[T]:
     """Finds the relatives of a video among many, without comparing it with each of them."""
 
     def __init__(self, videos: Iterable[tuple[T, Placement]]) -> None:
@@ -127,7 +125,7 @@ class RecordingIndex(Generic[T]):
         return sorted((pair for pair in relatives if pair[1]), key=lambda pair: -pair[1])
 
 
-class _Ranges(Generic[T]):
+class _Ranges[T]:
     """Videos whose placements differ only in their spans."""
 
     def __init__(self, videos: Sequence[tuple[T, Placement]]) -> None:
@@ -146,7 +144,7 @@ class _Ranges(Generic[T]):
         return self.videos[self._furthest[min(position, len(self.videos) - 1)]]
 
 
-def group_videos(videos: Sequence[tuple[T, Placement]], least: Relation) -> list[tuple[T, T]]:
+def group_videos[T](videos: Sequence[tuple[T, Placement]], least: Relation) -> list[tuple[T, T]]:
     """Return pairs that connect all videos which have at least this relation."""
     index = RecordingIndex(videos)
     return [

@@ -171,7 +171,7 @@ class VideoResults:
         try:
             for record in self._make_records(number).values():
                 arrays |= safetensors.numpy.load(_locate_file(record).read_bytes())
-        except (OSError, SafetensorError):
+        except OSError, SafetensorError:
             return None
         frames = len(self.videos[number][1].frames)
         is_whole = {len(values) for values in arrays.values()} == {frames}

@@ -81,7 +81,7 @@ class _Comparison:
 @dataclass(frozen=True)
 class _Combination:
     kind: Literal["and", "or", "not"]
-    parts: tuple["_Comparison | _Combination", ...]
+    parts: tuple[_Comparison | _Combination, ...]
 
 
 _Condition = _Comparison | _Combination
@@ -345,7 +345,7 @@ class _Evaluator:
         pairs = ((condition.left, condition.right), (condition.right, condition.left))
         if _compares_names(condition.left, condition.right):
             left, right = (self._read_names(*pair) for pair in pairs)
-            is_undefined = np.equal(left, None) | np.equal(right, None)  # type: ignore[call-overload]
+            is_undefined = np.equal(left, None) | np.equal(right, None)
         else:
             left, right = (self._read_numbers(*pair) for pair in pairs)
             is_undefined = np.isnan(left) | np.isnan(right)

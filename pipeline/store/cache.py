@@ -108,7 +108,7 @@ class ShardCache:
             with ExitStack() as stack:
                 try:
                     stack.enter_context(locks.hold_lock_or_raise(claim, BlockingIOError))
-                except (BlockingIOError, FileNotFoundError):
+                except BlockingIOError, FileNotFoundError:
                     time.sleep(POLL_SECONDS)
                     continue
                 stack.callback(remove, claim)

@@ -134,7 +134,7 @@ class FeatureArray:
     def __getstate__(self) -> dict[str, Any]:
         return {**vars(self), "read_moved": None}  # which holds the encoder
 
-    def select(self, frames: NDArray[np.int64]) -> "FeatureArray":
+    def select(self, frames: NDArray[np.int64]) -> FeatureArray:
         """Return an array of only these `frames`, numbered from 0."""
         selected = FeatureArray(self._files, self.layout, self._sizes)
         selected._selection = frames

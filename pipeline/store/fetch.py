@@ -42,7 +42,7 @@ _REPLACED = "was replaced while it was read. Run again."
 Range = tuple[str, int, int]
 """File name, first byte, and the byte after the last one."""
 
-_kept_open: deque[tuple[weakref.ref["Files"], str]] = deque()
+_kept_open: deque[tuple[weakref.ref[Files], str]] = deque()
 """The store and name of each file that this process keeps open, the oldest first."""
 
 

@@ -73,7 +73,7 @@ def choose_codec_class() -> type[ArrayBytesCodec]:
     """Return the JPEG codec of imagecodecs if that is installed and has one, else ours."""
     try:
         codec: type[ArrayBytesCodec] = import_module("imagecodecs.zarr").Jpeg
-    except (ImportError, AttributeError):
+    except ImportError, AttributeError:
         return JpegCodec
     return codec
 

@@ -11,14 +11,12 @@ one that is missing or damaged. Code that compares a store with its sources call
 
 from collections.abc import Mapping
 from dataclasses import dataclass
-from typing import Any, TypeVar
+from typing import Any
 
 from pydantic import TypeAdapter, ValidationError
 
 from vsodpipe.io import derived
 from vsodpipe.store import schema
-
-T = TypeVar("T")
 
 KEY = "packed_from"
 
@@ -36,7 +34,7 @@ class PackRecord(derived.Record):
         """Return whether any video was packed from files of a `kind`, such as `img` or `gt`."""
         return any(key.endswith(f"/{kind}") for key in self.inputs)
 
-    def read_detail(self, key: str, detail_type: type[T]) -> T | None:
+    def read_detail[T](self, key: str, detail_type: type[T]) -> T | None:
         """Return the entry `key` of `made`; None if it is missing, or is no `detail_type`."""
         if key not in self.made:
             return None

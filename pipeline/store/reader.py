@@ -18,7 +18,7 @@ import os
 from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 
 import numpy as np
 from numpy.typing import NDArray
@@ -37,7 +37,6 @@ from vsodpipe.store.tables import StoreTables
 
 __all__ = ["Store"]
 
-T = TypeVar("T")
 
 CACHE_BYTES = 16 * 2**30
 """Default size limit of the local cache of a remote store."""
@@ -94,14 +93,14 @@ class _Run:
 class Successor:
     """A later state of an open store, which finds the frames of the earlier one."""
 
-    store: "Store"
+    store: Store
     _places: dict[int, range] = field(default_factory=dict)
     """The new indices of the frames of a video, by its number in the earlier store."""
     _same_flow: set[tuple[int, str]] = field(default_factory=set)
     """The videos and keys whose rendered flow images are known to be unchanged."""
 
     def locate_frames(
-        self, earlier: "Store", indices: Indices, keys: Sequence[str]
+        self, earlier: Store, indices: Indices, keys: Sequence[str]
     ) -> NDArray[np.int64]:
         """Return the new indices of frames of `earlier`.
 
@@ -123,7 +122,7 @@ class Successor:
             new_frames.append(new_frame)
         return np.array(new_frames, np.int64)
 
-    def _locate_video(self, earlier: "Store", video: int) -> range:
+    def _locate_video(self, earlier: Store, video: int) -> range:
         if video not in self._places:
             number = self.store.video_numbers.get(make_name_key(earlier.videos[video]))
             if number is None:
@@ -135,7 +134,7 @@ class Successor:
         return self._places[video]
 
     def _is_unchanged(
-        self, earlier: "Store", key: str, video: int, frame: int, new_frame: int
+        self, earlier: Store, key: str, video: int, frame: int, new_frame: int
     ) -> bool:
         array = earlier.name_source(key)
         if self.store.name_source(key) != array or not self.store.has(array)[new_frame]:
@@ -154,7 +153,7 @@ class Successor:
         return True
 
 
-def _make_changed_error(store: "Store", video: int, change: str) -> DataError:
+def _make_changed_error(store: Store, video: int, change: str) -> DataError:
     return DataError(
         f"{store.url}: was packed anew while it was open, and its video {store.videos[video]} "
         f"{change}. Run the command again, or create the dataset again."
@@ -224,7 +223,7 @@ class Store(StoreTables):
         self.features = FeatureArray(files, layout, sizes)
         return self.features
 
-    def reopen(self) -> "Store":
+    def reopen(self) -> Store:
         """Return the store as it is now, with the same cache."""
         cache = self._files.cache
         arguments = (cache.folder, cache.limit) if cache else ()
@@ -375,7 +374,7 @@ class Store(StoreTables):
                     raise
         raise updates.make_restless_error(self.url)
 
-    def open_current(self) -> "Store":
+    def open_current(self) -> Store:
         """Return this store, or its present state if it was updated since it was opened."""
         return self if self._is_current() else self.reopen()
 
@@ -466,9 +465,9 @@ class Store(StoreTables):
         wanted = {key: frames[slots[key]] for key in outs}
         self._read_latest(lambda store, located: store._read_frames(located, slots, outs), wanted)
 
-    def _read_latest(
+    def _read_latest[T](
         self,
-        read: Callable[["Store", dict[str, NDArray[np.int64]]], T],
+        read: Callable[[Store, dict[str, NDArray[np.int64]]], T],
         wanted: Mapping[str, Indices],
     ) -> T:
         """Call `read` with the latest known state of the store, and the `wanted` frames there.
@@ -527,7 +526,7 @@ class Store(StoreTables):
             # Other threads go on with the objects that they have.
             self._pixels = {key: replace(pixels, index={}) for key, pixels in self._pixels.items()}
 
-    def _reopen_if_updated(self, error: Exception) -> "Store | None":
+    def _reopen_if_updated(self, error: Exception) -> Store | None:
         """Return the store as it is now, if an update may have caused the `error` of a read."""
         files = self._files
         try:

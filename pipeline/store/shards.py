@@ -180,7 +180,7 @@ class ShardContent(NamedTuple):
         """Return a hash that is the same for all shards with this content."""
         return f"{self.capacity} {hashlib.sha256(self.checksums.tobytes()).hexdigest()}"
 
-    def read_actual(self, path: Path) -> "ShardContent":
+    def read_actual(self, path: Path) -> ShardContent:
         """Return the content of a file that is meant to be this shard. Raises CorruptError."""
         checksums = np.zeros_like(self.checksums)
         with open(path, "rb") as file:

@@ -38,7 +38,7 @@ class DamagedMetadataError(DataError):
         self.url = url
         self.file = file
 
-    def __reduce__(self) -> tuple[type["DamagedMetadataError"], tuple[str, str]]:
+    def __reduce__(self) -> tuple[type[DamagedMetadataError], tuple[str, str]]:
         return type(self), (self.url, self.file)
 
 
@@ -82,7 +82,7 @@ def find_repairs(url: str) -> dict[str, bytes]:
             if not (is_plain and is_bounded and all(map(_is_inside, archive.namelist()))):
                 return {}
             return _compare_files(store, archive)
-    except (OSError, ValueError, EOFError, RuntimeError, zipfile.BadZipFile, RefusedError):
+    except OSError, ValueError, EOFError, RuntimeError, zipfile.BadZipFile, RefusedError:
         return {}
 
 

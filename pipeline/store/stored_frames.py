@@ -76,4 +76,4 @@ class StoredFrames(FrameColumns):
             for row, name, is_present in zip(rows, names, flags.tolist(), strict=True):
                 if is_present:
                     row[kind] = f"{folder}/{name}.png"
-        return list(map(arrange_fields, names, rows))
+        return list(map(arrange_fields, names, rows, strict=True))

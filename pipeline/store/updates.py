@@ -44,7 +44,7 @@ class UnfinishedUpdateError(DataError):
         )
         self.url = url
 
-    def __reduce__(self) -> tuple[type["UnfinishedUpdateError"], tuple[str]]:
+    def __reduce__(self) -> tuple[type[UnfinishedUpdateError], tuple[str]]:
         return type(self), (self.url,)
 
 
@@ -118,7 +118,7 @@ def read_stamp(url: str, name: str) -> str | None:
             return format_stamp(read_fresh_status(path))
         with remote.bypass_caches():
             return remote.read_status(path).stamp
-    except (OSError, DataError, RefusedError):
+    except OSError, DataError, RefusedError:
         return None
 
 

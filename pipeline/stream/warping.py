@@ -1,7 +1,7 @@
 """Warping tensors along the flow."""
 
 from collections.abc import Sequence
-from typing import Any, Literal, TypeVar
+from typing import Any, Literal
 
 import numpy as np
 import torch
@@ -12,10 +12,8 @@ from torch import Tensor
 from vsodpipe.arrays import STEPS
 from vsodpipe.errors import UsageError
 
-Images = TypeVar("Images", Tensor, NDArray[Any])
 
-
-def warp(
+def warp[Images: (Tensor, NDArray[Any])](
     tensor: Images,
     flow: Tensor | NDArray[Any] | Sequence[NDArray[Any]],
     *,

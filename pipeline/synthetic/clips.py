@@ -63,7 +63,7 @@ def render_clip(layers: Sequence[Layer], size: tuple[int, int]) -> MadeClip:
     flow = np.zeros((count, *size, 2), np.float32)
     for t in range(count):
         target_frame = t + 1 if t + 1 < count else max(t - 1, 0)
-        for number in np.unique(layer_ids[t]):
+        for number in np.unique(layer_ids[t]).tolist():
             y, x = np.nonzero(layer_ids[t] == number)
             poses = layers[number].poses
             targets = (

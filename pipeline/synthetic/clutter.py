@@ -123,7 +123,7 @@ def _scatter_shapes(
                     painter.fill(outline, colours[part_number % 3])
             continue
         if kind == _Kind.LEAVES:
-            centre = (x, ys[number % len(xs)] + rng.normal(0, spread * 0.7))
+            centre = (x, float(ys[number % len(xs)]) + rng.normal(0, spread * 0.7))
             radii = a * 0.6, a * rng.uniform(0.15, 0.6)
             outline = sample_blob(rng, centre, radii, rng.uniform(0, 3.1), 0.2, 12)
         elif kind == _Kind.STONES:

@@ -148,7 +148,7 @@ def apply_motion_blur(image: NDArray[np.uint8], motion: NDArray[np.float64]) -> 
     ends = [(round((middle + s * x) * 16), round((middle + s * y) * 16)) for s in (1, -1)]
     kernel = np.zeros((side, side), np.float32)
     cv2.line(kernel, ends[0], ends[1], [1.0], 1, cv2.LINE_AA, 4)
-    kernel = kernel / max(kernel.sum(), 1e-6)
+    kernel = kernel / max(float(kernel.sum()), 1e-6)
     return np.asarray(cv2.filter2D(image, -1, kernel, borderType=cv2.BORDER_REFLECT))
 
 

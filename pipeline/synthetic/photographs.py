@@ -207,7 +207,7 @@ def _sample_distractors(
         photo = main if is_copy else photos[int(rng.integers(len(photos)))]
         scale = size * rng.uniform(0.6, 1.3) / photo.size
         position = main.centre + rng.normal(0, 1, 2) * [max(size, 60), 0.2 * size]
-        cut_out = _place_object(photo, position, scale, rng.choice([-1, 1]))
+        cut_out = _place_object(photo, position, scale, int(rng.choice([-1, 1])))
         velocity = rng.normal(0, sway, 2)
         poses = scene.camera.project_plane((0, 0, 1), distance)
         poses = [layers.make_translation(*(velocity * t)) @ poses[t + 1] for t in layers.TIMES]

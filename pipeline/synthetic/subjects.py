@@ -105,7 +105,7 @@ def _add_subject(scene: Scene, cast: Cast, subject: Subject) -> None:
     scale = rng.uniform(0.5, 1.0)
     zoom = rng.normal(0, 0.008)
     spin = rng.normal(0, 0.006 if is_rigid else 0.015)
-    side = rng.choice([-1, 1])
+    side = int(rng.choice([-1, 1]))
     tilt = rng.normal(0, 0.15)
     acceleration = rng.normal(0, 0.12) * np.hypot(*subject.velocity)
     poses = []

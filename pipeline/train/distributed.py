@@ -16,7 +16,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 from datetime import timedelta
 from functools import cache
-from typing import Any, TypeVar
+from typing import Any
 
 import torch
 from torch import distributed
@@ -30,7 +30,6 @@ from vsodpipe.models.checkpoint import Checkpoint
 from vsodpipe.runtime.launcher import read_launch
 from vsodpipe.runtime.python_call import spell_options
 
-T = TypeVar("T")
 MAX_BARRIER_WAIT = timedelta(days=30)
 """Longest wait at a barrier: rank 0 may pack a store meanwhile, and torch would allow 30 minutes.
 A rank that dies ends the wait at once."""
@@ -98,7 +97,7 @@ class Distributed:
         error_class = UsageError if exit_code == UsageError.exit_code else VsodpipeError
         raise error_class(message)
 
-    def run_on_main(self, function: Callable[[], T]) -> T:
+    def run_on_main[T](self, function: Callable[[], T]) -> T:
         """Call `function` on rank 0 only; all ranks get its result, or its VsodpipeError."""
         with self.fail_together():
             results: list[Any] = [function() if self.is_main else None]

@@ -42,7 +42,7 @@ validation, which may take longer than a scheduler waits before it kills the job
 @contextmanager
 def start_stage(
     run: StageRun, state: TrainState, start: Position, loggers: Sequence[Logger]
-) -> Iterator["StageTrainer"]:
+) -> Iterator[StageTrainer]:
     """Open the log and the progress bar of a stage, and catch the signals that ask it to stop."""
     job = run.job
     stage = run.stage

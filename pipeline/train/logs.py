@@ -16,7 +16,7 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
 from pathlib import Path
-from typing import IO, Any, TypeVar
+from typing import IO, Any
 
 import psutil
 import torch
@@ -30,7 +30,6 @@ from vsodpipe.train import checks
 from vsodpipe.train.settings import Position, StageRun
 from vsodpipe.train.state import TrainState
 
-T = TypeVar("T")
 MEAN_DECAY = 0.95
 """Decay of the running means."""
 
@@ -59,11 +58,11 @@ class StepLog:
     run: StageRun
     state: TrainState
     events: IO[str]
-    loggers: Sequence["Logger"]
+    loggers: Sequence[Logger]
     """Empty except on rank 0."""
     counter: Counter
     """The progress bar."""
-    throughput: "Throughput"
+    throughput: Throughput
     pending: PendingStep | None = None
 
     def log_pending(self) -> None:
@@ -104,7 +103,7 @@ class Throughput:
         self._step_mean = 0.0
         self._wait_mean = 0.0
 
-    def time_batches(self, batches: Iterable[T]) -> Iterator[T]:
+    def time_batches[T](self, batches: Iterable[T]) -> Iterator[T]:
         """Yield the batches, and measure the waiting time."""
         self._step_started_at = time.monotonic()
         for batch in batches:

@@ -354,7 +354,7 @@ def truncate_events(run: Path, stages: list[str], position: Position) -> None:
         try:
             row = json.loads(line)
             row_position = Position(stages.index(row["stage"]), row["epoch"], row["step"])
-        except (ValueError, KeyError, TypeError, RecursionError):  # an incomplete row, after a kill
+        except ValueError, KeyError, TypeError, RecursionError:  # an incomplete row, after a kill
             continue
         if row_position < position:
             rows.append(line + "\n")

@@ -46,7 +46,7 @@ class TrainState:
     ema_network: nn.Module | None
     """The network with the EMA of the weights, if the recipe uses one."""
     stage: Stage
-    blocks: "CheckpointedBlocks"
+    blocks: CheckpointedBlocks
     """The submodules to which gradient checkpointing applies."""
     labels: RefinedLabels | None = None
     """Predictions that replace the ground truth, if the recipe has `relabel_from`."""

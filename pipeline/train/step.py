@@ -17,7 +17,6 @@ from contextlib import nullcontext
 from copy import deepcopy
 from dataclasses import replace
 from functools import partial
-from typing import TypeVar
 
 import numpy as np
 import torch
@@ -37,7 +36,6 @@ from vsodpipe.stream.transforms.clip_tensors import has_exact_values, resize_exa
 from vsodpipe.train.settings import Job, Position
 from vsodpipe.train.state import MIN_LOSS_SCALE, TrainState
 
-T = TypeVar("T")
 _BATCH_NORMS = (nn.BatchNorm1d, nn.BatchNorm2d, nn.BatchNorm3d, nn.SyncBatchNorm)
 _SINGLE_VALUE_ERROR = "more than 1 value per channel"
 """Part of the error of a batch norm that gets a single pooled sample."""
@@ -232,7 +230,7 @@ def count_loss_terms(model: str, stage: Stage, batch: Sample) -> int:
     return len(batch["key"])
 
 
-def retry_until_it_fits(
+def retry_until_it_fits[T](
     state: TrainState, batch_size: int, attempt: Callable[[], T], undo: Callable[[], None]
 ) -> T:
     """Return `attempt()`. If memory runs out, make `state` use less memory, and try again.

@@ -1,7 +1,5 @@
 """Kill every command many times; see `python -m tests.faults --help`."""
 
-from __future__ import annotations
-
 import argparse
 import sys
 import tempfile

@@ -1,7 +1,5 @@
 """Kill a command at random moments and run it again; the results must equal an undisturbed run."""
 
-from __future__ import annotations
-
 import os
 import random
 import signal

@@ -1,7 +1,5 @@
 """A proxy that simulates a failing network."""
 
-from __future__ import annotations
-
 import socket
 import threading
 import time

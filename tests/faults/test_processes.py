@@ -24,7 +24,7 @@ from vsodpipe.train.settings import Job
 EXTRA = TESTS / "extra_models"
 
 
-def wait_for(found: object, running: "subprocess.Popen[str]", seconds: float = 240) -> None:
+def wait_for(found: object, running: subprocess.Popen[str], seconds: float = 240) -> None:
     until = time.monotonic() + seconds
     while not found():  # type: ignore[operator]
         assert time.monotonic() < until and running.poll() is None, running.communicate()[1]

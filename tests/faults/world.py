@@ -3,8 +3,6 @@
 To add a command, add an entry to COMMANDS.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import re

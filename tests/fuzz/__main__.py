@@ -4,8 +4,6 @@ If atheris is installed, code coverage guides the mutations; otherwise they are 
 cause faults are shortened and saved in --keep.
 """
 
-from __future__ import annotations
-
 import argparse
 import importlib.util
 import json

@@ -4,8 +4,6 @@ A parser may accept input or refuse it with an error of exit code 2. Anything el
 another exception, too much time or memory, or a crashed process.
 """
 
-from __future__ import annotations
-
 import os
 import random
 import resource

@@ -3,8 +3,6 @@
 The function name is the target on the command line; the docstring describes the files.
 """
 
-from __future__ import annotations
-
 import io
 import json
 import random

@@ -5,8 +5,6 @@ whole commands. Apple's GPU has data, for networks that choose their steps by it
 limits of the real one.
 """
 
-from __future__ import annotations
-
 import threading
 import time
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Code blocks of a documentation page, and small data for their commands."""
 
-from __future__ import annotations
-
 import json
 import re
 import shutil

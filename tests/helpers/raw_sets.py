@@ -1,7 +1,5 @@
 """Miniature downloads in their original layouts, after the documentation of the datasets."""
 
-from __future__ import annotations
-
 import io
 from dataclasses import dataclass
 from pathlib import Path

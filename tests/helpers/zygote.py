@@ -16,8 +16,6 @@ removals, new folders and links below a root are counted; at a chosen event the 
 gets an error such as a full disk.
 """
 
-from __future__ import annotations
-
 import copy
 import functools
 import gc

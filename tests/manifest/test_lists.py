@@ -86,7 +86,7 @@ def test_two_columns_become_three(run, columns):
     assert Path("train.txt").read_text() == "".join(rows)
     written = [row.split() for row in Path("manifests/train.txt").read_text().splitlines()]
     for row, (img, gt, flow) in zip(rows, written, strict=True):
-        assert all(map(Path.samefile, map(Path, (img, gt)), row.split()))
+        assert all(map(Path.samefile, map(Path, (img, gt)), row.split(), strict=True))
         assert Path(flow).stem == Path(img).stem
     assert len({flow for _, _, flow in written}) == len(rows)
     for name in ("manifests/train.json", "manifests/train.txt"):

@@ -1,7 +1,5 @@
 """Maps of every network on a GPU that only knows shapes: one device, and no waiting before them."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from threading import Event
 from typing import Any

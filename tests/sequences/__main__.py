@@ -3,8 +3,6 @@
 See `python -m tests.sequences --help`.
 """
 
-from __future__ import annotations
-
 import argparse
 import random
 import sys

@@ -41,11 +41,11 @@ class Expected:
     knows_ends: bool = True
     """False for files of a selection that cannot tell whether flow goes on after a shot."""
 
-    def apply(self, step) -> "Expected":
+    def apply(self, step) -> Expected:
         """Return the dataset with `step(frames)` in place of the frames of each video."""
         return replace(self, videos={name: step(frames) for name, frames in self.videos.items()})
 
-    def compress(self, *keys: str) -> "Expected":
+    def compress(self, *keys: str) -> Expected:
         """Return the dataset with more lossy arrays."""
         return replace(self, lossy=self.lossy | set(keys))
 

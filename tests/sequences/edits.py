@@ -223,7 +223,7 @@ class User:
         status = self.type("trace")
         require(status["fits"], "outdated after the commands of trace", str(status["steps"]))
 
-    def follow_advice(self, look: Callable[["User"], Any]) -> Any:
+    def follow_advice(self, look: Callable[[User], Any]) -> Any:
         """Return what `look` gives once it no longer names a remedy."""
         for _ in range(MAX_REMEDIES):
             self.said = ""

@@ -67,7 +67,7 @@ class Habits:
     """Printed commands can name only an engine that is no file."""
 
     @classmethod
-    def sample(cls, chance: random.Random) -> "Habits":
+    def sample(cls, chance: random.Random) -> Habits:
         command = chance.choice(("pack", "import"))
         is_nested = chance.random() < 0.5
         has_segments = command == "pack" and chance.random() < 0.25

@@ -58,18 +58,18 @@ class Video:
         """The frames that have a mask."""
         return tuple(frame for frame in self.frames if frame not in self.without_masks)
 
-    def select(self, frames: tuple[int, ...]) -> "Video":
+    def select(self, frames: tuple[int, ...]) -> Video:
         """Return the video with only these frames; each gap becomes a cut."""
         previous = dict(zip(self.frames[1:], self.frames, strict=False))
         gaps = {b for a, b in zip(frames, frames[1:], strict=False) if previous[b] != a}
         return replace(self, frames=frames, cuts=frozenset(gaps | self.cuts) & set(frames[1:]))
 
-    def find_cut(self) -> "Video":
+    def find_cut(self) -> Video:
         """Return the video after a search for cuts."""
         is_visible = self.has_cut and self.frames == tuple(range(LENGTH))
         return replace(self, cuts=self.cuts | {CUT_FRAME}) if is_visible else self
 
-    def take_every(self, stride: int) -> "Video":
+    def take_every(self, stride: int) -> Video:
         """Return the video at a stride; a cut moves to the next frame that is kept."""
         frames = self.frames[::stride]
         cuts = {min(f for f in frames if f >= cut) for cut in self.cuts if cut <= frames[-1]}

@@ -183,7 +183,7 @@ class Player:
                 self.model.folders[dataset.folder] = replace(dataset, videos=videos)
 
     def _check_manifest(self, command: Words, options: dict[str, Any], result: Result) -> None:
-        names = options["names"]
+        names = options["names"] or ()
         datasets = [d for name in names for d in self._resolve(name, options["data"])]
         datasets = datasets or self._list_root(os.path.relpath(str(options["data"] or "datasets")))
         if options["where"]:

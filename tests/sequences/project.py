@@ -66,7 +66,7 @@ class Project:
     code_version: int = 0
 
     @classmethod
-    def sample(cls, chance: random.Random) -> "Project":
+    def sample(cls, chance: random.Random) -> Project:
         """Return a random project of two videos, without writing it."""
         form = chance.choice(FORMS)
         has_store = "packed" in form or "decoded" in form

@@ -31,12 +31,12 @@ class Frame:
     """Equal for the frames between two cuts, or between two gaps of a selection."""
     arrays: dict[str, np.ndarray]
     """`img`, and some of `depth`, `height`, `flow` (the image), the MASKS and the VECTORS."""
-    as_read: "Frame | None" = None
+    as_read: Frame | None = None
     """The same frame before it was resized for a network."""
     ends: dict[str, str] = field(default_factory=dict)
     """For those of the VECTORS that have no target in the shot: what `correct_ends` does."""
 
-    def add(self, **arrays: np.ndarray) -> "Frame":
+    def add(self, **arrays: np.ndarray) -> Frame:
         """Return the frame with more arrays."""
         return replace(self, arrays=self.arrays | arrays)
 

@@ -136,7 +136,7 @@ def test_the_loader_resumes_to_the_same_batches(source: Source, threads: int) ->
     other = made()
     other.load_state_dict(state)
     rest = [copied(batch) for batch in other]
-    assert len(rest) == 3 and all(map(same, rest, epochs[1][2:]))
+    assert len(rest) == 3 and all(map(same, rest, epochs[1][2:], strict=True))
     assert len(list(other)) == 5
     with pytest.raises(DataError, match="seed is 4 in the state, but 3"):
         other.load_state_dict({**state, "seed": 4})

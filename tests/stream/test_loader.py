@@ -220,8 +220,8 @@ def test_a_balanced_part_is_another_one_every_epoch() -> None:
 def test_batches_come_again_after_some_epochs() -> None:
     stage = replace(STAGE, data=replace(STAGE.data, repeat_after=2))
     first, second, third = (taken(clips(stage), epoch) for epoch in range(3))
-    assert all(map(same, first, third))
-    assert not all(map(same, first, second))
+    assert all(map(same, first, third, strict=True))
+    assert not all(map(same, first, second, strict=True))
 
 
 @pytest.mark.slow

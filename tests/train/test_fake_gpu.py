@@ -1,7 +1,5 @@
 """Every network on a simulated GPU without data: one device, and no waiting for the GPU."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import nullcontext
 from dataclasses import replace

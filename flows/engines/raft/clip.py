@@ -12,7 +12,7 @@ from concurrent.futures import Future
 from contextlib import closing, contextmanager
 from dataclasses import dataclass, field, replace
 from itertools import chain, islice
-from typing import Any, TypeVar
+from typing import Any
 
 import torch
 
@@ -25,8 +25,6 @@ from vsodpipe.flows.engines.raft.volume import CorrelationVolume
 from vsodpipe.runtime.devices import free_cache
 from vsodpipe.runtime.torch_precision import convolution_precision
 from vsodpipe.runtime.torch_threads import torch_thread_pool
-
-T = TypeVar("T")
 
 Pair = tuple[EncodedFrame, EncodedFrame]
 Frames = Iterator[Any]
@@ -100,7 +98,7 @@ class PairProcessor:
 
 def process_clips(
     processor: PairProcessor, planner: MemoryPlanner, request: PlanRequest, images: Frames
-) -> Generator[Any, None, None]:
+) -> Generator[Any]:
     """Yield the flows of the pairs of `images`. If memory runs out, shrink the plan."""
     plan = planner.start_plan(request)
     while True:
@@ -126,7 +124,7 @@ def _run_plan(
     request: PlanRequest,
     plan: MemoryPlan,
     images: Frames,
-) -> Generator[Any, None, None]:
+) -> Generator[Any]:
     encoder_batch = planner.choose_encoder_batch(request, plan.batch, plan.volume)
     processor = replace(processor, volume_kind=plan.volume, encoder_batch=encoder_batch)
     threads = planner.count_threads(plan.batch)
@@ -138,7 +136,7 @@ def _run_plan(
 
 def process_in_batches(
     processor: PairProcessor, images: Frames, gap: int, batch: int
-) -> Generator[Any, None, None]:
+) -> Generator[Any]:
     """Yield the flows of the pairs of `images`, `batch` pairs at once."""
     volume = None
     waiting: dict[Future[EncodedFrame], Any] = {}  # frames that are read, but not yet encoded
@@ -165,7 +163,7 @@ def process_in_batches(
 
 def process_per_thread(
     processor: PairProcessor, images: Frames, gap: int, threads: int, batch: int = 1
-) -> Generator[Any, None, None]:
+) -> Generator[Any]:
     """Yield the flows of the pairs of `images`, with `batch` pairs at once in each thread.
 
     Up to three batches per thread are queued, of which one has its volume in memory. If the last
@@ -222,11 +220,11 @@ def _track_frames(images: Frames, seen: deque[Any]) -> Frames:
         yield image
 
 
-def _split_batch(items: Sequence[T], size: int) -> list[Sequence[T]]:
+def _split_batch[T](items: Sequence[T], size: int) -> list[Sequence[T]]:
     return [items[start : start + size] for start in range(0, len(items), size)]
 
 
-def _pair_frames(images: Frames, gap: int, encode: Callable[[Any], T]) -> Iterator[tuple[T, T]]:
+def _pair_frames[T](images: Frames, gap: int, encode: Callable[[Any], T]) -> Iterator[tuple[T, T]]:
     """Yield the encoded frames t and t + gap of each clip."""
     recent: deque[T] = deque()
     for image in images:

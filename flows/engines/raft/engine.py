@@ -139,7 +139,7 @@ class Raft(StagedEngine):
         """Return the precision that the convolutions have under torch's present settings."""
         return self.precision or ("tf32" if uses_tf32(torch.device(self.device)) else "fp32")
 
-    def vary(self, precision: str | None = None, tolerance: float | None = None) -> "Raft":
+    def vary(self, precision: str | None = None, tolerance: float | None = None) -> Raft:
         """Return an engine with the same weights that is not compiled; None keeps a setting."""
         other = copy(self)
         other.tally = IterationTally()
@@ -149,7 +149,7 @@ class Raft(StagedEngine):
             other.fingerprint["tolerance"] = other._tolerance = tolerance
         return other
 
-    def copy_to(self, device: str) -> "Raft":
+    def copy_to(self, device: str) -> Raft:
         """Return an engine with the same weights and settings on another device."""
         _check_precision(self.precision, device)
         other = copy(self)
@@ -190,7 +190,7 @@ class Raft(StagedEngine):
         """See `StagedEngine`."""
         return torch.device(self.device).type == "cuda" and self._batch != 1 and not self._is_live
 
-    def adapt_to_live_frames(self) -> "Raft":
+    def adapt_to_live_frames(self) -> Raft:
         """See `StagedEngine`. Only a `batch` that the user has chosen is kept."""
         other = copy(self)
         other._is_live = True
@@ -225,7 +225,7 @@ class Raft(StagedEngine):
 
     def _launch_pairs(
         self, direction: str, gap: int, frames: Iterator[tuple[Tensor, Window]]
-    ) -> Generator[PendingPair, None, None]:
+    ) -> Generator[PendingPair]:
         head = next(frames, None)
         if head is None:
             return
@@ -242,7 +242,7 @@ class Raft(StagedEngine):
 
     def _compute_flows(
         self, images: Frames, transfer: Transfer, request: PlanRequest, direction: str
-    ) -> Generator[Any, None, None]:
+    ) -> Generator[Any]:
         processor = PairProcessor(
             self._network,
             self.device,
@@ -259,7 +259,7 @@ class Raft(StagedEngine):
 create = Raft
 
 
-def _delay_items(items: Iterator[Any], count: int) -> Generator[Any, None, None]:
+def _delay_items(items: Iterator[Any], count: int) -> Generator[Any]:
     """Yield each of `items` when `count` further ones have been taken."""
     taken = deque(islice(items, count))
     for item in items:

@@ -186,7 +186,7 @@ class _Layout:
         return (
             _get_shapes(_get_tensors(module)) == self._shapes
             and list(children) == list(self._children)
-            and all(map(_Layout.matches, self._children.values(), children.values()))
+            and all(map(_Layout.matches, self._children.values(), children.values(), strict=True))
         )
 
     def collect_weights(self, module: Any, weights: list[Tensor]) -> None:

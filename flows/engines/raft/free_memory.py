@@ -23,7 +23,7 @@ def release_freed_memory() -> None:
 def _find_malloc_trim() -> Any:
     try:
         return getattr(ctypes.CDLL(None), "malloc_trim", None)
-    except (OSError, TypeError):  # not Linux
+    except OSError, TypeError:  # not Linux
         return None
 
 

@@ -11,7 +11,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from functools import cache
 from pathlib import Path
-from typing import Any, TypeAlias
+from typing import Any
 
 import torch
 from torchvision.models import WeightsEnum, optical_flow
@@ -34,7 +34,7 @@ DEFAULT_WEIGHTS = {
 }
 
 
-Weights: TypeAlias = str | Path | WeightsEnum | Mapping[str, torch.Tensor]
+type Weights = str | Path | WeightsEnum | Mapping[str, torch.Tensor]
 
 
 @dataclass(frozen=True, kw_only=True)

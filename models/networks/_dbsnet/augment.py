@@ -44,7 +44,7 @@ class Clip:
     """The rest of the flow."""
     gt: Tensor
 
-    def crop(self, top: int, left: int, rows: int, columns: int) -> "Clip":
+    def crop(self, top: int, left: int, rows: int, columns: int) -> Clip:
         """Return a window given in tokens; what lies outside the clip is 0."""
         height, width = self.features.shape[-2:]
         margins = (-left, left + columns - width, -top, top + rows - height)

@@ -19,7 +19,7 @@ def split_into_shots(img: Tensor) -> list[slice]:
     """Return the frames between the shot boundaries of the clip `img` (T, 3, H, W) in 0..1."""
     thumbnails = 255 * adaptive_avg_pool(img[..., ::4, ::4], THUMBNAIL).mean(1)
     starts = find_cuts(thumbnails.diff(dim=0).abs().mean((1, 2)).tolist())
-    return list(map(slice, (0, *starts), (*starts, len(img))))
+    return list(map(slice, (0, *starts), (*starts, len(img)), strict=True))
 
 
 def spread_frames(count: int, stride: int) -> list[int]:

@@ -8,8 +8,6 @@ All random numbers come from torch's generator.
 Legend: C channels, r c rows and columns of tokens, H W those of a map.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from typing import NamedTuple

@@ -57,7 +57,7 @@ def crop_around(corners: Tensor, size: Sequence[int], margin: float) -> Crop:
     sides = (margin * (high - low)).clamp_min(MIN_CROP_SIDE * max(size))
     sides = sides.clamp_min(sides.max() / MAX_CROP_ASPECT_RATIO).ceil().minimum(frame)
     start = ((low + high - sides) / 2).clamp_min(0).minimum(frame - sides).int()
-    rows, cols = map(slice, start.tolist(), (start + sides.int()).tolist())
+    rows, cols = map(slice, start.tolist(), (start + sides.int()).tolist(), strict=True)
     return rows, cols
 
 

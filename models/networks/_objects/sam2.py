@@ -157,7 +157,9 @@ class Sam(Layers):
         y = transformer.layer_norm_final_attn(y + change, eps=EPS)[0]
         x = _upsample(decoder.upscale_conv1, x.view_as(features.tokens)) + features.middle
         x = _upsample(decoder.upscale_conv2, F.gelu(decoder.upscale_layer_norm(x))) + features.fine
-        filters = torch.stack(list(map(apply_mlp, decoder.output_hypernetworks_mlps, y[2:6])))
+        filters = torch.stack(
+            list(map(apply_mlp, decoder.output_hypernetworks_mlps, y[2:6], strict=True))
+        )
         logits = (F.gelu(x[0]) @ filters.T).movedim(2, 0)
         quality = apply_mlp(decoder.iou_prediction_head, y[1]).sigmoid()
         return Masks(logits, quality), apply_mlp(decoder.pred_obj_score_head, y[0])

@@ -4,19 +4,17 @@ import hashlib
 from collections import OrderedDict
 from collections.abc import Callable
 from dataclasses import is_dataclass, replace
-from typing import Any, TypeVar
+from typing import Any
 
 import torch
 from torch import Tensor
-
-Result = TypeVar("Result")
 
 MAX_IMAGES = 2000
 """Images whose results are kept, 2 MB each for `objects`. The oldest go first."""
 _results: OrderedDict[bytes, tuple[int, Any]] = OrderedDict()
 
 
-def get_or_compute(img: Tensor, compute: Callable[[], Result]) -> Result:
+def get_or_compute[Result](img: Tensor, compute: Callable[[], Result]) -> Result:
     """Return the result of `compute` for a batch of images `img` (N, ...).
 
     Its random numbers depend on `img` alone, so that a resumed training gets the same result.

@@ -59,7 +59,7 @@ class NameTemplate:
         self.columns = [list(map(int, column)) for column in zip(*rows, strict=True)]
         """For each number in the paths, its value in each path."""
 
-    def list_forms(self) -> list["NameTemplate"]:
+    def list_forms(self) -> list[NameTemplate]:
         """Return this form and the next most common ones, as for `rgb_7.png` and `seg_7.png`."""
         forms = [self]
         while forms[-1]._other_paths and len(forms) < MAX_TRIED_FORMS:

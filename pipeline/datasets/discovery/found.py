@@ -68,7 +68,7 @@ class FileSet:
         is_label_file = (file.lower().endswith(_SHAPE_SUFFIXES) for file in self.origins.values())
         return self.has_class_names or any(is_label_file)
 
-    def add_stamps(self, stamps: Mapping[str, str | None]) -> "FileSet":
+    def add_stamps(self, stamps: Mapping[str, str | None]) -> FileSet:
         """Return the set with the result of `read_stamps`, which then sends no request.
 
         Nothing is added if a stamp is unknown.

@@ -74,7 +74,7 @@ class Matcher:
     @classmethod
     def from_video(
         cls, video: FoundVideo, files: FileSet | None = None, option: str = "--masks "
-    ) -> "Matcher":
+    ) -> Matcher:
         """Return the matcher of a video's masks or other `files`, without a video file's length."""
         frames = [frame.name for frame in video.frames] or None
         location = str(video.path) if video.frames else video.url

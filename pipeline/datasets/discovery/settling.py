@@ -56,7 +56,7 @@ class EarlierSource(NamedTuple):
     is_gone: bool = False
 
     @classmethod
-    def inspect(cls, source: str, names: str, encoding: str = "") -> "EarlierSource":
+    def inspect(cls, source: str, names: str, encoding: str = "") -> EarlierSource:
         """Return the reading of a path or pattern. A URL is not asked whether it is gone."""
         if "://" in source:
             return cls(names, encoding)

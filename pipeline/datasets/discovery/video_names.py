@@ -50,7 +50,7 @@ class VideoNames:
         absent_paths: Sequence[str] = (),
         *,
         has_neighbours: bool = True,
-    ) -> "VideoNames":
+    ) -> VideoNames:
         """Return the index of `videos` by their URLs."""
         aliases = {v.url: found.list_aliases(v.name, v.path, not v.frames) for v in videos}
         # The frames of a pattern may lie in any folders.

@@ -199,7 +199,7 @@ def _find_recorded(
             continue
         try:
             all_findings.append(findings.find_videos(command, work_dir, SilentReporter()))
-        except (DataError, UsageError):  # the import says what is wrong, unless its videos are gone
+        except DataError, UsageError:  # the import says what is wrong, unless its videos are gone
             bases = [Path(patterns.locate_base(source)).resolve() for source in command.sources]
             paths = (v.path for v in recorded if any(map(Path(v.path).is_relative_to, bases)))
             if any(map(locations.has_frames, paths)):
@@ -208,7 +208,7 @@ def _find_recorded(
         for position, finding in enumerate(all_findings):
             try:
                 all_findings[position] = findings.find_labels(finding, dataset, recorded, work_dir)
-            except (DataError, UsageError):  # the import says what is wrong
+            except DataError, UsageError:  # the import says what is wrong
                 uncompared += source_record.list_changed(dataset)
     return all_findings, list(dict.fromkeys(map(str, uncompared)))
 

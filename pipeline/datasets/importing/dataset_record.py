@@ -106,7 +106,7 @@ def describe_found(
         has_content = content and os.path.getsize(video.frames[0].img)
         return replace(entry, content=content, images=images) if has_content else entry
 
-    return list(map(complete, entries, videos))
+    return list(map(complete, entries, videos, strict=True))
 
 
 def is_overwritten(entry: VideoEntry) -> bool:

@@ -62,7 +62,7 @@ class ImportCall(FrameSelection, MaskOptions):
     """The videos of the sources that `--remove` has excluded."""
 
     @classmethod
-    def from_settings(cls, sources: Sequence[str], settings: ImportSettings) -> "ImportCall":
+    def from_settings(cls, sources: Sequence[str], settings: ImportSettings) -> ImportCall:
         """Return the call that imports `sources` with `settings`."""
         call = cls(
             sources=tuple(sources),
@@ -79,7 +79,7 @@ class ImportCall(FrameSelection, MaskOptions):
         """Return whether this call imported exactly these files, folders and globs."""
         return set(map(os.path.realpath, self.sources)) == set(map(os.path.realpath, sources))
 
-    def repeats(self, earlier: "ImportCall") -> bool:
+    def repeats(self, earlier: ImportCall) -> bool:
         """Return whether this call covers all sources, masks and maps of an `earlier` call."""
         new, old = (call.convert_paths(os.path.realpath) for call in (self, earlier))
         has_videos = bool(old.sources) and set(old.sources) <= set(new.sources)
@@ -88,14 +88,14 @@ class ImportCall(FrameSelection, MaskOptions):
         has_maps = all(_supersedes(new_maps.get(key), path) for key, path in old_maps.items())
         return has_videos and has_maps and _supersedes(new.masks, old.masks)
 
-    def replaces_moved(self, earlier: "ImportCall") -> bool:
+    def replaces_moved(self, earlier: ImportCall) -> bool:
         """Return whether this call wrote all videos of an `earlier` one whose sources are gone."""
         is_gone = not any(map(source_paths.has_match, earlier.sources))
         return (
             is_gone and earlier.videos is not None and {*earlier.videos} <= {*(self.videos or ())}
         )
 
-    def convert_paths(self, convert: Callable[[str], str]) -> "ImportCall":
+    def convert_paths(self, convert: Callable[[str], str]) -> ImportCall:
         """Return the call with `convert` applied to each of its paths."""
         maps = (text.partition("=") for text in self.maps)
         return replace(

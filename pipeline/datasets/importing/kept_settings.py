@@ -7,7 +7,6 @@ import os
 from collections.abc import Sequence
 from dataclasses import replace
 from pathlib import Path
-from typing import TypeVar
 
 from vsodpipe.datasets import source_paths, user_maps
 from vsodpipe.datasets.importing import import_record
@@ -18,8 +17,6 @@ from vsodpipe.errors import shell
 from vsodpipe.io.set_aside import FileKeeper
 from vsodpipe.runtime.option_fields import NONE, collect_given, format_flags, inherit_options
 from vsodpipe.runtime.progress import Reporter
-
-Settings = TypeVar("Settings", bound=ImportSettings)
 
 
 def list_commands(
@@ -77,7 +74,7 @@ def _has_map_files(text: str) -> bool:
     return source_paths.has_any_file(text.partition("=")[2])
 
 
-def inherit_settings(
+def inherit_settings[Settings: ImportSettings](
     settings: Settings, folder: Path, sources: Sequence[str], reporter: Reporter
 ) -> Settings:
     """Return `settings` with unset options taken from earlier imports into `folder`; report these.
@@ -124,7 +121,9 @@ def inherit_settings(
     )
 
 
-def inherit_reading(settings: Settings, folder: Path, reporter: Reporter) -> Settings:
+def inherit_reading[Settings: ImportSettings](
+    settings: Settings, folder: Path, reporter: Reporter
+) -> Settings:
     """Do the same for a benchmark, whose masks all come from one command."""
     kept = settings.inherit_from(import_record.read_applied_reading(folder))
     if not kept:

@@ -43,7 +43,7 @@ class SplitFiles:
     """Path of the list of videos, relative to the source."""
     official: frozenset[str]
     """The names on the card that the videos may have."""
-    denser: "SplitFiles | None" = None
+    denser: SplitFiles | None = None
     """Another folder of the split that has more frames, as `train_all_frames` of YouTube-VOS."""
 
     @property

@@ -14,7 +14,6 @@ Source: documentation and public loaders of the datasets.
 """
 
 from pathlib import Path
-from typing import TypeVar
 
 import cv2
 import numpy as np
@@ -28,7 +27,6 @@ from vsodpipe.io.images import check_size, image_size
 
 Mask = NDArray[np.bool_]
 Levels = NDArray[np.uint8]
-T = TypeVar("T", bound=np.generic)
 
 LOSSLESS = (".png", ".bmp", ".tif", ".tiff", ".pgm", ".ppm")
 """Suffixes of formats in which intermediate levels are soft edges, not compression noise."""
@@ -121,6 +119,6 @@ def _read_first_channel(path: Path) -> Levels:
     return np.ascontiguousarray(values if pixels.index is None else values[pixels.index])
 
 
-def _require_size(path: Path, mask: NDArray[T], size: tuple[int, int]) -> NDArray[T]:
+def _require_size[T: np.generic](path: Path, mask: NDArray[T], size: tuple[int, int]) -> NDArray[T]:
     check_size(path, mask.shape, size, "like its frame", "Restore the files.")
     return mask

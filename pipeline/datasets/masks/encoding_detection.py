@@ -384,4 +384,4 @@ def _measure_border_share(histogram: Histogram, default: int, candidate: int) ->
     least = min(histogram.pixels[histogram.codes == code].sum() for code in (default, candidate))
     border = histogram.border if histogram.border.any() else histogram.pixels  # it may be all void
     at_border = border[histogram.codes == candidate].sum() / border.sum()
-    return float(at_border), least > MIN_USUAL_FOREGROUND * histogram.pixels.sum()
+    return float(at_border), bool(least > MIN_USUAL_FOREGROUND * histogram.pixels.sum())

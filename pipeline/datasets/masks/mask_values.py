@@ -5,8 +5,6 @@ border. `detect_cut_outs` recognises cut-outs: copies of the frames in which eve
 objects has one colour.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Sequence
 from dataclasses import dataclass, replace

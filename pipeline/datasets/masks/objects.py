@@ -10,7 +10,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
 from itertools import zip_longest
 from pathlib import Path, PurePath
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 
 import numpy as np
 from numpy.typing import NDArray
@@ -21,7 +21,6 @@ from vsodpipe.errors import DataError, few
 from vsodpipe.io import images
 from vsodpipe.io.files import read_bytes
 
-P = TypeVar("P", bound=PurePath)
 IDs = NDArray[np.uint16]
 Region = NDArray[np.intp]
 """The pixels of an object, as indices into its flattened frame."""
@@ -157,7 +156,7 @@ def decode_labels(path: str | Path, data: bytes) -> IDs:
     return decode_objects(path, data, MaskEncoding("colour")).object_ids
 
 
-def number_files(frames: Iterable[Sequence[P]]) -> dict[P, int]:
+def number_files[P: PurePath](frames: Iterable[Sequence[P]]) -> dict[P, int]:
     """Assign object IDs to the masks of a video that has a separate file for each object.
 
     The parts of folder and name that differ within a frame name the object: `cat` and `dog` for

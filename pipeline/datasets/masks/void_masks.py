@@ -2,16 +2,13 @@
 
 from collections.abc import Iterable
 from pathlib import Path
-from typing import TypeVar
 
 from vsodpipe.datasets.masks import mask_decoding
 from vsodpipe.datasets.masks.mask_decoding import PixelValues
 from vsodpipe.io.files import read_bytes
 
-File = TypeVar("File", bound=str | Path)
 
-
-def find_void_masks(files: Iterable[File], void: PixelValues | None) -> set[File]:
+def find_void_masks[File: str | Path](files: Iterable[File], void: PixelValues | None) -> set[File]:
     """Return the `files` that have only `void` pixels. Raises DataError for a damaged file."""
     if void is None:
         return set()

@@ -237,5 +237,5 @@ def is_folder(path: Path) -> bool:
         return stat.S_ISDIR(path.stat().st_mode)
     except PermissionError as error:
         raise make_read_error(path, error) from error
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return False

@@ -18,11 +18,9 @@ from datetime import date
 from itertools import pairwise
 from pathlib import PurePath
 from statistics import multimode
-from typing import TypeVar
 
 from vsodpipe.errors import DataError
 
-P = TypeVar("P", bound=PurePath)
 DIGITS = re.compile(r"[0-9]+")
 _PARTS = re.compile(r"([0-9]+)")
 _SECONDS = re.compile(r"([^0-9]*[0-9]+)(?:\.([0-9]+))?([^0-9]*)")
@@ -44,7 +42,7 @@ def parse_frame_numbers(names: Iterable[str]) -> dict[str, int]:
     # Pad each column to one width before joining the groups, so that `1_9` precedes `1_10`.
     widths = [max(map(len, column)) for column in zip(*groups_of.values(), strict=True)]
     numbered = {
-        name: int("".join(map(str.zfill, groups_of[text], widths)))
+        name: int("".join(map(str.zfill, groups_of[text], widths, strict=True)))
         for name, text in normalised.items()
         if text in groups_of
     }
@@ -166,7 +164,7 @@ def _pad_decimals(texts: dict[str, str]) -> dict[str, str]:
     return padded_texts
 
 
-def sort_frames(files: Iterable[P]) -> dict[str, P]:
+def sort_frames[P: PurePath](files: Iterable[P]) -> dict[str, P]:
     """Return the frames of a video by name, in order.
 
     Raises DataError for a file name without a number, and for two files with the same number.

@@ -9,9 +9,8 @@ others. So an offset is refused, except in an official download and in flow, whi
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import PurePath
-from typing import Generic
 
-from vsodpipe.datasets.naming.frame_names import DIGITS, P
+from vsodpipe.datasets.naming.frame_names import DIGITS
 from vsodpipe.datasets.pairing.inference import Reading, infer_readings
 from vsodpipe.datasets.pairing.matcher import NamedFiles, read_offset
 from vsodpipe.errors import DataError, counted
@@ -31,7 +30,7 @@ class FramesByName:
 
 
 @dataclass(frozen=True)
-class FileMatch(Generic[P]):
+class FileMatch[P: PurePath]:
     """Files of one kind, such as masks or flow, matched to the frames of a video."""
 
     files: dict[str, tuple[P, ...]]
@@ -64,7 +63,7 @@ class FileMatch(Generic[P]):
             )
 
 
-class FolderPairing(Generic[P]):
+class FolderPairing[P: PurePath]:
     """The files of one kind in a dataset folder, which are read by one pattern.
 
     Args:
@@ -113,12 +112,12 @@ class FolderPairing(Generic[P]):
         return match.require_one_per_frame()
 
 
-def pair_files(frames: Collection[str], files: Sequence[P], noun: str) -> dict[str, P]:
+def pair_files[P: PurePath](frames: Collection[str], files: Sequence[P], noun: str) -> dict[str, P]:
     """Return the result of `FolderPairing.pair` for a video that is a source by itself."""
     return FolderPairing({"": (frames, files)}, noun).pair("", frames, files)
 
 
-def match_files(frames: Iterable[str], files: Iterable[P]) -> FileMatch[P]:
+def match_files[P: PurePath](frames: Iterable[str], files: Iterable[P]) -> FileMatch[P]:
     """Match files of one kind to frames; see `match_names`."""
     files = list(files)
     match = match_names(frames, (file.stem for file in files))
@@ -161,7 +160,9 @@ def _apply(video: NamedFiles, pattern: str) -> tuple[dict[str, str], int]:
     return {name: place.frame for name, place in places.items()}, read_offset(pattern)
 
 
-def _group_files(files: Sequence[P], frame_of: Mapping[str, str], shift: int = 0) -> FileMatch[P]:
+def _group_files[P: PurePath](
+    files: Sequence[P], frame_of: Mapping[str, str], shift: int = 0
+) -> FileMatch[P]:
     """Return the `files` by frame, given the frame of each stem that has one."""
     by_frame: dict[str, tuple[P, ...]] = {}
     for file in files:

@@ -249,9 +249,7 @@ class SampledVideo:
         """Offset -> how well the masks fit the previous (-1), same (0) and next (1) frame."""
         return {n: self.measure_fit(self, list(self.contours), n) for n in (-1, 0, 1)}
 
-    def measure_fit(
-        self, frame_video: "SampledVideo", probes: Sequence[int], offset: int = 0
-    ) -> Fit:
+    def measure_fit(self, frame_video: SampledVideo, probes: Sequence[int], offset: int = 0) -> Fit:
         """Return the mean fit of this video's masks at `probes` on the frames of `frame_video`."""
         fits = [measure_fit(self.contours[n], frame_video.read_frame(n + offset)) for n in probes]
         return Fit(*np.mean(fits, axis=0).tolist())

@@ -14,7 +14,7 @@ import warnings
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 import cv2
 import numpy as np
@@ -27,8 +27,6 @@ from vsodpipe.errors import DataError
 from vsodpipe.io.files import make_read_error, read_bytes, summarise_error
 from vsodpipe.io.images.bit_depth import LevelRange
 from vsodpipe.runtime.stamps import Stamp, read_stamp
-
-T = TypeVar("T")
 
 JPEG_SUFFIXES = (".jpg", ".jpeg", ".jfif")
 IMAGE_SUFFIXES = frozenset((*JPEG_SUFFIXES, *".png .bmp .webp .ppm .pgm .tif .tiff".split()))
@@ -103,7 +101,7 @@ def natural_key(text: str) -> list[tuple[int, str]]:
     return [(int(p), "") if p.isascii() and p.isdigit() else (-1, p) for p in parts]
 
 
-def sample_evenly(items: Sequence[T], count: int) -> list[T]:
+def sample_evenly[T](items: Sequence[T], count: int) -> list[T]:
     """Return `count` evenly spaced `items`, or all if there are fewer.
 
     They are the centres of equal parts, as the first and last frame of a video often show little.
@@ -361,7 +359,7 @@ def explained(path: str | Path) -> Iterator[None]:
     """Raise DataError if the image in `path` cannot be opened or decoded during the block."""
     try:
         yield
-    except (DataError, MemoryError):
+    except DataError, MemoryError:
         raise
     except Image.DecompressionBombError as error:
         raise DataError(f"{path}: more pixels than the limit of {MAX_PIXELS}.") from error

@@ -69,13 +69,13 @@ class FileStatus:
         return f"{self.size or 0} {self.version}"
 
     @classmethod
-    def parse_stamp(cls, stamp: str) -> "FileStatus":
+    def parse_stamp(cls, stamp: str) -> FileStatus:
         """Return the status that has this `stamp`."""
         size, _, version = stamp.partition(" ")
         return cls(int(size) or None, version)
 
     @classmethod
-    def parse_info(cls, info: Mapping[str, Any]) -> "FileStatus":
+    def parse_info(cls, info: Mapping[str, Any]) -> FileStatus:
         """Return the status in what fsspec knows about a file."""
         created = info.get("created") or ""
         if isinstance(created, datetime):  # listings have it as a number

@@ -6,12 +6,11 @@ fsspec repeats no HTTP request, and its file systems share neither retries nor e
 import random
 import time
 from collections.abc import Callable
-from typing import Literal, TypeVar
+from typing import Literal
 
 from vsodpipe.errors import MissingFileError, RefusedError, RemoteError, VsodpipeError
 from vsodpipe.redaction import has_secrets
 
-T = TypeVar("T")
 Action = Literal["read", "listed", "written", "deleted"]
 
 ATTEMPTS = 8
@@ -32,7 +31,7 @@ _STATUS_ATTRIBUTES = ("status", "status_code", "code")
 """Where the exceptions of aiohttp, of Azure and of gcsfs have the HTTP status."""
 
 
-def retry(request: Callable[[], T], url: str, action: Action = "read") -> T:
+def retry[T](request: Callable[[], T], url: str, action: Action = "read") -> T:
     """Return `request()`, trying up to ATTEMPTS times with growing pauses.
 
     Raises MissingFileError or RefusedError at once, and RemoteError after the last attempt; their

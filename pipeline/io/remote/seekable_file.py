@@ -40,7 +40,7 @@ class RemoteFile:
     version: str = ""
 
     @classmethod
-    def locate(cls, url: str, stamp: str | None = None) -> "RemoteFile":
+    def locate(cls, url: str, stamp: str | None = None) -> RemoteFile:
         """Return the file as it was when it had the `stamp`; without one, as it is now."""
         status = remote.read_status(url) if stamp is None else FileStatus.parse_stamp(stamp)
         return cls(url, status.size, status.version)
@@ -57,7 +57,7 @@ class RemoteFile:
         return self._blocks.compute_sha256()
 
     @cached_property
-    def _blocks(self) -> "_Blocks":
+    def _blocks(self) -> _Blocks:
         return _Blocks(self.url, FileStatus(self.size, self.version))
 
 

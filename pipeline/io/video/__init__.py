@@ -44,7 +44,7 @@ Location = str | Path | RemoteFile
 Size = tuple[int, int]
 LazyImage = Callable[[], Image]
 """Converts a decoded frame to RGB, which frames that are skipped do not need."""
-NumberedFrames = Generator[tuple[int, LazyImage], None, None]
+NumberedFrames = Generator[tuple[int, LazyImage]]
 
 
 def ignore(_: str) -> None:
@@ -105,7 +105,7 @@ def timed_frames(
 
 def decode_lazily(
     path: Location, warn: Warn | None, say: Warn = ignore, needed_size: Size | None = None
-) -> Generator[tuple[float, LazyImage], None, None]:
+) -> Generator[tuple[float, LazyImage]]:
     """Yield each frame's time and a function that converts it to RGB.
 
     `warn` and `say` are as in `frames`, and `needed_size` as in `RgbConverter`.
@@ -204,7 +204,8 @@ def pixel(path: Location) -> Fraction:
     if is_stack(path):
         return Fraction(1)
     with open_stream(path) as (_, stream):
-        shape = stream.sample_aspect_ratio or Fraction(1)
+        ratio = stream.sample_aspect_ratio
+        shape = Fraction(ratio.numerator, ratio.denominator) if ratio else Fraction(1)
         context = stream.codec_context
         is_rotated = shape != 1 and size(path) != (context.height, context.width)
         return 1 / shape if is_rotated else shape
@@ -309,8 +310,6 @@ def read_times_from_packets(path: Location) -> list[float]:
 def open_container(source: str | BinaryIO) -> InputContainer:
     """Open an absolute path or a file object. Its title and other tags may be in any encoding."""
     options = {"format_whitelist": _FORMATS, "protocol_whitelist": "file"}
-    if int(av.__version__.partition(".")[0]) < 19:  # later ones accept any tag, and not this option
-        return av.open(source, "r", container_options=options, metadata_errors="replace")
     return av.open(source, "r", container_options=options)
 
 
@@ -426,7 +425,9 @@ def describe_distortion(stream: VideoStream, first_numbers: Mapping[Size, int]) 
 
 def is_placeholder(packet: Packet) -> bool:
     """Return whether a packet of XviD or DivX only fills a tick, and need not give a frame."""
-    return packet.size <= _PLACEHOLDER_BYTES and packet.stream.codec_context.name == "mpeg4"
+    if packet.size > _PLACEHOLDER_BYTES or packet.stream is None:
+        return False
+    return bool(packet.stream.codec_context.name == "mpeg4")
 
 
 def _check_limit(path: Location, frames: int, limit: int | None) -> None:

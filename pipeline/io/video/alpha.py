@@ -38,7 +38,7 @@ def _decode_with_alpha(path: Path) -> Iterator[VideoFrame]:
         try:
             decoder = av.VideoCodecContext.create(name, "r")
             for packet in container.demux(stream):
-                yield from decoder.decode(packet)  # type: ignore[attr-defined]
+                yield from decoder.decode(packet)  # type: ignore[misc]  # it decodes only video
         except (av.FFmpegError, ValueError) as error:
             raise DataError(
                 f"{path}: its alpha channel cannot be decoded ({summarise_error(error)}). Export "

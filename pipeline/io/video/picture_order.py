@@ -142,7 +142,7 @@ class PictureOrder:
         read_unit = self._read_h264_unit if self._codec == "h264" else self._read_hevc_unit
         try:
             return any(read_unit(unit, pts) for unit in units if unit)
-        except (ValueError, LookupError):  # damaged, or a parameter set is missing
+        except ValueError, LookupError:  # damaged, or a parameter set is missing
             self._is_regular = False
             return False
 

@@ -152,7 +152,7 @@ def _read_packets(location: Location, *, is_checked: bool = True) -> _Packets:
                     if packet.is_keyframe:
                         check_cancelled()
                         key_stamps.append(packet.pts)
-        except (av.FFmpegError, IndexError):  # decoding the whole file tells whether it matters
+        except av.FFmpegError, IndexError:  # decoding the whole file tells whether it matters
             is_exact = False
         time_base = float(stream.time_base or 0)
     shown, keys = np.unique(np.array(stamps)), np.array(key_stamps)

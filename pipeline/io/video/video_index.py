@@ -376,5 +376,5 @@ def has_same_format(frame: VideoFrame, first: VideoFrame) -> bool:
 def compute_checksum(frame: VideoFrame) -> int:
     """Return the CRC-32 of a frame's first plane, without the padding of its rows."""
     plane = frame.planes[0]
-    rows = np.frombuffer(plane, np.uint8)[: plane.height * plane.line_size]  # type: ignore[call-overload]
+    rows = np.frombuffer(plane, np.uint8)[: plane.height * plane.line_size]
     return zlib.crc32(rows.reshape(plane.height, -1)[:, : plane.width].tobytes())

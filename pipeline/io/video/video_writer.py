@@ -72,7 +72,7 @@ def read_comment(file: Path) -> str:
         with open_container(str(file.absolute())) as container:
             tags = container.metadata
             return tags.get("comment") or tags.get("COMMENT", "")  # in WebM
-    except (av.FFmpegError, ValueError):
+    except av.FFmpegError, ValueError:
         return ""
 
 

@@ -37,7 +37,7 @@ def read_nodes(store: OutputFolder) -> dict[str, Any]:
     try:
         root = json.loads(store.read(METADATA_FILE) or b"")
         return dict(root["consolidated_metadata"]["metadata"])
-    except (DataError, RefusedError, OSError, ValueError, KeyError, TypeError):
+    except DataError, RefusedError, OSError, ValueError, KeyError, TypeError:
         return {}
 
 

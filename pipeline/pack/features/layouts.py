@@ -77,7 +77,7 @@ class ShardPlan:
     """The bytes of each shard."""
 
     @classmethod
-    def divide_frames(cls, layout: FeatureLayout, frames: Sequence[int]) -> "ShardPlan":
+    def divide_frames(cls, layout: FeatureLayout, frames: Sequence[int]) -> ShardPlan:
         frames_by_shard: dict[int, list[int]] = {}
         for frame in frames:
             frames_by_shard.setdefault(frame // layout.shard_frames, []).append(frame)

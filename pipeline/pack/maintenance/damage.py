@@ -63,7 +63,7 @@ def find_wrong_sizes(
                 (group,) = (g for g in metadata["groups"] if g["path"] == shard.group.path)
                 if sizes[file] not in (None, group["bytes"][array][shard.number]):
                     wrong_size_files.add(file)
-            except (LookupError, TypeError, ValueError):  # also damaged metadata
+            except LookupError, TypeError, ValueError:  # also damaged metadata
                 wrong_size_files.add(file)
     return wrong_size_files
 

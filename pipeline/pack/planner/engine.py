@@ -2,7 +2,6 @@
 
 from dataclasses import replace
 from functools import partial
-from typing import TypeVar
 
 from vsodpipe.flows import job as flow_job
 from vsodpipe.flows.compute import workers
@@ -13,10 +12,10 @@ from vsodpipe.pack.sources.memory.source import (
 )
 from vsodpipe.runtime.progress import Reporter
 
-S = TypeVar("S", DecodedSource, MemorySource)
 
-
-def attach_engine(source: S, options: PackOptions, reporter: Reporter) -> S:
+def attach_engine[S: (DecodedSource, MemorySource)](
+    source: S, options: PackOptions, reporter: Reporter
+) -> S:
     """Load the engine, if any. Its fingerprint replaces the empty one in the source's settings."""
     if options.engine is None:
         return source

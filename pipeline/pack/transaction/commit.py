@@ -241,7 +241,7 @@ def abandon_work(journal: PackJournal, metadata: Mapping[str, Any]) -> None:
             for array in metadata["arrays"]
             for number in range(group.shards)
         }
-    except (ValueError, TypeError, KeyError):  # corrupt metadata: any shard may be needed
+    except ValueError, TypeError, KeyError:  # corrupt metadata: any shard may be needed
         journal.discard()
         return
     files = journal.output.list_files()

@@ -1,7 +1,6 @@
 """Before a command opens a store: finishing an interrupted update, and restoring its metadata."""
 
 from collections.abc import Callable
-from typing import TypeVar
 
 from vsodpipe.io import remote
 from vsodpipe.pack.maintenance import damage
@@ -10,10 +9,8 @@ from vsodpipe.pack.transaction.journal import PackJournal
 from vsodpipe.store.spare_metadata import DamagedMetadataError
 from vsodpipe.store.updates import COMMIT, UnfinishedUpdateError, refuse_unfinished
 
-T = TypeVar("T")
 
-
-def open_after_finishing(open_stores: Callable[[], T], say: Callable[[str], None]) -> T:
+def open_after_finishing[T](open_stores: Callable[[], T], say: Callable[[str], None]) -> T:
     """Return `open_stores()`, after repairing any store that makes it fail.
 
     If it fails on an interrupted update or on damaged metadata, that store is repaired and the call

@@ -75,7 +75,7 @@ class PackJournal:
     def load_damaged(self) -> set[str]:
         try:
             return set(json.loads(self.output.read(DAMAGED) or b"[]"))
-        except (ValueError, TypeError):  # the next check writes it again
+        except ValueError, TypeError:  # the next check writes it again
             return set()
 
     def save_scans(self, selection: str, data: bytes) -> None:

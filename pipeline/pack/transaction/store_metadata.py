@@ -12,6 +12,7 @@ from typing import Any
 
 import cv2
 import numpy as np
+from numpy.typing import NDArray
 
 from vsodpipe import __version__
 from vsodpipe.arrays import SOFT_MASKS
@@ -170,7 +171,7 @@ def _build_store_tables(
     ]
     frame_count = layout.offsets[-1]
     name_bytes = max(video_tables["frame_name"].shape[1] for video_tables in tables_by_video)
-    tables = {
+    tables: dict[str, NDArray[Any]] = {
         f"has_{array}": np.zeros(frame_count, bool) for array in layout.arrays if array != "img"
     }
     tables["source_frame"] = np.zeros(frame_count, np.int32)

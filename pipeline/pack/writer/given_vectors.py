@@ -6,7 +6,7 @@
 from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import dataclass
-from typing import Any, Generic
+from typing import Any
 
 import numpy as np
 from numpy.typing import NDArray
@@ -15,7 +15,7 @@ from vsodpipe.arrays import STEPS, VECTOR_ARRAYS
 from vsodpipe.errors import DataError
 from vsodpipe.flows.foreign import vector_check
 from vsodpipe.io import images
-from vsodpipe.pack.source import PackSource, V
+from vsodpipe.pack.source import PackSource, PackVideo
 from vsodpipe.pack.writer.layout import ShardLayout, Span, StoredState
 from vsodpipe.pack.writer.rows import StoredRows, fetch_stored_rows, resize_frame, scale_flow
 from vsodpipe.runtime.progress import Reporter
@@ -23,7 +23,7 @@ from vsodpipe.store import shards
 
 
 @dataclass(frozen=True)
-class GivenVectors(Generic[V]):
+class GivenVectors[V: PackVideo]:
     """The vectors of the videos in `layout`, which an update of the store `stored` will have."""
 
     source: PackSource[V]

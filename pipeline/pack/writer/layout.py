@@ -12,11 +12,11 @@ from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import cached_property
 from itertools import accumulate
-from typing import Any, Generic, NamedTuple
+from typing import Any, NamedTuple
 
 from vsodpipe.arrays import SOFT_MASKS, sort_names
 from vsodpipe.io.precision import unify_precision
-from vsodpipe.pack.source import PackVideo, V
+from vsodpipe.pack.source import PackVideo
 from vsodpipe.store import h264, schema, zarr_format
 from vsodpipe.store.settings import PackSettings, Size
 
@@ -72,7 +72,7 @@ def choose_capacity(settings: PackSettings, arrays: tuple[str, ...], size: Size)
 
 
 @dataclass(frozen=True)
-class ShardLayout(Generic[V]):
+class ShardLayout[V: PackVideo]:
     """The videos of a store in order, and where their frames lie."""
 
     videos: Sequence[V]
@@ -204,7 +204,7 @@ class ShardChange:
 
 
 @dataclass(frozen=True)
-class StoredState(Generic[V]):
+class StoredState[V: PackVideo]:
     """The shards that a store has before an update, and their damage."""
 
     url: str
@@ -282,13 +282,13 @@ class StoredState(Generic[V]):
         return shard.number < self.occupied.get(shard.group.path, 0)
 
 
-def describe_stored(
+def describe_stored[V: PackVideo](
     url: str, metadata: Mapping[str, Any], videos: list[V], settings: PackSettings
 ) -> StoredState[V]:
     """Return the state of a store. `videos` is empty if nothing of it is to be reused."""
     try:
         groups = [schema.SizeGroup(**values) for values in metadata.get("groups", ())]
-    except (ValueError, TypeError):  # a corrupt store can be replaced
+    except ValueError, TypeError:  # a corrupt store can be replaced
         groups = []
     layout = ShardLayout(videos, settings, read_capacities(groups if videos else ()))
     occupied = {group.path: group.shards for group in groups if settings.container == "zarr"}

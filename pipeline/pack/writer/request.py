@@ -4,18 +4,18 @@ import os
 from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Any, Generic
+from typing import Any
 
 from vsodpipe.datasets.attributes.kept_tables import TableReader
 from vsodpipe.datasets.user_maps import MapName
 from vsodpipe.flows.still_frames import StillFrames
-from vsodpipe.pack.source import Listing, PackSource, V
+from vsodpipe.pack.source import Listing, PackSource, PackVideo
 from vsodpipe.pack.writer.layout import ShardLayout
 from vsodpipe.pack.writer.shard_writer import ShardTask
 
 
 @dataclass(frozen=True)
-class PackRequest(Generic[V]):
+class PackRequest[V: PackVideo]:
     """What to pack, and where."""
 
     source: PackSource[V]

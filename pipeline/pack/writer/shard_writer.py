@@ -12,8 +12,6 @@ as finished, so that an interrupted job does not write it again.
 A *row* is a dict with the arrays of one frame, and a *cell* is one of these arrays; see `rows`.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Generator, Iterable, Iterator, Sequence
 from concurrent.futures import Future
@@ -32,7 +30,7 @@ from vsodpipe.flows.files import quantise_flow
 from vsodpipe.flows.output.writers import MotionLimiter
 from vsodpipe.flows.still_frames import StillFrames
 from vsodpipe.io.video import video_index
-from vsodpipe.pack.source import PackSource, V
+from vsodpipe.pack.source import PackSource, PackVideo
 from vsodpipe.pack.transaction.journal import PackJournal, ShardNote
 from vsodpipe.pack.writer.layout import ShardChange, ShardLayout, Span, StoredState, add_soft_array
 from vsodpipe.pack.writer.rows import (
@@ -90,7 +88,7 @@ class ShardTask:
     segments: tuple[Segment, ...]
 
 
-def plan_task(
+def plan_task[V: PackVideo](
     source: PackSource[V], layout: ShardLayout[V], stored: StoredState[V], change: ShardChange
 ) -> ShardTask:
     """Return the task for a `change`. Arrays that the store has are copied, the others are read."""
@@ -103,7 +101,7 @@ def plan_task(
     return ShardTask(shard.group, shard.number, change.arrays, change.key, is_staged, segments)
 
 
-def _plan_segment(
+def _plan_segment[V: PackVideo](
     source: PackSource[V], stored: StoredState[V], video: V, span: Span, arrays: Sequence[str]
 ) -> Segment:
     arrays_by_indices: dict[range | None, list[str]] = {}
@@ -325,7 +323,7 @@ def open_encoder(
         yield Encoder(context, threads, submit, decoded)
 
 
-def _decode_frames(segments: Iterable[Segment]) -> Generator[Image, None, None]:
+def _decode_frames(segments: Iterable[Segment]) -> Generator[Image]:
     for segment in segments:
         for reader in segment.readers:
             if reader.decodes_ahead:

@@ -11,7 +11,7 @@ from functools import partial
 from itertools import product
 from pathlib import Path
 from posixpath import dirname
-from typing import Any, Generic
+from typing import Any
 
 from vsodpipe.attribute_table import AttributeTable
 from vsodpipe.datasets import keeping
@@ -24,7 +24,7 @@ from vsodpipe.io import derived
 from vsodpipe.io.output import OutputFolder
 from vsodpipe.pack.features import feature_index
 from vsodpipe.pack.maintenance import damage, ledger
-from vsodpipe.pack.source import ListContext, Listing, Provenance, V
+from vsodpipe.pack.source import ListContext, Listing, PackVideo, Provenance
 from vsodpipe.pack.sources.added_maps import add_maps
 from vsodpipe.pack.sources.old_sources import OldSources
 from vsodpipe.pack.space_check import StoreContent, warn_of_full_disk
@@ -65,7 +65,9 @@ A failure that the store has recorded already does not count.
 """
 
 
-def pack_store(request: PackRequest[V], cluster: Cluster, reporter: Reporter) -> PackResult:
+def pack_store[V: PackVideo](
+    request: PackRequest[V], cluster: Cluster, reporter: Reporter
+) -> PackResult:
     """Create or update a store, so that it has the videos of its source.
 
     Only the missing frames are read, and an interrupted job continues.
@@ -110,7 +112,7 @@ def _read_skip_reasons(target: Destination) -> set[str]:
     return {redact(entry["reason"]) for entry in metadata.get("skipped", ())}
 
 
-def _update_store(
+def _update_store[V: PackVideo](
     request: PackRequest[V],
     target: Destination,
     failed: Mapping[str, str],
@@ -195,7 +197,7 @@ def _update_store(
     )
 
 
-def _has_unchecked_vectors(request: PackRequest[V], provenance: Provenance) -> bool:
+def _has_unchecked_vectors[V: PackVideo](request: PackRequest[V], provenance: Provenance) -> bool:
     """Return whether a user gives vectors to this store, and not to a dataset or store before."""
     record = provenance.vectors or {}
     is_from_files = "made_from" in record or "store" in record
@@ -203,7 +205,7 @@ def _has_unchecked_vectors(request: PackRequest[V], provenance: Provenance) -> b
     return is_given(record) and not (is_from_files or is_copied)
 
 
-class _StoreUpdate(Generic[V]):
+class _StoreUpdate[V: PackVideo]:
     """One update of a locked store. The constructor finishes an interrupted commit."""
 
     def __init__(

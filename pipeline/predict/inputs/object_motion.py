@@ -63,7 +63,9 @@ class ObjectMotion:
         grey = _to_small_grey(img)
         size = grey.shape[::-1]
         objects = [cv2.resize(mask.view(np.uint8) * 255, size) > 0 for mask in masks]
-        is_alike = self._moving_objects and all(map(_is_alike, objects, self._moving_objects))
+        is_alike = self._moving_objects and all(
+            map(_is_alike, objects, self._moving_objects, strict=False)
+        )
         if is_alike and self._unchecked < CHECK_INTERVAL - 1:
             is_static = [False] * len(objects)
             self._unchecked += 1

@@ -68,7 +68,7 @@ def _detect_runs(frames: Iterable[TimedFrame], max_length: int | None) -> Iterat
     if not head:
         return
     thumbnails = [thumbnail for _, thumbnail in head]
-    largest = max(map(_measure_change, thumbnails, thumbnails[1:]), default=0.0)
+    largest = max(map(_measure_change, thumbnails, thumbnails[1:], strict=False), default=0.0)
     changes = deque([largest] * RECENT_CHANGES, RECENT_CHANGES)
     original, reference = head[0]
     previous = reference

@@ -121,7 +121,7 @@ class Frames:
         """What `unpack` or `export` has recorded in the folder of the frames."""
         return FolderRecord.model_validate_json(self.record or "{}")
 
-    def selects_like(self, other: "Frames") -> bool:
+    def selects_like(self, other: Frames) -> bool:
         """Return whether two scans store the frames of the same positions and names."""
         return self.numbers == other.numbers and self.list_names() == other.list_names()
 

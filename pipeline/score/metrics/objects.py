@@ -104,7 +104,12 @@ def _make_proximity_test(points: Points, shape: tuple[int, ...]) -> Callable[[Po
     edge = np.zeros(last[:, 0] + 1, np.uint8)
     edge[*points - low] = 1
     is_near = boundary.dilate_boundary(edge, shape).view(bool)
-    return lambda others: others[:, is_near[*np.minimum(np.maximum(others - low, 0), last)]]
+
+    def select_near(others: Points) -> Points:
+        rows, columns = (others - low).clip(0, last)
+        return others[:, is_near[rows, columns]]
+
+    return select_near
 
 
 def _match_boundaries(

@@ -10,15 +10,13 @@ formula.
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field, replace
 from operator import attrgetter
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 import numpy as np
 from numpy.typing import NDArray
 
 from vsodpipe.errors import unknown
 from vsodpipe.score.metrics.frame import FrameScores
-
-Value = TypeVar("Value")
 
 
 class ScoredFrame(NamedTuple):
@@ -49,7 +47,7 @@ class Metric:
     is_share: bool = True
     """Whether `--percent` multiplies it by 100. MAE stays a fraction, as in papers."""
 
-    def as_percentage(self) -> "Metric":
+    def as_percentage(self) -> Metric:
         """Return the metric as `--percent` prints it."""
         return replace(self, scale=100) if self.is_share else self
 
@@ -124,6 +122,6 @@ def get_metric(name: str, kind: str = "metric") -> Metric:
     return METRICS[key]
 
 
-def rename_old_keys(values: Mapping[str, Value]) -> dict[str, Value]:
+def rename_old_keys[Value](values: Mapping[str, Value]) -> dict[str, Value]:
     """Return the `values` of a run's record with today's keys only."""
     return {OLD_KEYS.get(key, key): value for key, value in values.items()}

@@ -82,7 +82,7 @@ def find_users(settings: Settings) -> dict[str, Users]:
             elif not path.name.endswith(folders.STORE_SUFFIXES):
                 needed = find_folder_names(_list_link_targets(path))
             referred = needed | read_references(path)
-        except (VsodpipeError, OSError):  # a damaged store is repaired from its sources
+        except VsodpipeError, OSError:  # a damaged store is repaired from its sources
             referred = {folder.name for folder in settings.inputs.glob(f"{path.stem}-*")}
         for folder in referred:
             users.setdefault(folder, Users()).names.append(path.name)

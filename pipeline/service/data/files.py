@@ -99,7 +99,7 @@ def create_router(settings: Settings) -> APIRouter:
     return router
 
 
-def _add_folder(router: APIRouter, name: str, folder: "ServedFolder", content: str) -> None:
+def _add_folder(router: APIRouter, name: str, folder: ServedFolder, content: str) -> None:
     async def get_file(request: Request, path: str) -> Response:
         return await folder.get_response(os.path.normpath(path.lstrip("/")), request.scope)
 
@@ -176,7 +176,7 @@ class ServedFolder:
             if self._is_private(path) or not self._may_serve(real):
                 return "", None
             return real, os.stat(real)
-        except (OSError, ValueError):
+        except OSError, ValueError:
             return "", None
 
     def _may_serve(self, real: str) -> bool:

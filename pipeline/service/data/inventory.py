@@ -17,7 +17,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from itertools import chain
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 from urllib.parse import quote
 
 from vsodpipe.datasets import card, catalogue, scanning, video_layouts
@@ -29,8 +29,6 @@ from vsodpipe.resolve import names
 from vsodpipe.runtime.stamps import Stamp, read_stamp
 from vsodpipe.service.data import stores as store_contents
 from vsodpipe.service.server.settings import Settings
-
-T = TypeVar("T")
 
 FLAT_SECONDS = 10.0
 """Time for which the counts of a flat dataset are reused, as it has no folder for each video."""
@@ -121,7 +119,7 @@ class Inventory:
             self._paths = names.locate_datasets(self._settings.data)
         return self._paths.get(name)
 
-    def read_cached(
+    def read_cached[T](
         self, path: Path, make: Callable[[Path], T], seconds: float = math.inf
     ) -> T | None:
         """Return `make(path)`, cached until `path` changes; None if it cannot be read.
@@ -137,7 +135,7 @@ class Inventory:
                 cached: T = entry.value
                 return cached
             value = make(path)
-        except (OSError, ValueError, KeyError, TypeError, AttributeError, VsodpipeError):
+        except OSError, ValueError, KeyError, TypeError, AttributeError, VsodpipeError:
             return None
         # not cached while recent: a second change within one clock tick would be missed
         if time.time_ns() - stamp.mtime_ns > CLOCK_TICK_NS:

@@ -76,5 +76,5 @@ def _has_files(name: str, meaning: str, settings: Settings) -> bool:
         if patterns.is_pattern(path):
             return bool(patterns.PathPattern(path).files)
         return os.path.exists(path) or any(glob.iglob(path, recursive=True))
-    except (VsodpipeError, OSError):
+    except VsodpipeError, OSError:
         return False

@@ -36,7 +36,7 @@ def _has_changed(listing: _Listing) -> bool:
         return False
     try:
         return bool(snapshot.describe_changes(open_store(Path(url)), fingerprint, split))
-    except (DataError, OSError):
+    except DataError, OSError:
         return True
 
 

@@ -196,7 +196,7 @@ def _find_manifests(
             if not any(name in data for name in names):
                 continue
             outline = read_outline(file)
-        except (OSError, DataError):  # no command reads it either
+        except OSError, DataError:  # no command reads it either
             continue
         if splits := [s for s in outline.datasets if is_own(outline, s, file)]:
             yield file, outline, splits

@@ -211,7 +211,7 @@ def _check_scores(inventory: Inventory, run: Path, state: str) -> list[dict[str,
         files = (file, *folders.list_entries(run / "checkpoints"))
         times = tuple(path.stat().st_mtime_ns for path in files)
         faults = _find_outdated(file, times, time.monotonic() // SCORE_CHECK_SECONDS)
-    except (OSError, ValueError, KeyError, TypeError, AttributeError, VsodpipeError):
+    except OSError, ValueError, KeyError, TypeError, AttributeError, VsodpipeError:
         fault = "cannot be checked: maps or manifest are gone"
         return [{**row, "fault": fault, "is_outdated": False} for row in rows]
     checked = []

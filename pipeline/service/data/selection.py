@@ -164,7 +164,7 @@ class _OpenDatasets:
         """Return an image of a dataset, whose files are only checked again if that fails."""
         try:
             return render(self.get_latest(name))
-        except (VsodpipeError, HTTPException):  # it may have changed since it was opened
+        except VsodpipeError, HTTPException:  # it may have changed since it was opened
             return render(self.open_dataset(name))
 
     def open_dataset(self, name: str) -> _Snapshot:

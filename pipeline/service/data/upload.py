@@ -305,7 +305,7 @@ class Uploads:
             os.replace(part, whole)  # the check needs the suffix
         try:
             await run_in_threadpool(_check_content, whole, about, self._settings)
-        except (DataError, HTTPException):
+        except DataError, HTTPException:
             await run_in_threadpool(remove, folder)
             raise
         if about.get("sources") or about.get("inputs"):

@@ -92,7 +92,7 @@ def _read_upload_job(folder: Path) -> Any:
     """Return the latest job of an upload, None if it is gone."""
     try:
         return read_json(folder / record_files.UPLOAD)["job"]
-    except (DataError, OSError):
+    except DataError, OSError:
         return None
 
 

@@ -77,7 +77,7 @@ def _get_runner(request: Request) -> Runner:
 async def _find_job(request: Request, job: int) -> JobRecord:
     try:
         return _get_runner(request).get(job)
-    except (KeyError, OverflowError):
+    except KeyError, OverflowError:
         raise HTTPException(404, f"no such job: {str(job)[:40]}.") from None
 
 

@@ -289,7 +289,7 @@ class Runner:
         previous = self.progress.get(job)
         try:
             progress = self.progress[job] = {"job": job, **json.loads(line)["progress"]}
-        except (ValueError, KeyError, TypeError):  # a partial line of a killed process
+        except ValueError, KeyError, TypeError:  # a partial line of a killed process
             return
         progress["label"] = self.settings.hide_paths(progress["label"])
         if previous is not None and previous["label"] != progress["label"]:
@@ -353,5 +353,5 @@ class Runner:
                 return None
             # without NaN, which is invalid JSON for browsers
             return json.loads(self.get_output_file(job).read_bytes(), parse_constant=lambda _: None)
-        except (OSError, ValueError):
+        except OSError, ValueError:
             return None

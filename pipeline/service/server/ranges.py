@@ -202,7 +202,7 @@ def _send_part(connection: socket.socket, descriptor: int, offset: int, count: i
     """Send up to `count` bytes of a file, and return their number."""
     try:
         return os.sendfile(connection.fileno(), descriptor, offset, count)
-    except (BlockingIOError, ConnectionError):
+    except BlockingIOError, ConnectionError:
         raise
     except OSError:  # some versions of GPFS and ZFS refuse `sendfile`
         return connection.send(os.pread(descriptor, min(count, _READ_BYTES), offset))

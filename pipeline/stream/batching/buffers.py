@@ -13,7 +13,7 @@ import threading
 from collections.abc import Callable, Generator, Iterable
 from contextlib import suppress
 from contextvars import ContextVar
-from typing import Any, ParamSpec, Self, TypeVar
+from typing import Any, Self
 
 import numpy as np
 import torch
@@ -24,10 +24,6 @@ from torch.utils.data import get_worker_info
 from vsodpipe.runtime import cuda, pinned_memory
 from vsodpipe.runtime.background import map_ahead
 from vsodpipe.runtime.torch_threads import torch_thread_pool
-
-P = ParamSpec("P")
-T = TypeVar("T")
-R = TypeVar("R")
 
 MAX_SHAPES = 16
 """Shapes that are kept for reuse; a batch with references and all inputs has about 12."""
@@ -93,7 +89,7 @@ class Buffers:
             return arrays[-1]
 
 
-def pin_batches(function: Callable[P, R], is_enabled: bool) -> Callable[P, R]:
+def pin_batches[**P, R](function: Callable[P, R], is_enabled: bool) -> Callable[P, R]:
     """Return `function` such that the batches that it builds are pinned, if `is_enabled`."""
 
     def call_pinning(*arguments: P.args, **keywords: P.kwargs) -> R:
@@ -148,9 +144,9 @@ _UNUSED_REFCOUNT = _count_references([np.empty(0)], 0)
 """Reference count of an array that only the list holds; it depends on the Python version."""
 
 
-def map_in_order(
+def map_in_order[T, R](
     function: Callable[[T], R], items: Iterable[T], threads: int, depth: int
-) -> Generator[R, None, None]:
+) -> Generator[R]:
     """Yield `function(item)` for each item in order, computed ahead of time in threads.
 
     `depth` is the number of results to prepare ahead. The threads end with the iterator. With 0

@@ -43,7 +43,7 @@ class Fields(dict[str, Any]):
 
     colours = FlowColours.TURN
 
-    def to(self, device: torch.device | str | int, non_blocking: bool = False) -> "Fields":
+    def to(self, device: torch.device | str | int, non_blocking: bool = False) -> Fields:
         """Return a sample or batch with all tensors on `device`; see `Tensor.to`."""
         if not isinstance(device, (torch.device, str, int)):
             raise UsageError(
@@ -53,7 +53,7 @@ class Fields(dict[str, Any]):
         moved = {k: _move_tensors(v, device, non_blocking) for k, v in self.items()}
         return get_fields_type(self.colours)(moved)
 
-    def copy(self) -> "Fields":
+    def copy(self) -> Fields:
         """Return a shallow copy; that of `dict` would be a plain one."""
         return get_fields_type(self.colours)(self)
 
@@ -175,7 +175,7 @@ def _create_batch_type(names: tuple[str, ...], colours: FlowColours) -> type[Tup
     """Return the subclass of TupleBatch whose parts have these `names`."""
     batch_type = type("TupleBatch", (TupleBatch,), {"_fields": names, "colours": colours})
 
-    def restore_batch(values: Iterable[Any], layout: "_Layout") -> Any:
+    def restore_batch(values: Iterable[Any], layout: _Layout) -> Any:
         fields = _restore_fields(values, layout)
         return batch_type(fields[name] for name in names)
 

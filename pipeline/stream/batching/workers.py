@@ -118,9 +118,7 @@ class Workers:
         is_same = self._setup == (dataset, dataset.transform, count)
         return is_alive and is_same and not self._is_interrupted
 
-    def load_batches(
-        self, visits: Iterable[list[Visit]], pin_memory: bool
-    ) -> Generator[Any, None, None]:
+    def load_batches(self, visits: Iterable[list[Visit]], pin_memory: bool) -> Generator[Any]:
         """Yield the batch of each list of `visits`. Raises VsodpipeError if a worker dies.
 
         A nested loop over the same loader resets the DataLoader, which discards the prefetched
@@ -154,7 +152,7 @@ class Workers:
         except KeyboardInterrupt:
             self._is_interrupted = True
             raise
-        except (RuntimeError, OSError, EOFError):
+        except RuntimeError, OSError, EOFError:
             self._check_alive(_EXIT_SECONDS)
             raise
 

@@ -33,7 +33,7 @@ def choose_frames(frames: FrameChoice, video: str, frame_count: int) -> tuple[in
         return parse_frames(frames, video, frame_count, "frames")
     try:
         indices = tuple(range(frame_count)[frames])
-    except (TypeError, ValueError):
+    except TypeError, ValueError:
         indices = ()
     if not indices:
         raise UsageError(

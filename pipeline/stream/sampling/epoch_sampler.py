@@ -201,7 +201,7 @@ class EpochSampler:
             clips_per_video=self.clips_per_video,
         )
 
-    def list_visits(self, epoch: int, start: int) -> Generator[list[Visit], None, None]:
+    def list_visits(self, epoch: int, start: int) -> Generator[list[Visit]]:
         """Yield the visits of this rank for each step of `epoch`, from step `start` on.
 
         Meanwhile, the remote shards that come next are downloaded to the cache.
@@ -219,7 +219,7 @@ class EpochSampler:
 
     def _list_pass_visits(
         self, plan: order.EpochPlan, steps: range, epoch: int, offset: int
-    ) -> Generator[list[Visit], None, None]:
+    ) -> Generator[list[Visit]]:
         """Yield the visits of `steps` of a pass, which begins at position `offset` of `epoch`."""
         sample_count = len(plan.samples)
         batch_size = self.batch_size
@@ -277,7 +277,7 @@ class EpochSampler:
         self._is_epoch_set = True
         self._loop = None
 
-    def run_epoch(self, load: Load) -> Generator[Any, None, None]:
+    def run_epoch(self, load: Load) -> Generator[Any]:
         """Yield the batches that `load` makes of the next epoch's visits, and advance the position.
 
         While another loop is open, the first batch counts as a peek, and leaves the position alone.

@@ -18,7 +18,7 @@ import math
 from collections.abc import Iterable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from itertools import pairwise
-from typing import Any, TypeVar
+from typing import Any
 
 import numpy as np
 from numpy.typing import NDArray
@@ -28,7 +28,6 @@ from vsodpipe.stream.reading.readers import Reader
 
 REMOTE_WINDOW = 8
 """Default number of a remote store's shards that are shuffled together."""
-T = TypeVar("T")
 DOWNLOAD_THREADS = 2
 """Samples whose shards are prefetched at the same time."""
 SHARD_GROUP_SIZE = 8
@@ -84,7 +83,7 @@ class ShardWindow:
             next_id += len(used_shards)
         return shard_ids
 
-    def download_ahead(
+    def download_ahead[T](
         self,
         batches: Iterable[list[T]],
         sample_ids: NDArray[np.int64],
@@ -227,7 +226,7 @@ def _mix_neighbours(
     """
     starts_new_shard = np.diff(shard_ids, prepend=shard_ids[:1]) != 0
     shard_positions = np.cumsum(starts_new_shard)
-    shard_count = shard_positions.max(initial=0) + 1
+    shard_count = int(shard_positions.max(initial=0)) + 1
     period_count = max(1, shard_count - shards_in_use + 1)
     earliest = np.maximum(0, shard_positions + 1 - shards_in_use)
     latest = np.minimum(shard_positions + 1, period_count)

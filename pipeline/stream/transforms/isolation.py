@@ -18,7 +18,7 @@ from collections import deque
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import ExitStack, contextmanager, suppress
 from types import BuiltinFunctionType, CellType, CodeType, FunctionType, ModuleType
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 
 import numpy as np
 import torch
@@ -27,7 +27,6 @@ from torch.utils.data import get_worker_info
 from vsodpipe.stream.transforms import random_state
 from vsodpipe.stream.transforms.random_state import AnyGenerator
 
-T = TypeVar("T")
 MAX_OBJECTS = 500_000
 """Objects that a transform may refer to; with more, it takes too long to copy."""
 MAX_COPIED_BYTES = 2**20
@@ -37,7 +36,7 @@ _LEAF_TYPES = (str, bytes, int, float, np.ndarray, torch.Tensor, ModuleType, log
 
 
 @contextmanager
-def isolate(transform: T) -> Iterator[T]:
+def isolate[T](transform: T) -> Iterator[T]:
     """Yield a copy of `transform`; `seed_generators` also seeds the generators of that copy.
 
     Afterwards, the global generators and any that the copy shares with the original are restored.
@@ -129,7 +128,7 @@ class _FunctionState(NamedTuple):
     attributes: dict[str, Any]
 
     @classmethod
-    def read(cls, function: FunctionType) -> "_FunctionState":
+    def read(cls, function: FunctionType) -> _FunctionState:
         module_globals = function.__globals__
         names = _list_names(function.__code__) if _is_user_module(module_globals) else []
         return cls(
@@ -215,7 +214,7 @@ class _Unpickler(pickle.Unpickler):
         return self._shared[number]
 
 
-def _copy_transform(transform: T) -> T:
+def _copy_transform[T](transform: T) -> T:
     """Return a deep copy that, unlike that of `copy`, has its own closures and globals."""
     file = io.BytesIO()
     pickler = _Pickler(file)

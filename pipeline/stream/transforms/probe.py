@@ -92,7 +92,7 @@ class _Result:
         self.images = {key: image for key, image in images.items() if image is not None}
         self.state = state
 
-    def find_changes(self, other: "_Result") -> dict[str, PatchDifference]:
+    def find_changes(self, other: _Result) -> dict[str, PatchDifference]:
         """Return the change of each key that has other values in `other`."""
         return {
             key: change

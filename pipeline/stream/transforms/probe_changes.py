@@ -50,7 +50,7 @@ def view_as_image(value: Tensor) -> Tensor | None:
     return value if value.ndim >= 2 and min(value.shape[-2:]) >= MIN_SIDE else None
 
 
-def find_change(before: Tensor, after: Tensor) -> "PatchDifference | None":
+def find_change(before: Tensor, after: Tensor) -> PatchDifference | None:
     """Locate the patches in one key, by subtracting two results (..., H, W) of the transform.
 
     `before` is the result without patches, and `after` the one with them. Returns None if the two
@@ -130,7 +130,7 @@ class PatchDifference:
         _, _, statistics, _ = cv2.connectedComponentsWithStats(self.pixels)
         areas = statistics[1:, cv2.CC_STAT_AREA]  # component 0 is the background
         are_mostly_large = 2 * areas[areas >= MIN_AREA].sum() > areas.sum()
-        return are_mostly_large and self._has_same_texture()
+        return bool(are_mostly_large) and self._has_same_texture()
 
     def _has_same_texture(self) -> bool:
         """Return whether the background lies at the same pixels in both results."""
@@ -184,7 +184,7 @@ def measure_geometry(
     centres = np.zeros((len(patch_masks), count, 2))
     for number, pixels in enumerate(patch_masks):
         rows, columns = np.nonzero(pixels)
-        patch_of_pixel = labels[rows, columns]
+        patch_of_pixel = labels[rows, columns].astype(np.intp)
         areas[number] = np.bincount(patch_of_pixel, minlength=count)
         sums = [np.bincount(patch_of_pixel, coordinates, count) for coordinates in (columns, rows)]
         centres[number] = np.stack(sums, 1) / np.maximum(areas[number, :, None], 1)

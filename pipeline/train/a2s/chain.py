@@ -130,7 +130,7 @@ def _run_in_folder(
         scores = run_parts(chain, reporter)
     except WeightsError as error:
         raise options.add_offline_hint(error) from error.__cause__
-    except (KeyboardInterrupt, Interrupted):
+    except KeyboardInterrupt, Interrupted:
         if not (folder / record_files.A2S_CHAIN).is_file():
             raise
         raise options.explain_interruption(folder) from None

@@ -31,7 +31,9 @@ from vsodpipe.io.files import write_bytes
 def test_confidence_and_track_are_no_points(run, endings):
     write_videos("{v}.mp4", ["cat"])
     masks = [render_mask(0, 1, part) for part in range(len(endings))]
-    write_bytes(Path("run/cat_2.txt"), "".join(map(format_row, masks, endings)).encode())
+    write_bytes(
+        Path("run/cat_2.txt"), "".join(map(format_row, masks, endings, strict=True)).encode()
+    )
     said = run(f"{IMPORT} cat.mp4 --masks run")
     assert np.array_equal(read_dataset()["cat"][1].ids, np.sum(masks, axis=0))
     assert ("read as the ID of a track" in said) == (endings == ("0.9 1",))

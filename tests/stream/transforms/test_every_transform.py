@@ -195,7 +195,7 @@ def is_refused_by_torchvision(name, plain, kind):
         sample["gt"] = tv_tensors.Mask(plain["gt"])
     try:
         TRANSFORMS[name](sample)
-    except (TypeError, ValueError, RuntimeError):
+    except TypeError, ValueError, RuntimeError:
         return True
     return False
 

@@ -78,7 +78,9 @@ def test_each_scale_takes_a_step_and_the_loss_is_their_mean(batch):
     outputs = record_outputs(state)
     loss = step.train_step(JOB, state, batch, Position())
     masks = batch["gt"], F.interpolate(batch["gt"], 64, mode="bilinear")
-    assert loss.allclose(sum(map(F.binary_cross_entropy_with_logits, outputs, masks)) / 2)
+    assert loss.allclose(
+        sum(map(F.binary_cross_entropy_with_logits, outputs, masks, strict=True)) / 2
+    )
     assert (state.ema_updates, state.steps_since_start) == (2, 1)
     assert state.ema_network.body[0].running_mean.equal(state.network.body[0].running_mean)
 

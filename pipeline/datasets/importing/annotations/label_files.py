@@ -122,7 +122,7 @@ def _parse_file(file: Path) -> Any:
             return json.loads(content)
         # entities could grow without limit
         return None if "<!ENTITY" in content else ElementTree.fromstring(content)
-    except (ValueError, RecursionError, ElementTree.ParseError):
+    except ValueError, RecursionError, ElementTree.ParseError:
         return None
 
 

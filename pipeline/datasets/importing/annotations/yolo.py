@@ -60,7 +60,7 @@ def read_rows(file: Path) -> list[YoloRow] | None:
     try:
         lines = text.read_text(file).splitlines()
         return [_parse_row(line.split()) for line in lines if line.strip()]
-    except (DataError, ValueError):
+    except DataError, ValueError:
         return None
 
 

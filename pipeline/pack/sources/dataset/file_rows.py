@@ -63,7 +63,7 @@ class FileRows(RowReader):
         self,
         name: str,
         files: Mapping[str, Any],
-        vectors: "VectorFiles",
+        vectors: VectorFiles,
         context: ReadContext,
         size: Size,
     ) -> Row:

@@ -27,7 +27,7 @@ class ScreenedDataset:
     dataset: catalogue.DatasetFolder
     unreadable: dict[str, BadVideo]
 
-    def drop_videos(self, faults: dict[str, str]) -> "ScreenedDataset":
+    def drop_videos(self, faults: dict[str, str]) -> ScreenedDataset:
         """Return it without further bad videos, given their errors by name. Raises DataError."""
         if not faults:
             return self

@@ -138,7 +138,7 @@ class RecordingScanner:
         source: FoundVideo,
         rows: Sequence[SegmentRow],
         content: str | None,
-        locator: "RowLocator",
+        locator: RowLocator,
         may_seek: bool,
     ) -> Iterator[tuple[Segment, Frames]]:
         location = locations.locate_file(source.url, str(source.stamp))
@@ -166,7 +166,7 @@ class RecordingScanner:
             yield segment, replace(frames, dropped=dropped, has_nearest_bounds=segment.is_timed)
 
     def _index_folder(
-        self, source: FoundVideo, rows: Sequence[SegmentRow], locator: "RowLocator"
+        self, source: FoundVideo, rows: Sequence[SegmentRow], locator: RowLocator
     ) -> Iterator[tuple[Segment, Frames]]:
         first_image = hash_file(str(source.frames[0].img))
         for segment, span in locator.locate_in_folder(source, rows).items():

@@ -77,7 +77,7 @@ class VideoChunks:
     """The frames of the video of this name in `store`."""
     may_be_damaged: bool = False
     """Whether `store` has to be read to know that it has a chunk; else its checksums tell."""
-    _spans: dict[str, "array[int]"] = field(default_factory=dict)
+    _spans: dict[str, array[int]] = field(default_factory=dict)
     """For each array, the offset and the length of one frame after the other."""
     still_frames: StillFrames = field(default_factory=StillFrames)
     """Those among the frames whose flow images were computed for these chunks."""

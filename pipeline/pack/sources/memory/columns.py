@@ -119,7 +119,7 @@ class Column:
     array: Array
     blocks: dict[str, Block] = field(default_factory=dict, compare=False)
     """The latest block of each key. All columns of a call share it, which bounds its memory."""
-    void: "Column | None" = None
+    void: Column | None = None
     """For `gt` and `object_ids`: the column `ignore`, whose pixels become background."""
     lacks_end: bool = False
     """Whether it is flow with an item for each pair of frames; see `fit_length`."""
