@@ -38,7 +38,7 @@ class EngineSpec:
 # a worker take turns with it. Of any other engine, each thread has its own.
 _worker_states: dict[int | None, dict[str, Any]] = {}
 _thread_state = threading.local()
-# Python 3.11 cannot parse source code in two threads at once, which `flows.create` does.
+# Preparing a job and recording its imports both work on `sys.modules`, which threads share.
 _creation_lock = threading.Lock()
 
 

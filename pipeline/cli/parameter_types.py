@@ -9,7 +9,7 @@ from typing import Annotated, Any, Literal, get_args, get_origin
 def read_types(command: Any) -> dict[str, Any]:
     """Return the type of each parameter of a command.
 
-    They come from its signature: from Python 3.14 on, typer's wrapper has no `__annotations__`.
+    They come from its signature: typer's wrapper has no `__annotations__`.
     """
     parameters = inspect.signature(command.callback, eval_str=True).parameters
     annotations = {name: parameter.annotation for name, parameter in parameters.items()}

@@ -14,8 +14,7 @@ from vsodpipe.cli.parameter_types import walk_type
 from vsodpipe.cli.parameters import Parameter, to_identifier
 
 _COMMANDS = re.compile(r"(?P<lead>|.*?: )(?P<commands>vsodpipe .*)")
-# An atomic group, because Python 3.11.2 matches too much with a possessive `(...)++`.
-_WORD = r"""(?>(?:(?<!\w)'[^']*'|(?<!\w)"[^"]*"|[^\s.,;:()]|[.,;:]+(?=[^\s).,;:]))+)"""
+_WORD = r"""(?:(?:(?<!\w)'[^']*'|(?<!\w)"[^"]*"|[^\s.,;:()]|[.,;:]+(?=[^\s).,;:]))++)"""
 """A word of a command within a sentence, without the punctuation that follows it."""
 _COMMAND_LINE = rf"(?: (?:\.\.?(?![^\s,])|{_WORD}))+"
 _PARTS = re.compile(

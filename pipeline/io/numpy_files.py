@@ -1,17 +1,12 @@
-"""Reading `.npy` and `.npz` files in several threads, and never the pickles in them."""
+"""Reading `.npy` and `.npz` files, and never the pickles in them."""
 
 import io
-import threading
 import zipfile
 from pathlib import Path
 from typing import Any
 
 import numpy as np
 from numpy.typing import NDArray
-
-_PARSER_LOCK = threading.Lock()
-"""numpy parses the header of a file with `ast`. In some releases of Python 3.11 and 3.12, that
-raises SystemError now and then if two threads do it at once."""
 
 
 def load_array(source: Path | bytes, *, is_mapped: bool = False) -> NDArray[Any]:
@@ -20,8 +15,7 @@ def load_array(source: Path | bytes, *, is_mapped: bool = False) -> NDArray[Any]
     Raises OSError, ValueError or EOFError.
     """
     file = io.BytesIO(source) if isinstance(source, bytes) else source
-    with _PARSER_LOCK:
-        array = np.load(file, mmap_mode="r" if is_mapped else None, allow_pickle=False)
+    array = np.load(file, mmap_mode="r" if is_mapped else None, allow_pickle=False)
     if not isinstance(array, np.ndarray):
         array.close()
         raise ValueError("expected one array, got a .npz archive")

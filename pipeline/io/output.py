@@ -5,7 +5,7 @@ import secrets
 from collections.abc import Callable, Iterable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
-from itertools import islice
+from itertools import batched
 from pathlib import Path
 
 from vsodpipe.errors import MissingFileError, RefusedError
@@ -134,8 +134,7 @@ class OutputFolder:
         if self.is_local:
             yield from map(request, items)
             return
-        waiting = iter(items)
-        while batch := list(islice(waiting, 8 * PARALLEL_REQUESTS)):
+        for batch in batched(items, 8 * PARALLEL_REQUESTS, strict=False):
             # No pool lives across a yield: the garbage collector would close an abandoned generator
             # in any thread, and joining the pool from one that is just starting is a deadlock.
             with ThreadPoolExecutor(PARALLEL_REQUESTS) as pool:

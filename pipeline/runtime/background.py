@@ -2,8 +2,6 @@
 
 Each function limits the tasks in flight and re-raises errors in the caller's thread. The threads
 end with the block or iterator.
-
-`Executor.map` has such a limit only from Python 3.14 on.
 """
 
 import threading
@@ -30,7 +28,7 @@ def map_ahead[T, R](
 ) -> Generator[R]:
     """Yield `function(item)` in the order of `items`, computed in `pool` up to `depth` ahead.
 
-    An error of `items` comes after the results of the items before it.
+    Unlike in `Executor.map`, an error of `items` comes after the results of the items before it.
     """
     pending: deque[Future[R]] = deque()
     iterator = iter(items)
@@ -262,7 +260,6 @@ class Consumer[T, R]:
     def cancel(self) -> None:
         """Wait until `consume` has ended, or has reached its next `check_cancelled`."""
         self._cancelled.set()
-        self._outcome.exception()  # Ctrl-C would confuse `join` in Python 3.11
         self._thread.join()
 
     def _run(self) -> None:

@@ -27,9 +27,7 @@ def uses_tf32(device: torch.device) -> bool:
         return False
     cudnn: Any = torch.backends.cudnn
     with convolution_precision(device, tf32=None):
-        if hasattr(cudnn, "conv"):  # since torch 2.9
-            return bool(cudnn.conv.fp32_precision == "tf32")
-        return bool(cudnn.allow_tf32)
+        return bool(cudnn.conv.fp32_precision == "tf32")
 
 
 def has_cpu_bf16() -> bool:
@@ -50,11 +48,8 @@ def rounds_cpu_products() -> bool:
     `torch.set_float32_matmul_precision` does that, but leaves convolutions exact. The setting of
     convolutions counts too, since `runtime.products` multiplies with them.
     """
-    matmul = getattr(torch.backends.mkldnn, "matmul", None)
-    if matmul is None:  # before torch 2.9
-        return torch.get_float32_matmul_precision() == "medium" and has_cpu_bf16()
-    settings = (matmul, getattr(torch.backends.mkldnn, "conv", matmul))
-    return any(_has_cpu_precision(setting.fp32_precision) for setting in settings)
+    mkldnn: Any = torch.backends.mkldnn
+    return any(_has_cpu_precision(switch.fp32_precision) for switch in (mkldnn.matmul, mkldnn.conv))
 
 
 def _has_cpu_precision(precision: str) -> bool:
@@ -142,13 +137,13 @@ _TF32_SWITCH = _Tf32Switch()
 def _set_cudnn_tf32(tf32: bool) -> Iterator[None]:
     cudnn: Any = torch.backends.cudnn
     with ExitStack() as stack:
-        # Since torch 2.9, each operation has a switch, and reading the old one fails unless all
-        # three agree. A network may read it, as `cudnn.flags` does.
-        switches = [getattr(cudnn, name) for name in ("conv", "rnn") if hasattr(cudnn, "conv")]
+        # Each operation has a switch, and reading `allow_tf32` fails unless all three agree. A
+        # network may read it, as `cudnn.flags` does.
+        switches = (cudnn.conv, cudnn.rnn)
         for switch in switches:
             stack.callback(_restore_precision, switch, switch.fp32_precision)
         with suppress(RuntimeError):  # the program has set the new switches
-            if switches and cudnn.fp32_precision == "none":
+            if cudnn.fp32_precision == "none":
                 # Only `flags` can return to torch's initial state, in which convolutions have TF32
                 # but follow a later setting of `torch.backends.fp32_precision`.
                 names = (name for name in signature(cudnn.flags).parameters if hasattr(cudnn, name))

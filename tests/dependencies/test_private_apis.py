@@ -55,8 +55,8 @@ def test_the_restricted_unpickler_of_torch_reads_old_files_and_no_code(tmp_path)
 def test_dynamo_has_what_compiling_raft_needs():
     importlib.import_module("vsodpipe.flows.engines.raft.compile")  # which imports its errors
     assert callable(torch._dynamo.maybe_mark_dynamic)
-    with torch._dynamo.config.patch(cache_size_limit=9):
-        assert torch._dynamo.config.cache_size_limit == 9
+    with torch._dynamo.config.patch(recompile_limit=9):
+        assert torch._dynamo.config.recompile_limit == 9
 
 
 @pytest.mark.slow

@@ -208,14 +208,9 @@ def test_convolutions_are_no_matrix_products_while_a_cpu_rounds_these(model, mon
     monkeypatch.setattr(winograd, "Convolution", None)  # the network is not built again
     products = mock.Mock(wraps=torch.bmm)
     monkeypatch.setattr(torch, "bmm", products)
-    matmul = getattr(torch.backends.mkldnn, "matmul", None)
-    if matmul is None:
-        monkeypatch.setattr(torch, "get_float32_matmul_precision", lambda: setting)
-    else:  # a stand-in, so that this CPU rounds nothing
-        precision = {"high": "tf32", "medium": "bf16"}[setting]
-        monkeypatch.setattr(
-            type(torch.backends.mkldnn), "matmul", mock.Mock(fp32_precision=precision)
-        )
+    # a stand-in, so that this CPU rounds nothing
+    matmul = mock.Mock(fp32_precision={"high": "tf32", "medium": "bf16"}[setting])
+    monkeypatch.setattr(type(torch.backends.mkldnn), "matmul", matmul)
     torch.testing.assert_close(infer(model), expected, rtol=0, atol=1e-3)
     assert not products.called
 

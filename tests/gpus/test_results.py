@@ -308,11 +308,10 @@ def test_a_download_without_a_fault_passes_that_test(gpus, tmp_path):
 
 def observe_tf32(precision):
     observed, cudnn = set(), torch.backends.cudnn
-    is_recent = hasattr(cudnn, "conv")
     convolve = torch.nn.Conv2d._conv_forward
 
     def observe(*arguments):
-        observed.add(cudnn.conv.fp32_precision == "tf32" if is_recent else cudnn.allow_tf32)
+        observed.add(cudnn.conv.fp32_precision == "tf32")
         return convolve(*arguments)
 
     options = {"device": "cuda:1", "precision": precision, **RAFT}

@@ -74,8 +74,7 @@ def test_other_errors_are_no_lack_of_memory():
 
 
 def uses_tf32():
-    conv = getattr(torch.backends.cudnn, "conv", None)
-    return torch.backends.cudnn.allow_tf32 if conv is None else conv.fp32_precision == "tf32"
+    return torch.backends.cudnn.conv.fp32_precision == "tf32"
 
 
 def test_no_thread_changes_the_precision_of_another():
@@ -123,8 +122,6 @@ def test_a_network_can_use_the_old_switch(tf32):
 
 @pytest.mark.slow
 def test_convolutions_still_follow_the_general_switch_of_a_new_process():
-    if not hasattr(torch.backends, "fp32_precision"):
-        pytest.skip("torch before 2.9")
     program = """
 import torch
 from vsodpipe.runtime.torch_precision import convolution_precision

@@ -30,8 +30,7 @@ def compile_strictly(function: Callable[..., tuple[torch.Tensor, ...]]) -> Calla
         if len(first) > 1:  # torch always specialises on 1
             _mark_batch_size_dynamic([first, *rest])
         try:
-            # the older name of recompile_limit, for torch 2.6
-            with torch._dynamo.config.patch(cache_size_limit=_MAX_COMPILATIONS):
+            with torch._dynamo.config.patch(recompile_limit=_MAX_COMPILATIONS):
                 if not first.is_cuda or threading.current_thread() is not threading.main_thread():
                     return tuple(without_graphs(first, *rest))
                 # the next run of a CUDA graph overwrites these outputs

@@ -71,8 +71,6 @@ def test_a_pair_has_one_device_and_no_waiting(
 @pytest.mark.parametrize("precision", ["ieee", "tf32"])
 def test_convolutions_have_the_precision_of_the_engine(own: str | None, precision: str) -> None:
     """Also in a program that sets torch's own precision, which stays as it was."""
-    if not hasattr(torch.backends, "fp32_precision"):
-        pytest.skip("torch before 2.9")
     backends: Any = torch.backends
     conv, before = backends.cudnn.conv, backends.fp32_precision
     default, rnn_default = conv.fp32_precision, backends.cudnn.rnn.fp32_precision

@@ -10,7 +10,7 @@ from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 from functools import partial
-from itertools import islice
+from itertools import batched, islice
 from typing import Any
 
 from numpy.typing import NDArray
@@ -186,7 +186,7 @@ class VideoEncoder:
     ) -> None:
         tasks = enumerate(Segment(self.name, size, [block]) for block in blocks)
         encode = partial(_encode_block, self.context, self._choose_size(size))
-        while batch := list(islice(tasks, CLUSTER_BLOCKS)):
+        for batch in batched(tasks, CLUSTER_BLOCKS, strict=False):
             results = dict(self.cluster.map_unordered(encode, batch))
             for number in sorted(results):
                 self._keep_rows(results[number], arrays)
