@@ -139,6 +139,7 @@ def _create_filesystem(url: str) -> tuple[Any, str]:
         if is_web_url(url):
             options["get_client"] = partial(http_requests.create_session, not _LOOPBACK.match(url))
             options["encoded"] = True
+            options["retries"] = 0  # they would multiply those of `retry`
         if "::" not in url or _CHAIN.match(url):
             system, path = fsspec.core.url_to_fs(url, **options)
             return system, path

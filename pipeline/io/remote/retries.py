@@ -1,6 +1,7 @@
 """Repeating requests that fail, and telling a missing file from a refusal and from an outage.
 
-fsspec repeats no HTTP request, and its file systems share neither retries nor exceptions.
+fsspec repeats only some HTTP requests, and its file systems share neither retries nor
+exceptions.
 """
 
 import random

@@ -91,6 +91,7 @@ def test_a_file_that_changes_is_noticed(site, tmp_path, server):
     url = "memory://a.bin" if server == "memory" else f"{site.url}/a.bin"
     remote.write_file("memory://a.bin", DATA)
     file = RemoteFile.locate(url)
+    remote.remove_files(["memory://a.bin"])  # its only version is the time of its creation
     remote.write_file("memory://a.bin", DATA[::-1])
     (tmp_path / "new").write_bytes(DATA[::-1])
     os.replace(tmp_path / "new", tmp_path / "a.bin")
