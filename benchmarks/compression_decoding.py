@@ -30,7 +30,7 @@ def write_mp4(store: Store, video: int, group: int, path: Path) -> None:
     options = {"crf": str(h264.RATE_FACTOR), "tune": "psnr,fastdecode", "bf": "0", "g": str(group)}
     with av.open(str(path), "w") as container:
         stream = container.add_stream("libx264", 25, options=options)
-        stream.height, stream.width = store.stored
+        stream.codec_context.height, stream.codec_context.width = store.stored
         stream.codec_context.thread_count = 1
         for image in store.read_clip(video, range(len(store.frames(video))), "img"):
             container.mux(stream.encode(av.VideoFrame.from_ndarray(image, "rgb24")))

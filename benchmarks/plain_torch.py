@@ -112,7 +112,7 @@ def predict(folder: str) -> None:
                 tinted = cv2.addWeighted(frame, 0.5, cv2.cvtColor(grey, cv2.COLOR_GRAY2BGR), 0.5, 0)
                 panels = cv2.hconcat([frame, flow_image, tinted])
                 if not number:
-                    stream.height, stream.width = panels.shape[:2]
+                    stream.codec_context.height, stream.codec_context.width = panels.shape[:2]
                 container.mux(stream.encode(av.VideoFrame.from_ndarray(panels, "bgr24")))
             container.mux(stream.encode())
 

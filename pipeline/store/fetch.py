@@ -153,7 +153,11 @@ class Files:
             for (name, start, _), buffer in zip(wanted, buffers, strict=True):
                 self.read_into(name, start, [buffer])
             return [buffer.data for buffer in buffers]
-        parts = self._fetch_ranges(wanted)
+        try:
+            parts = self._fetch_ranges(wanted)
+        except remote.PartsUnavailable:
+            self._start_temporary_cache()
+            return self.read_ranges(wanted)
         for (name, start, end), part in zip(wanted, parts, strict=True):
             if len(part) != end - start:
                 raise corruption_error(self.path(name), "truncated, or changed while it was read")
@@ -162,7 +166,7 @@ class Files:
     def open_stream(self) -> Any:
         """Open a store that is a single file."""
         if not self.is_local:
-            self._fetch_ranges([("", 0, 1)])  # finds out whether the server sends parts
+            self.read_ranges([("", 1, 2)])  # finds out whether the server sends parts
             if self.cache is None:
                 return RemoteFile.locate(self.url).open()
         file = self._open_new_file("")  # closes when it goes out of scope
@@ -274,10 +278,7 @@ class Files:
             ) from error
 
     def _fetch_ranges(self, wanted: Sequence[tuple[str, int | None, int | None]]) -> Sequence[Data]:
-        """Read ranges of remote files in parallel.
-
-        If the server sends whole files instead, keep them in a temporary cache.
-        """
+        """Read ranges of remote files in parallel."""
         keys = [self._outdated.get(name) for name, _, _ in wanted]
         answers = {}
         for key in set(keys):
@@ -288,14 +289,7 @@ class Files:
             ]
             with self._choose_caching(key):
                 answers[key] = iter(remote.read_ranges(requests))
-        parts = [next(answers[key]) for key in keys]
-        ranges = [(name, first, end) for name, first, end in wanted if first is not None and end]
-        if len(ranges) < len(wanted) or all(
-            len(part) <= end - first for part, (_, first, end) in zip(parts, ranges, strict=True)
-        ):
-            return parts
-        self._start_temporary_cache()
-        return self.read_ranges(ranges)
+        return [next(answers[key]) for key in keys]
 
     def _start_temporary_cache(self) -> None:
         """Download whole files from now on, into at most half of the free temporary space."""

@@ -63,8 +63,7 @@ def clip(tmp_path, monkeypatch):
     shots = np.random.default_rng(0).integers(0, 120, (2, 8, 8, 3), np.uint8)
     shots[1] += 130
     with av.open("clip.mp4", "w") as container:
-        stream = container.add_stream("mpeg4", 10)
-        stream.width = stream.height = 64
+        stream = container.add_stream("mpeg4", 10, width=64, height=64)
         for number in range(20):
             image = cv2.resize(shots[int(number >= CUT)], (64, 64))
             container.mux(stream.encode(av.VideoFrame.from_ndarray(image, "rgb24")))

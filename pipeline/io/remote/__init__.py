@@ -54,6 +54,10 @@ ByteRange = tuple[str, int | None, int | None]
 """A URL, its first byte and the byte after the last one; None twice for the whole file."""
 
 
+class PartsUnavailable(RemoteError):
+    """A web server has answered the request for a part with the whole file."""
+
+
 @dataclass(frozen=True, slots=True)
 class FileStatus:
     """What changes when a file is replaced."""
@@ -228,7 +232,7 @@ def read_range(url: str, start: int, end: int, status: FileStatus | None = None)
 def read_ranges(ranges: Sequence[ByteRange]) -> list[bytes]:
     """Return parts of files of one file system, which are requested in parallel.
 
-    A part is shorter if its file ends before, and is the whole file if the server sends no parts.
+    A part is shorter if its file ends before. Raises PartsUnavailable, unless all begin at byte 0.
     """
     located = {url: open_filesystem(url) for url in {url for url, _, _ in ranges}}
     parts: dict[int, bytes] = {}
@@ -248,6 +252,8 @@ def read_ranges(ranges: Sequence[ByteRange]) -> list[bytes]:
                 parts[number] = b""
             elif isinstance(result, FileNotFoundError):
                 raise MissingFileError(f"{url}: no such file. Check the URL.")
+            elif type(result) is ValueError and is_web_url(url):  # fsspec got the whole file
+                raise PartsUnavailable(f"{url}: its server sends only whole files.")
             else:
                 errors.append(result)
         if errors:
