@@ -54,10 +54,9 @@ def is_current(target: Path, planned: PlannedFile) -> bool:
     return not (planned.is_mask and isinstance(source, Path) and target.samefile(source))
 
 
-def is_other_form(target: Path, planned: PlannedFile) -> bool:
-    """Return whether `target` is the planned file, but as a link or an unconverted mask."""
-    forms = (planned, planned._replace(encoding=None), planned._replace(reading="grey"))
-    return any(_has_content(target, form) for form in forms)
+def is_link_to(target: Path, planned: PlannedFile) -> bool:
+    """Return whether `target` is only a link to the planned file, as in an export by 0.9."""
+    return target.is_symlink() and _has_content(target, planned._replace(encoding=None))
 
 
 def _has_content(target: Path, planned: PlannedFile) -> bool:

@@ -5,7 +5,10 @@ their inventory. Other files may lie beside the folders of the datasets, but not
 loader would read them.
 """
 
+import os
+from collections.abc import Collection
 from contextlib import suppress
+from functools import cache
 from pathlib import Path, PurePosixPath
 from typing import NamedTuple
 
@@ -39,12 +42,13 @@ def review_folder(out: Path, layout: str, plan: ExportPlan) -> ExistingFiles:
         if export_files.is_current(files[path], plan.files[path])
     }
     outgoing = {p: files[p] for p in files if p not in current and p not in plan.folder_records}
+    _refuse_own_sources(out, outgoing.values(), plan)
     digests = inventory.digest_files(outgoing)
 
     def is_ours(path: str) -> bool:
         if _is_record(path) or written.has_content(path, digests.get(path)):
             return True
-        return path in plan.files and export_files.is_other_form(files[path], plan.files[path])
+        return path in plan.files and export_files.is_link_to(files[path], plan.files[path])
 
     if foreign := [path for path in outgoing if not is_ours(path)]:
         raise DataError(
@@ -52,6 +56,22 @@ def review_folder(out: Path, layout: str, plan: ExportPlan) -> ExistingFiles:
             f"{few(foreign, 3)}. Move them away, or choose a new folder with --out."
         )
     return ExistingFiles(current, [path for path in outgoing if path not in plan.files])
+
+
+def _refuse_own_sources(out: Path, outgoing: Collection[Path], plan: ExportPlan) -> None:
+    """Raise DataError if a file that would be replaced or deleted is one that the export reads."""
+    resolve_folder = cache(os.path.realpath)
+
+    def locate(file: Path) -> str:
+        return os.path.join(resolve_folder(file.parent), file.name)
+
+    places = set(map(locate, outgoing))
+    for source, _, _ in plan.files.values() if places else ():
+        if isinstance(source, Path) and places & {locate(source), os.path.realpath(source)}:
+            raise DataError(
+                f"{out} has the files that are to be exported, such as {source}. Choose a new "
+                "folder with --out."
+            )
 
 
 def _read_inventory(out: Path, layout: str, plan: ExportPlan) -> FileInventory:

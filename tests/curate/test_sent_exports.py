@@ -171,6 +171,30 @@ def test_the_symbolic_links_of_an_earlier_export_are_replaced(vsodpipe):
     assert frame.is_file() and not frame.is_symlink()
 
 
+def read_files(folder):
+    return {file: file.read_bytes() for file in Path(folder).rglob("*") if file.is_file()}
+
+
+def test_an_export_into_the_folder_of_its_own_files_is_refused(vsodpipe):
+    write_dataset("mine_test")
+    succeed("export mine_test --layout davsod --out share")
+    succeed("manifest share --name shared")
+    before = read_files("share")
+    refusal = refuse("export manifests/shared.json --layout davsod --out share")
+    assert "has the files that are to be exported" in refusal.error
+    assert read_files("share") == before
+
+
+def test_an_export_converts_no_equal_mask_that_it_did_not_write(vsodpipe):
+    write_dataset("mine_test")
+    original = Path("out/mine_test/Annotations/cat/3.png")
+    original.parent.mkdir(parents=True)
+    shutil.copyfile("datasets/mine_test/cat/GT/3.png", original)
+    before = read_files("out")
+    assert "did not write" in refuse("export mine_test --layout tmo --out out").error
+    assert read_files("out") == before
+
+
 def test_a_list_that_published_loaders_cannot_read_names_an_export(vsodpipe):
     write_dataset("mine_train")
     (note,) = (line for line in vsodpipe("manifest")[2].splitlines() if "export" in line)
