@@ -236,9 +236,15 @@ def make_relative(path: str | Path, folder: str | Path) -> str:
 
 
 def resolve_recorded_path(name: str, file: Path) -> Path:
-    """Return the path `name` that `file` has recorded, from here or from a parent of `file`."""
-    candidates = [Path(name), *(folder / name for folder in file.absolute().parents)]
-    return next((path for path in candidates if path.exists()), Path(name))
+    """Return the path `name` that `file` has recorded, from a parent of `file` or else from here.
+
+    The working directory comes last, since it may be another project with the same names.
+    """
+    candidates = (folder / name for folder in Path(os.path.abspath(file)).parents)
+    found = next((path for path in candidates if path.exists()), None)
+    if found is None or (os.path.exists(name) and found.samefile(name)):
+        return Path(name)
+    return found
 
 
 def is_free(folder: Path) -> bool:

@@ -7,15 +7,17 @@ per stage: its datasets, and its training samples.
 """
 
 import hashlib
+import os
 from collections.abc import Callable, Sequence
 from dataclasses import asdict
 from pathlib import Path
 from typing import Any
 
-from vsodpipe import models
+from vsodpipe import models, record_files
 from vsodpipe.errors import DataError, few, shell, use_slashes
 from vsodpipe.flows.records.remedy import format_flow_remedy
 from vsodpipe.io import derived
+from vsodpipe.io.files import resolve_recorded_path
 from vsodpipe.models import checkpoint, recipe, trained
 from vsodpipe.models.provenance import (
     INIT_STAGE,
@@ -86,7 +88,7 @@ def build_provenance(
     network_entry: TrainingProvenance = {"network": network_code} if network_code else {}
     return {
         **network_entry,
-        "manifest": redact(use_slashes(str(job.source.file))),
+        "manifest": _name_manifest(job),
         **build_hash_entries(job.source, job.stages),
         **flow_entries,
         "initial_weights": initial_weights,
@@ -105,6 +107,14 @@ def build_provenance(
         "best_chosen_on": validation_videos,
         "not_validated_on": not_validated_on,
     }
+
+
+def _name_manifest(job: Job) -> str:
+    """Return the manifest as it was typed, unless that would lead from the run to another one."""
+    name = str(job.source.file)
+    if "://" not in name and resolve_recorded_path(name, job.run / record_files.RUN) != Path(name):
+        name = os.path.abspath(name)
+    return redact(use_slashes(name))
 
 
 def _list_omitted_videos(job: Job, data: StageData) -> dict[str, list[str]]:

@@ -8,6 +8,8 @@ from sequences.shell import refuse, succeed
 import vsodpipe as vp
 from helpers.videos import render_shot, write_file, write_masks
 from vsodpipe.errors import UsageError
+from vsodpipe.io.files import write_bytes
+from vsodpipe.score.run_inputs import find_training_manifest
 from vsodpipe.service.jobs.requests import validate_request
 from vsodpipe.service.server.settings import Settings
 
@@ -37,6 +39,15 @@ def test_the_next_steps_of_a_run_name_no_manifest(vsodpipe, monkeypatch):
     monkeypatch.chdir("runs")
     scores = vp.commands.eval("toy")["methods"]["toy"]["datasets"]["toy_test"]
     assert scores["total"] == named["methods"]["toy"]["datasets"]["toy_test"]["total"]
+
+    # Another project has a manifest of the same name.
+    write_bytes(Path("../other/manifests/toy.json"), b"{}")
+    monkeypatch.chdir("../other")
+    elsewhere = vp.commands.eval("../runs/toy")["methods"]["toy"]["datasets"]["toy_test"]
+    assert elsewhere["total"] == scores["total"]
+    monkeypatch.chdir("..")
+    succeed(f"{train} --run other/run")
+    assert Path(find_training_manifest(Path("other/run"))).samefile("manifests/toy.json")
 
 
 def test_what_is_no_run_needs_the_options(vsodpipe):
