@@ -364,11 +364,11 @@ def summarise_run(options: TrainOptions, job: Job, weights: Path) -> Outcome:
         next_command = options.format_command("train", *arguments)
     else:
         next_command = _propose_test(options.model, job)
-    value = {"run": str(job.run), "weights": str(weights)}
-    summary = f"weights: {weights}"
+    title = "weights"
     if job.last.is_file() and (best_weights := weights_io.locate(job.run)) != job.last:
-        summary = f"best weights, which test and predict load: {best_weights}"
-    return Outcome(value, (summary,), next_command)
+        title, weights = "best weights, which test and predict load", best_weights
+    value = {"run": str(job.run), "weights": str(weights)}
+    return Outcome(value, (f"{title}: {weights}",), next_command)
 
 
 def _propose_test(model: str, job: Job) -> str:

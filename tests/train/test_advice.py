@@ -2,10 +2,11 @@
 
 from contextlib import ExitStack
 from pathlib import Path
-from unittest.mock import Mock
+from unittest.mock import Mock, patch
 
 import pytest
 
+from vsodpipe.io.files import write_bytes
 from vsodpipe.train import review
 from vsodpipe.train.distributed import Distributed
 from vsodpipe.train.options import TrainOptions, prepare_job, summarise_run
@@ -63,3 +64,11 @@ def test_the_next_stage_follows_a_pretraining(source):
         "train smcf --stage finetune --init rgb/checkpoints/pretrain_rgb.pt "
         "--init run/checkpoints/pretrain_flow.pt"
     )
+
+
+def test_the_result_has_the_best_weights(source):
+    options, job = prepare(source, "dbsnet", "finetune")
+    best = job.last.with_name("best.pt")
+    with patch("vsodpipe.train.options.weights_io.locate", return_value=best):
+        write_bytes(job.last, b"")
+        assert summarise_run(options, job, job.last).value["weights"] == str(best)
