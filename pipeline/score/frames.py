@@ -35,7 +35,7 @@ from vsodpipe.score.protocols import Protocol
 
 CURVES = ("f_curve", "e_curve", "precision", "recall")
 """Curves over the thresholds; A2S-v2 only has precision and recall."""
-_COUNTS = ("scored", "empty", "full", "perfect", "resized", "ones", "blank", "soft", "with_void")
+_COUNTS = ("scored", "empty", "full", "perfect", "resized", "ones", "soft", "with_void")
 """The fields of `FrameTotals` that count frames."""
 FRAMES_PER_TASK = 8
 """Frames that a process takes at once."""
@@ -104,8 +104,6 @@ class FrameTotals:
     """Frames whose map was resized to its mask."""
     ones: int = 0
     """Frames whose map has only the levels 0 and 1."""
-    blank: int = 0
-    """Frames whose map has only the level 0."""
     soft: int = 0
     """Frames whose map has levels between 1 and 255."""
     with_void: int = 0
@@ -136,11 +134,10 @@ class FrameTotals:
 def find_dark_videos(videos: Mapping[str, FrameTotals]) -> list[str]:
     """Return the videos with maps of the levels 0 and 1, of which 1 may mean foreground.
 
-    Among soft maps, such a map is just faint, unless a video has several and no brighter one.
+    Among soft maps, such a map is just faint, as for a video in which a network finds nothing.
     """
-    if not any(video.soft for video in videos.values()):
-        return [name for name, video in videos.items() if video.ones]
-    return [name for name, v in videos.items() if v.ones > 1 and v.ones + v.blank == v.scored]
+    has_soft_maps = any(video.soft for video in videos.values())
+    return [] if has_soft_maps else [name for name, video in videos.items() if video.ones]
 
 
 def run(frames: Sequence[FrameToScore], workers: int) -> Iterator[FrameTotals]:
@@ -230,7 +227,6 @@ def evaluate_map(
         perfect=int(not empty and (scores.mae == 0 or scores.j == 1)),
         resized=int(resized),
         ones=int(peak == 1),
-        blank=int(peak == 0),
         soft=int(is_soft),
         with_void=int(void is not None),
     )

@@ -120,6 +120,14 @@ def test_too_few_frames() -> None:
         scores.compute()
 
 
+def test_a_video_with_only_faint_maps_among_soft_ones_is_empty() -> None:
+    scores = Scores("pysod")
+    masks = np.stack([np.eye(16, dtype=np.uint8)] * 3)
+    scores.update(200 * masks, masks, video="found")
+    scores.update(masks, masks, video="missed")
+    assert scores.compute()["j_mean"] == 0.5
+
+
 def test_levels_of_0_and_1_are_not_black() -> None:
     scores = Scores("pysod")
     scores.update(np.eye(16, dtype=np.uint8), np.eye(16))
