@@ -21,7 +21,7 @@ and optionally:
 
     CHAIN       names of the stages that `vsodpipe train NAME` runs in order, each starting from the
                 weights of the previous one (default: all but `debug`)
-    CPU_CHAIN   the stages that it runs instead on a CPU, unless an option changes the recipe
+    CPU_CHAIN   the stages that it runs instead on a CPU, unless `--stage` names others
     SAMPLING    input of the network: "frame" (B,3,H,W) by default, "clip" (B,T,3,H,W),
                 "references" (a frame and its reference frames)
     LOSSES      names of the parts of the loss: output heads or terms (default: saliency)

@@ -218,6 +218,7 @@ def objective(network: nn.Module, sample: dict[str, Tensor], stage: Stage, epoch
 build = A2S
 LOSSES = tuple(TERMS)
 CHAIN = ("cdot",)
+CPU_CHAIN = ("cpu",)
 DOWNLOADS = (name_hub_model("resnet50"),)
 STAGES = read_stages(__file__, Options)
 PUBLISHED = read_rules(__file__)

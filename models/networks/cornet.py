@@ -110,6 +110,7 @@ def loss(logits: Tensors, sample: Tensors, weights: Mapping[str, float] = {}) ->
 build = CORNet
 LOSSES = ("saliency",)
 CHAIN = ("c",)
+CPU_CHAIN = ("cpu",)
 DOWNLOADS = (name_hub_model("resnet50"),)
 STAGES = read_stages(__file__, Options)
 PUBLISHED = read_rules(__file__)

@@ -138,6 +138,9 @@ def test_init_is_read_for_its_variant(source, quiet, tmp_path):
         ("ianet --set optim.momentum=0.5", "--stage train"),
         ("ianet --set optim.step_epochs=[2]", "--stage train"),
         ("a2s-v2 --task o --backbone-weights none", "--stage cdot"),
+        ("a2s --backbone-weights none", "--stage cdot"),
+        ("cornet --backbone-weights none", "--stage c"),
+        ("midnet --backbone-weights none", "--stage o"),
     ],
 )
 def test_settings_of_the_full_network_are_refused_on_a_cpu(vsodpipe, source, words, stages):
