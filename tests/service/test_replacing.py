@@ -51,6 +51,12 @@ def test_loose_masks_of_an_unknown_video_are_refused(client, name):
     assert read_masks() == {}
 
 
+def test_loose_masks_are_refused_while_they_could_be_of_any_later_video(client):
+    answer = send(client, "masks.zip", make_masks(""))
+    assert answer.status_code == 400 and "does not say which video" in answer.json()["error"]
+    assert read_masks() == {}
+
+
 def test_masks_that_precede_their_video_do_not_go_to_the_only_one(client):
     add_videos(client, "swan")
     send(client, "kite.zip", make_masks("", [0]))

@@ -178,17 +178,17 @@ def _choose_owner(file: Path, folder: Path, known: Collection[str], sent: Collec
     title = archive.strip_suffixes(file)
     # the page names an archive of dropped files after the dataset
     is_untitled = file.name == f"{folder.name}.tar" or folders.guess_kind(Path(title)) == "gt"
-    if is_untitled and len(known) <= 1:
-        return min(known, default="")
+    if is_untitled and len(known) == 1:
+        return min(known)
     stem, *ending = re.split(r"[-_. ](?=[^-_. ]+$)", title)
     names = [title, stem] if ending and folders.guess_kind(Path(ending[0])) == "gt" else [title]
     if not is_untitled and (owners := [name for name in names if name in known]):
         return owners[0]  # as for cat.zip and cat_masks.zip
-    if not known or (len(known) == 1 and not list_files(folder / MASKS)):
+    if not is_untitled and (not known or (len(known) == 1 and not list_files(folder / MASKS))):
         return title  # whose video may follow
     raise DataError(
         f"{file.name}: does not say which video its masks belong to. Put them into a folder with "
-        f"the name of their video, such as {min(known)}/."
+        f"the name of their video, such as {min(known, default='cat')}/."
     )
 
 
