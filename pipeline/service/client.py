@@ -28,6 +28,7 @@ from vsodpipe.io.remote import local_tokens
 from vsodpipe.runtime.option_fields import format_flags
 from vsodpipe.runtime.progress import Counter, Reporter
 from vsodpipe.service.input_files import compute_checksum
+from vsodpipe.service.page_wording import REPLACE_REMEDY
 from vsodpipe.service.part_size import PartSize
 from vsodpipe.service.senders import Sender
 from vsodpipe.updates.confirmation import split_remedy
@@ -36,6 +37,7 @@ RETRY_SECONDS = 300.0
 """Seconds for which a server that does not respond is tried again, as it may be restarting."""
 _TIMEOUT_SECONDS = 60.0
 """Seconds without data after which a connection counts as lost; event streams send more often."""
+_RENAME_REMEDY = "Give the result another name, or replace it on the web page."
 _ENDS_WITH_UPDATE = re.compile(
     r": vsodpipe (import --own|pack) \S+ (--data \S+ )?--remove [^&]*[^.]$"
 )
@@ -145,6 +147,8 @@ class Server:
                 f"{self.url}: a token is required. Set VSODPIPE_TOKEN to the token of that server; "
                 "whoever has started it knows the token."
             )
+        if status == 412:
+            return UsageError(reason.replace(REPLACE_REMEDY, _RENAME_REMEDY))
         return _NotFoundError(reason) if status == 404 else UsageError(reason)
 
     def post_job_request(self, path: str, body: Any = None) -> int:

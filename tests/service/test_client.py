@@ -14,6 +14,7 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
+import httpx2
 import numpy as np
 import pytest
 
@@ -28,8 +29,16 @@ from vsodpipe.service import client
 from vsodpipe.service.jobs import events
 from vsodpipe.service.jobs.hub import Hub
 from vsodpipe.service.jobs.runner import Runner
+from vsodpipe.service.replacing import refuse_replacing
 
 Run = Callable[..., tuple[int, str, str]]
+
+
+def test_a_refused_replacement_names_what_a_shell_can_do():
+    refusal = refuse_replacing("good.json: already exists.")
+    response = httpx2.Response(refusal.status_code, json={"error": refusal.detail})
+    error = client.Server("http://127.0.0.1:1", "token")._parse_error(response, "POST")
+    assert str(error).startswith("good.json: already exists. Give the result another name")
 
 
 def last_lines(text: str) -> list[str]:
