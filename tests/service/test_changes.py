@@ -1,11 +1,15 @@
 """What a page learns of changes, and which jobs would overwrite a file."""
 
+import asyncio
+from unittest.mock import Mock
+
 import pytest
 
 import vsodpipe.cli.main  # noqa: F401  (the commands that requests are made from)
 from helpers.routed import connect, settings_of
 from vsodpipe.io.files import write_bytes
 from vsodpipe.service.jobs import hub
+from vsodpipe.service.jobs.runner import Runner
 
 
 def test_a_page_gets_each_change_once_or_is_told_to_reload(tmp_path, monkeypatch):
@@ -55,6 +59,19 @@ def test_a_job_overwrites_only_its_own_file_unasked(tmp_path, kind, subject, opt
     assert submit("theirs", name, replace=True).status_code == 201
 
 
+def test_the_report_in_a_run_is_replaced_by_another_one_only_when_asked(tmp_path):
+    settings = settings_of(tmp_path)
+    api = connect(settings)
+    write_bytes(settings.runs / "first/run.json", b"{}")
+    job = {"kind": "report", "arguments": {"places": ["runs/first"]}}
+    assert api.post("/api/jobs", json=job).status_code == 201
+    write_bytes(settings.runs / "first/report.html", b"x")
+    assert api.post("/api/jobs", json=job).status_code == 200
+    job["arguments"]["protocol"] = "fbms"
+    assert api.post("/api/jobs", json=job).status_code == 412
+    assert api.post("/api/jobs", json={**job, "replace": True}).status_code == 201
+
+
 def test_a_comparison_is_replaced_only_by_its_own_client(tmp_path):
     settings = settings_of(tmp_path)
 
@@ -63,3 +80,18 @@ def test_a_comparison_is_replaced_only_by_its_own_client(tmp_path):
         return connect(settings, **{"x-sender-id": sender_id}).post("/api/jobs", json=job)
 
     assert [submit(*job).status_code for job in ("ax", "by", "az")] == [201, 412, 201]
+
+
+def test_the_message_of_a_job_is_its_result_and_not_its_last_warning(tmp_path):
+    runner = Runner(settings_of(tmp_path), hub.Hub())
+    runner.get_log_file(1).parent.mkdir(parents=True, exist_ok=True)
+
+    async def read_lines():
+        stderr = asyncio.StreamReader()
+        stderr.feed_data(b"clips.zarr: 8 frames\nwarning: cat is still\nNext: vsodpipe train\n")
+        stderr.feed_eof()
+        return [line async for line in runner._read_stderr(1, Mock(stderr=stderr))]
+
+    assert asyncio.run(read_lines()) == ["clips.zarr: 8 frames"]
+    assert runner._read_warnings(1) == ["cat is still"]
+    runner.queue.close()

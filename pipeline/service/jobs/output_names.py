@@ -11,7 +11,7 @@ from vsodpipe.errors import UsageError
 from vsodpipe.service.jobs.job_record import JobRecord
 from vsodpipe.service.jobs.kinds import KINDS, Rule, confine_value
 from vsodpipe.service.jobs.queue import OPEN, Queue
-from vsodpipe.service.jobs.requests import Request
+from vsodpipe.service.jobs.requests import Request, locate_run_report, validate_request
 from vsodpipe.service.replacing import refuse_replacing
 from vsodpipe.service.server.settings import Settings
 
@@ -44,5 +44,9 @@ def _list_outputs(kind: str, arguments: dict[str, Any], settings: Settings) -> l
         folder = names[0] if names else settings.runs / arguments["name"].lower()
         names = [f"{folder}/report.html"]
     with suppress(UsageError):  # a job of a server with other folders
+        if kind == "report" and not names:
+            places = validate_request(kind, arguments, settings).values["places"]
+            report = locate_run_report(places, settings)
+            return [str(report)] if report else []
         return list(confine_value(names, Rule.RUN, settings))
     return []

@@ -210,10 +210,15 @@ def complete_values(job: JobRecord, settings: Settings) -> dict[str, Any]:
             folder = folder / "maps" / Path(names[0]).parts[0]  # where the viewer looks
         values["out"] = folder
     if kind == "report" and "out" not in values:
-        run = Path(values["places"][0])
-        is_one_run = len(values["places"]) == 1 and run.is_relative_to(settings.runs)
-        is_one_run = is_one_run and any((run / record).is_file() for record in RUN_RECORDS)
-        values["out"] = (run if is_one_run else folder) / "report.html"
+        values["out"] = locate_run_report(values["places"], settings) or folder / "report.html"
     if kind == "train" and "resume" not in values:
         values.setdefault("run", folder)  # so that the same command resumes after a restart
     return values
+
+
+def locate_run_report(places: Sequence[str], settings: Settings) -> Path | None:
+    """Return the default file of a report on these absolute `places`, if they are a single run."""
+    run = Path(places[0])
+    is_one_run = len(places) == 1 and run.is_relative_to(settings.runs)
+    has_record = is_one_run and any((run / record).is_file() for record in RUN_RECORDS)
+    return run / "report.html" if has_record else None

@@ -262,7 +262,7 @@ class Runner:
             await self._retry_write(lambda: self.queue.set_owner(name, sender))
 
     async def _read_stderr(self, job: int, process: processes.Process) -> AsyncIterator[str]:
-        """Read progress from the process; write its other output to the log, and yield it."""
+        """Read progress from the process; log its other output, and yield results and errors."""
         assert process.stderr is not None
         with open(self.get_log_file(job), "ab", buffering=0) as log:
             while True:
@@ -278,7 +278,7 @@ class Runner:
                 text = line.decode(errors="replace").rstrip().rpartition("\r")[2]
                 text = self.settings.hide_paths(text)
                 if text:
-                    if not text.startswith("Next: "):
+                    if not text.startswith(("Next: ", "warning: ")):
                         yield text
                     if log.tell() < LOG_BYTES:
                         with suppress(OSError):  # on a full disk, the job may still finish
