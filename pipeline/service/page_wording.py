@@ -11,7 +11,7 @@ from typing import Any
 from vsodpipe import record_files
 from vsodpipe.service.jobs.kinds import KINDS
 from vsodpipe.service.server.settings import MASKS, VIDEOS
-from vsodpipe.updates.confirmation import split_remedy
+from vsodpipe.updates.confirmation import ABSENT, split_remedy
 
 REPLACE_REMEDY = 'To replace, repeat the request with "replace": true.'
 """The page leaves this sentence out, and asks the user."""
@@ -88,7 +88,10 @@ def reword_job(job: Mapping[str, Any]) -> dict[str, Any]:
     text, unconfirmed = split_remedy(job["message"] or "")
     text += "confirm them." if unconfirmed else ""
     message = job["message"] and reword_message(text, is_about_uploads=has_uploads)
-    warnings = [reword_message(text, is_about_uploads=has_uploads) for text in job["warnings"]]
+    # The server itself deletes the upload of an import, so its video is not meant to go.
+    is_upload = record_files.SERVICE_FOLDER in str(job["arguments"].get("source"))
+    texts = (text for text in job["warnings"] if not (is_upload and ABSENT in text))
+    warnings = [reword_message(text, is_about_uploads=has_uploads) for text in texts]
     return {"page_message": message, "page_warnings": warnings, "unconfirmed": unconfirmed}
 
 

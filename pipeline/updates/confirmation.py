@@ -12,6 +12,8 @@ MAX_EXPLAINED = 10
 """Videos whose reasons the error gives."""
 MAX_NAMED = 40
 """Videos that a printed command names one by one; for more, it has `*`."""
+ABSENT = "which its sources no longer have"
+"""The words by which a server knows the line of `describe_absent`."""
 _REMEDY = "If they are right as they are"
 
 
@@ -70,7 +72,4 @@ def describe_absent(result: str, names: Sequence[str], command: Sequence[object]
     """Return the line that names absent videos, with the `command` completed to remove them."""
     words = [word for name in names[:MAX_NAMED] for word in ("--remove", name)]
     which = "them" if len(names) <= MAX_NAMED else f"the first {MAX_NAMED}"
-    return (
-        f"{result} keeps {few(names)}, which its sources no longer have. To remove {which}: "
-        + shell(*command, *words)
-    )
+    return f"{result} keeps {few(names)}, {ABSENT}. To remove {which}: {shell(*command, *words)}"

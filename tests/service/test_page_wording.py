@@ -3,6 +3,7 @@
 import pytest
 
 from vsodpipe.service.page_wording import reword_job, reword_message
+from vsodpipe.updates.confirmation import describe_absent
 
 UPLOADS = "datasets/.sources/clips"
 
@@ -66,3 +67,10 @@ def test_only_uploads_are_removed_in_the_step_videos(name, remedy):
     warning = "the labels no longer have masks of cat. To drop them, take it out with --remove."
     shown = reword_job({"arguments": {"name": name}, "message": None, "warnings": [warning]})
     assert shown["page_message"] is None and remedy in shown["page_warnings"][0]
+
+
+@pytest.mark.parametrize(("folder", "count"), [("datasets/.service/uploads/0a", 0), ("clips", 1)])
+def test_an_import_advises_no_removal_of_videos_whose_uploads_the_server_deleted(folder, count):
+    warning = describe_absent("lab", ["swan"], ("vsodpipe", "import", "--own", "lab"))
+    job = {"arguments": {"source": [f"{folder}/kite.mp4"]}, "message": None, "warnings": [warning]}
+    assert len(reword_job(job)["page_warnings"]) == count
