@@ -25,7 +25,7 @@ from vsodpipe.io.files import remove
 from vsodpipe.service.data import pairing
 from vsodpipe.service.data import removal as removals
 from vsodpipe.service.data.inventory import sum_file_sizes
-from vsodpipe.service.data.sorting import LABEL_SUFFIXES, get_stem, list_files
+from vsodpipe.service.data.sorting import get_stem, list_files
 from vsodpipe.service.jobs import conflicts, processes
 from vsodpipe.service.senders import Sender
 from vsodpipe.service.server import schemas
@@ -43,7 +43,7 @@ def create_router(settings: Settings) -> APIRouter:
 
     @router.get("/api/sources", response_model=schemas.SourcesList)
     def list_sources() -> dict[str, Any]:
-        """List the uploaded videos and masks of each dataset, and how `pack` names them."""
+        """List the uploaded videos of each dataset, and how `pack` names them and their masks."""
         datasets = filter(_has_uploads, sorted(folders.list_entries(settings.sources)))
         return {"sources": list(map(_describe_sources, datasets))}
 
@@ -139,23 +139,12 @@ def check_name(dataset: str, settings: Settings) -> None:
 
 
 def _describe_sources(folder: Path) -> dict[str, Any]:
-    """Return the videos of a dataset, its masks by folder, and the arguments of `pack`."""
+    """Return the videos of a dataset, and the arguments of `pack`."""
     videos = pairing.list_videos(folder)
-    masks = {
-        path.name: len(list_files(path)) if path.is_dir() else 1
-        for path in sorted(folders.list_entries(folder / MASKS))
-    }
-    labels = {
-        file.relative_to(folder / MASKS).parts[0]
-        for file in list_files(folder / MASKS)
-        if file.suffix.lower() in LABEL_SUFFIXES
-    }
     return {
         "name": folder.name,
         "videos": [
             {"name": v.name, "stem": get_stem(v), "bytes": sum_file_sizes(v)} for v in videos
         ],
-        "masks": masks,
-        "labels": sorted(labels),
         "pack_arguments": pairing.build_pack_arguments(folder),
     }

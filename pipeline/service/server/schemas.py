@@ -171,10 +171,6 @@ class Sources(_Body):
 
     name: str
     videos: list[SourceVideo]
-    masks: dict[str, int]
-    """The number of files in each folder of masks."""
-    labels: list[str]
-    """Those of `masks` that are exports of labelling tools."""
     pack_arguments: dict[str, str]
 
 
