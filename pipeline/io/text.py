@@ -1,6 +1,7 @@
 """Text that users write: recipes, cards, lists and manifests, as any editor or shell saves it."""
 
 import math
+import re
 import tomllib
 import unicodedata
 from pathlib import Path
@@ -20,6 +21,8 @@ LIST_SUFFIXES = (".txt", ".csv", ".tsv", ".lst")
 
 _ENCODINGS = ["utf_8", "utf_16", "utf_32"]
 """The last two need a byte-order mark. Code pages cannot be told apart reliably."""
+_ASCII_RUN = re.compile(rb"[\t\r\n -~]{12}")
+"""Rows that were appended to UTF-16 in another encoding, and would decode as ideograms."""
 _NON_ASCII_HINT = " Keys with letters like é need quotes, and a no-break space is no blank."
 
 
@@ -36,7 +39,7 @@ def read_text(path: str | Path, limit: int = MAX_BYTES, *, file_names: bool = Fa
     if match is None and not file_names:
         raise make_encoding_error(path)
     text = data.decode("utf-8-sig", "surrogateescape") if match is None else str(match)
-    if "\0" in text:
+    if "\0" in text or (match and match.encoding != "utf_8" and _ASCII_RUN.search(data)):
         raise make_encoding_error(path)
     return text.replace("\r\n", "\n").replace("\r", "\n")
 

@@ -43,6 +43,7 @@ def test_short_and_odd_texts(tmp_path, words, encoding):
         "bear\n".encode("utf-16-le"),
         b"\x89PNG\r\n\x1a\n\0\0\0\rIHDR\0\0",
         b"data/cat/00000.png\n" + "some rows\n".encode("utf-16-le"),  # `>>` of Windows PowerShell
+        "video,label\n".encode("utf-16") + b"kite,sports\n",  # `>>` of cmd, after PowerShell
     ],
 )
 def test_other_encodings_are_refused(tmp_path, data):
