@@ -237,6 +237,6 @@ def _explain_exit(code: int) -> VsodpipeError:
         )
     return VsodpipeError(
         f"VideoLoader: a worker process ended with exit code {code}. Unless workers are forked, "
-        'they import your script: put its work below if __name__ == "__main__", or use '
-        "num_workers=0."
+        'they import your script: put its work below if __name__ == "__main__". In a notebook, '
+        "import the transform from a file. Or use num_workers=0."
     )
