@@ -56,7 +56,8 @@ def is_current(target: Path, planned: PlannedFile) -> bool:
 
 def is_link_to(target: Path, planned: PlannedFile) -> bool:
     """Return whether `target` is only a link to the planned file, as in an export by 0.9."""
-    return target.is_symlink() and _has_content(target, planned._replace(encoding=None))
+    is_link = target.is_symlink() or target.stat().st_nlink > 1
+    return is_link and _has_content(target, planned._replace(encoding=None))
 
 
 def _has_content(target: Path, planned: PlannedFile) -> bool:
