@@ -143,7 +143,8 @@ class _SourceSearch:
             labels = [{}] * len(entries)
             self.unreadable.append(source.masks or source.names[0])
         for entry, hashes in zip(entries, labels, strict=True):
-            if entry.stamp and (entry.path not in self.found or hashes.get(MASKS)):
+            is_read = entry.stamp and entry.path not in source.overruled
+            if is_read and (entry.path not in self.found or hashes.get(MASKS)):
                 self.found[entry.path] = replace(entry, labels=hashes)
 
     def _hash_labels(self, source: RecordedSource, discovery: Discovery) -> list[dict[str, str]]:

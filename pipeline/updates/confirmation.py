@@ -14,6 +14,13 @@ MAX_NAMED = 40
 """Videos that a printed command names one by one; for more, it has `*`."""
 ABSENT = "which its sources no longer have"
 """The words by which a server knows the line of `describe_absent`."""
+KEEPS_CLASS = "is absent, and would keep the earlier --class unless you restore it"
+"""A reason for `require_confirmation`."""
+OVERWRITTEN = (
+    "would get the values of the video that has its path now (after a renaming, first update "
+    "without --attributes)"
+)
+"""The reason in a command that names only a table, and so follows no video to its new path."""
 _REMEDY = "If they are right as they are"
 
 

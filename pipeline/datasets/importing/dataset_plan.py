@@ -8,13 +8,14 @@ import tempfile
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import cache
+from itertools import filterfalse, takewhile
 from pathlib import Path
 
 from vsodpipe.attribute_table import AttributeTable
 from vsodpipe.datasets import source_paths
 from vsodpipe.datasets.attributes.matching import hash_rows, list_other_rows
 from vsodpipe.datasets.discovery import locations, patterns
-from vsodpipe.datasets.discovery.found import FoundVideo
+from vsodpipe.datasets.discovery.found import Convention, FoundVideo
 from vsodpipe.datasets.found_labels import (
     drop_unread_labels,
     hash_found_labels,
@@ -31,9 +32,10 @@ from vsodpipe.datasets.importing import (
 )
 from vsodpipe.datasets.importing.attribute_import import AttributeImport
 from vsodpipe.datasets.importing.findings import Finding
-from vsodpipe.datasets.importing.import_types import ImportSettings
+from vsodpipe.datasets.importing.import_types import ImportCommand, ImportSettings
 from vsodpipe.errors import DataError, UsageError
 from vsodpipe.io import archive, images
+from vsodpipe.runtime.option_fields import NONE
 from vsodpipe.runtime.progress import SilentReporter
 from vsodpipe.updates.hashes import hash_pixels
 from vsodpipe.updates.plan import UpdatePlan, compare_videos, plan_update
@@ -88,15 +90,16 @@ def plan_import(
 ) -> ImportPlan:
     """Plan the frames, masks and maps of some commands. Raises DataError for an unreadable file.
 
-    Of the commands that find a video, the last one with masks for it imports it, or else the last.
+    Of the commands that find a video, the last one with masks for it or with `--masks none`
+    imports it, or else the last.
     A caller that `only_looks` trusts the stamps of video files, and decodes no label.
     """
     found: dict[str, FoundSource] = {}
     for finding in all_findings:
         for source in _describe_finding(dataset, recorded, finding, only_looks):
             path = source.entry.path
-            has_masks = source.entry.labels.get(MASKS)
-            if path not in found or has_masks or not found[path].entry.labels.get(MASKS):
+            decides = source.entry.labels.get(MASKS) or finding.command.settings.masks == NONE
+            if path not in found or decides or not found[path].entry.labels.get(MASKS):
                 found[path] = source
     if not only_looks:
         known = {v.labels.get(key, ""): v.pixels[key] for v in recorded for key in v.pixels}
@@ -125,11 +128,17 @@ def _describe_finding(
     by_path = {video.path: video for video in recorded}
     conventions = import_record.read_conventions(dataset)
     entries = dataset_record.describe_found(finding.videos, recorded if trusts_stamps else ())
-    labels = hash_found_labels(finding.videos, finding.map_files)
+    overruled = _list_overruled(dataset, finding.command, conventions.get(MASKS, {}))
+    videos = list(finding.videos)
+    for position, entry in enumerate(entries if overruled else ()):
+        old = by_path.get(entry.path)
+        if old and old.name in overruled and old.labels.get(MASKS) and has_same_frames(old, entry):
+            videos[position] = findings.drop_masks(videos[position])
+    labels = hash_found_labels(videos, finding.map_files)
     read = list_mask_sources(finding.videos)
     read.update(os.path.realpath(folder.root) for folder in finding.maps)
     has_files = cache(source_paths.has_any_file)
-    for entry, video, hashes in zip(entries, finding.videos, labels, strict=True):
+    for entry, video, hashes in zip(entries, videos, labels, strict=True):
         if (old := by_path.get(entry.path)) is not None:
             own = {key: c[old.name] for key, c in conventions.items() if old.name in c}
             if old.content and not has_same_frames(old, entry):
@@ -139,6 +148,23 @@ def _describe_finding(
                 new_hashes = {key: files for key, files in hashes.items() if key not in old.labels}
                 hashes = drop_unread_labels(hashes, sources, read) | new_hashes
         yield FoundSource(replace(entry, labels=hashes), video, finding)
+
+
+def _list_overruled(
+    dataset: Path, command: ImportCommand, conventions: Mapping[str, Convention]
+) -> set[str]:
+    """Return the videos that keep the masks of a later `--masks` than that of a `command`.
+
+    Other masks yield if the command has no `--masks`, or if the later source is gone.
+    """
+    if command.typed.masks:
+        return set()
+    named = [call.masks for call in import_record.read_calls(dataset) if call.masks]
+    sources = [os.path.realpath(masks) for masks in named if masks != NONE]
+    if masks := command.settings.masks:
+        later = takewhile(os.path.realpath(masks).__ne__, reversed(sources))
+        sources = list(filterfalse(source_paths.has_any_file, later))
+    return {name for name, convention in conventions.items() if convention.source in sources}
 
 
 def _add_pixels(source: FoundSource, known: Mapping[str, str]) -> FoundSource:
@@ -194,7 +220,7 @@ def _find_recorded(
     uncompared: list[Path] = []
     for command in commands:
         if _select_files(archives, command.sources):
-            call = import_record.ImportCall.from_settings(*command)
+            call = import_record.ImportCall.from_settings(command.sources, command.settings)
             uncompared += _select_files(changed, call.list_paths())
             continue
         try:

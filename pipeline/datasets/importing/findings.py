@@ -56,7 +56,7 @@ def find_labels(
     discovery = replace(finding.discovery, absent_paths=absent_paths)
     recall = partial(conventions.list_recorded, dataset, is_forced=settings.force)
     if settings.masks == NONE:
-        videos = list(map(_drop_masks, discovery.videos))
+        videos = list(map(drop_masks, discovery.videos))
     else:
         mask_folder = (work_dir / annotation_masks.FOLDER).absolute()
         locate_unpacked = partial(_locate_unpacked_masks, work_dir)
@@ -75,7 +75,7 @@ def find_labels(
     return Finding(finding.command, discovery, videos, map_folders)
 
 
-def _drop_masks(video: FoundVideo) -> FoundVideo:
+def drop_masks(video: FoundVideo) -> FoundVideo:
     return replace(video, masks=None, frames=tuple(replace(f, gt=None) for f in video.frames))
 
 

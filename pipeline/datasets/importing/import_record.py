@@ -79,6 +79,17 @@ class ImportCall(FrameSelection, MaskOptions):
         """Return whether this call imported exactly these files, folders and globs."""
         return set(map(os.path.realpath, self.sources)) == set(map(os.path.realpath, sources))
 
+    def is_extended_by(self, sources: Iterable[str]) -> bool:
+        """Return whether `sources` include all of this call."""
+        own_sources = set(map(os.path.realpath, self.sources))
+        return bool(own_sources) and own_sources <= set(map(os.path.realpath, sources))
+
+    def contains(self, sources: Iterable[str]) -> bool:
+        """Return whether each of `sources` is one of this call, or lies in one of its folders."""
+        own_sources = set(map(os.path.realpath, self.sources))
+        paths = map(Path, map(os.path.realpath, sources))
+        return all(not own_sources.isdisjoint(map(str, (path, *path.parents))) for path in paths)
+
     def repeats(self, earlier: ImportCall) -> bool:
         """Return whether this call covers all sources, masks and maps of an `earlier` call."""
         new, old = (call.convert_paths(os.path.realpath) for call in (self, earlier))
@@ -317,6 +328,7 @@ def write_record(
     object_names: Mapping[str, dict[str, int]] = {},
     dropped_maps: Collection[str] = (),
     conventions: Mapping[str, Mapping[str, Convention]] = {},
+    names_masks: bool = True,
 ) -> None:
     """Record an import and the state of its sources in the dataset's folder.
 
@@ -330,8 +342,11 @@ def write_record(
         object_names: For each video that got masks, the ID for each text of {object}.
         dropped_maps: The keys of the maps that the videos of `call` have lost.
         conventions: How the files of these videos were read; see `read_conventions`.
+        names_masks: Whether the user has given `--masks`. Otherwise a repeated call stays before
+            those that have given some of its videos other masks, since the last one counts.
     """
-    calls = []
+    calls: list[ImportCall] = []
+    position = None
     videos = call.videos or ()
     earlier_calls = read_calls(folder) if card is None and is_imported(folder) else []
     for earlier in earlier_calls:
@@ -340,6 +355,7 @@ def write_record(
             earlier = replace(earlier, maps=tuple(maps))
         if call.repeats(earlier):  # its videos stay, also if they have left their source
             videos = tuple(dict.fromkeys([*videos, *(earlier.videos or ())]))
+            position = len(calls)
         elif not call.replaces_moved(earlier):
             removed = tuple(name for name in earlier.removed if name not in (call.videos or ()))
             calls.append(replace(earlier, removed=removed))
@@ -359,7 +375,13 @@ def write_record(
     if still_removed := {name: asdict(contents[name]) for name in contents if name not in videos}:
         record[_REMOVED_KEY] = still_removed
     record |= _dump_conventions(folder, conventions) | _dump_tables(folder, read_tables(folder))
-    _write_calls(folder, record, [*calls, replace(call, videos=videos or None)])
+    exceptions = (
+        later for later in calls[position:] if later.masks and call.contains(later.sources)
+    )
+    if position is None or names_masks or not any(exceptions):
+        position = len(calls)
+    calls.insert(position, replace(call, videos=videos or None))
+    _write_calls(folder, record, calls)
 
 
 def replace_calls(folder: Path, calls: Sequence[ImportCall]) -> None:

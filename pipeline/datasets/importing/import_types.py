@@ -47,6 +47,8 @@ class ImportCommand(NamedTuple):
 
     sources: Sequence[str]
     settings: ImportSettings
+    typed: ImportSettings = ImportSettings()
+    """The settings that the user has given."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -25,24 +25,38 @@ def list_commands(
     """Return the commands to carry out: without `sources`, the recorded ones.
 
     A changed `--class` applies to all videos that had the old one, so their commands are repeated.
-    The first one for new videos is theirs alone, since a source may mix encodings.
+    The first one for new videos is theirs alone, since a source may mix encodings. Without
+    `--masks`, the commands follow that have given single videos other masks.
     """
     if not sources:
         return list_recorded_commands(folder, settings)
-    command = ImportCommand(sources, inherit_settings(settings, folder, sources, reporter))
-    calls = import_record.read_calls(folder) if settings.classes else []
-    earlier = next((call for call in reversed(calls) if call.has_sources(sources)), None)
-    if earlier is None or set(earlier.classes) == set(settings.classes):
-        return [command]
+    calls = import_record.read_calls(folder) if import_record.is_imported(folder) else []
+    command = ImportCommand(
+        sources, inherit_settings(settings, folder, sources, reporter), settings
+    )
+    exceptions = [] if settings.masks else _list_exceptions(calls, sources)
+    later = [repeated for call in exceptions if (repeated := _repeat_call(call, settings)).sources]
+    earlier = next((call for call in reversed(calls) if call.contains(sources)), None)
+    if not settings.classes or earlier is None or set(earlier.classes) == set(settings.classes):
+        return [command, *later]
     new_class = ImportSettings(classes=settings.classes)
     others = [
         repeated
         for call in calls
-        if not call.has_sources(sources) and call.reads_like(earlier) and _has_masks(folder, call)
+        if not call.has_sources(sources) and call not in exceptions
+        if call.reads_like(earlier) and _has_masks(folder, call)
         if _name_kind_of_masks(call.masks) == _name_kind_of_masks(earlier.masks)
         if (repeated := _repeat_call(call, new_class)).sources
     ]
-    return [*others, command]
+    return [*others, command, *later]
+
+
+def _list_exceptions(calls: Sequence[ImportCall], sources: Sequence[str]) -> list[ImportCall]:
+    """Return the calls since the last one of `sources` that gave some of its videos other masks."""
+    positions = (n for n, call in enumerate(calls) if call.has_sources(sources))
+    if (last := max(positions, default=None)) is None:
+        return []
+    return [call for call in calls[last + 1 :] if call.masks and calls[last].contains(call.sources)]
 
 
 def list_recorded_commands(folder: Path, settings: ImportSettings) -> list[ImportCommand]:
@@ -63,7 +77,7 @@ def _repeat_call(call: ImportCall, settings: ImportSettings) -> ImportCommand:
         maps=(*filter(_has_map_files, kept_maps), *(settings.maps or ())),
         **settings.inherit_from(call),
     )
-    return ImportCommand(tuple(filter(source_paths.has_any_file, call.sources)), repeated)
+    return ImportCommand(tuple(filter(source_paths.has_any_file, call.sources)), repeated, settings)
 
 
 def _has_masks(folder: Path, call: ImportCall) -> bool:
@@ -87,7 +101,9 @@ def inherit_settings[Settings: ImportSettings](
         return settings
     calls = import_record.read_calls(folder)
     same_source_calls = [call for call in calls if call.has_sources(sources)]
-    masks = _find_earlier_masks(same_source_calls) if settings.masks is None else None
+    # A shell expands `clips/*.mp4` to more arguments once a video is added.
+    extended_calls = same_source_calls or [call for call in calls if call.is_extended_by(sources)]
+    masks = _find_earlier_masks(extended_calls) if settings.masks is None else None
     maps = {user_maps.get_key(text): text for call in same_source_calls for text in call.maps}
     explicit_map_keys = set(map(user_maps.get_key, settings.maps or ()))
     same_mask_calls = [

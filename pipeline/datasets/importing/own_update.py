@@ -15,7 +15,7 @@ from vsodpipe.datasets.importing.dataset_plan import ImportPlan
 from vsodpipe.datasets.importing.import_types import ImportSettings
 from vsodpipe.io.text import make_name_key
 from vsodpipe.runtime.progress import Reporter
-from vsodpipe.updates.confirmation import require_confirmation
+from vsodpipe.updates.confirmation import KEEPS_CLASS, OVERWRITTEN, require_confirmation
 from vsodpipe.updates.record import MASKS, VideoEntry, is_vacated, vacate_path
 
 
@@ -63,13 +63,30 @@ def decide_update(
         values.old, values.new, is_correction=attributes.is_correction
     )
     by_name = {entry.name: entry for entry in entries}
+    parted = dict.fromkeys(_list_with_old_class(dataset, import_plan, settings), KEEPS_CLASS)
+    parted |= dict.fromkeys(plan.parted, OVERWRITTEN) if attributes.is_correction else plan.parted
     require_confirmation(
         str(dataset),
-        {name: reason for name, reason in plan.parted.items() if name not in removed},
+        {name: reason for name, reason in parted.items() if name not in removed},
         settings.confirm or (),
         lambda name: update.list_aliases(by_name[name], by_name),
     )
     return OwnUpdate(import_plan, entries, values)
+
+
+def _list_with_old_class(
+    dataset: Path, import_plan: ImportPlan, settings: ImportSettings
+) -> list[str]:
+    """Return the absent videos that a changed `--class` would reach if they were there."""
+    if not (settings.classes and import_plan.plan.absent):
+        return []
+    conventions = import_record.read_conventions(dataset).get(MASKS, {})
+    classes = {
+        name: {*c.options.classes} if c.options else set() for name, c in conventions.items()
+    }
+    present = (v.name for v in import_plan.plan.entries if v.path in import_plan.found)
+    replaced = [classes[n] for n in present if classes.get(n) not in (None, {*settings.classes})]
+    return [name for name in import_plan.plan.absent if classes.get(name) in replaced]
 
 
 def _add_new_videos(import_plan: ImportPlan) -> list[VideoEntry]:

@@ -29,6 +29,7 @@ from vsodpipe.datasets.importing.dataset_plan import FoundSource
 from vsodpipe.datasets.importing.findings import Finding
 from vsodpipe.datasets.importing.frame_labels import FrameLabeller
 from vsodpipe.datasets.importing.import_types import (
+    ImportCommand,
     ImportFrame,
     ImportSettings,
 )
@@ -66,6 +67,8 @@ class Batch:
     labeller: FrameLabeller
     frames: Mapping[str, Sequence[ImportFrame]]
     """Those of each folder of images. Video files can only be paired once they are decoded."""
+    names_masks: bool
+    """Whether the user has given `--masks`."""
 
 
 def prepare_batch(
@@ -88,7 +91,7 @@ def prepare_batch(
     videos = [video for video in all_videos if video.name not in unchanged]
 
     if videos:
-        _check_mask_options(all_videos, settings, dataset_dir, reporter)
+        _check_mask_options(all_videos, finding.command, dataset_dir, reporter)
     warn_of_conversion(videos, reporter)
     map_folders = [_rename_videos(folder, sources) for folder in finding.maps]
     for folder in map_folders:
@@ -106,7 +109,8 @@ def prepare_batch(
     labeller = FrameLabeller(map_conventions, settings.unlabelled)
     stride = settings.require_stride()
     frames = {video.name: labeller.label_images(video, stride) for video in videos if video.frames}
-    return Batch(settings, call, sources, videos, unchanged, labeller, frames)
+    names_masks = finding.command.typed.masks is not None
+    return Batch(settings, call, sources, videos, unchanged, labeller, frames, names_masks)
 
 
 def _rename_videos(folder: MapFolder, sources: Mapping[str, FoundSource]) -> MapFolder:
@@ -210,6 +214,7 @@ def _record_call(dataset_dir: Path, batch: Batch) -> None:
             object_names=batch.labeller.object_names,
             dropped_maps=batch.settings.dropped_keys,
             conventions=conventions.collect_conventions(batch.videos, batch.labeller.map_folders),
+            names_masks=batch.names_masks,
         )
 
 
@@ -253,9 +258,10 @@ def _settle_absent(dataset_dir: Path, own_update: OwnUpdate, reporter: Reporter)
 
 
 def _check_mask_options(
-    videos: Sequence[FoundVideo], settings: ImportSettings, folder: Path, reporter: Reporter
+    videos: Sequence[FoundVideo], command: ImportCommand, folder: Path, reporter: Reporter
 ) -> None:
     """Raise UsageError for a new option that reads masks, if no video has any that it can read."""
+    settings = command.settings
     new = settings.drop_repeated(import_record.read_applied_reading(folder))
     check_void_applies(new.void_values, videos)
     has_masks = any(video.masks or video.has_masks for video in videos)
@@ -263,7 +269,11 @@ def _check_mask_options(
         option = spell_options(class_=list(new.classes)) if new.classes else "--unlabelled"
         raise UsageError(f"{option}: there are no masks. Name them with --masks.")
     if settings.classes or settings.void:
-        is_update = any(call.reads_like(settings) for call in import_record.read_calls(folder))
+        calls = import_record.read_calls(folder)
+        is_update = any(call.reads_like(settings) for call in calls)
+        masks = import_record.ImportCall.from_settings((), settings).masks
+        if is_update and not command.typed.classes and all(c.masks != masks for c in calls):
+            class_values.require_inherited_class(settings, list_masks_with_values(videos))
         warn = reporter.warn if is_update else None
         class_values.require_values(settings, list_masks_with_values(videos), warn=warn)
 

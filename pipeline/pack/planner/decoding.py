@@ -1,24 +1,24 @@
 """The plan that decodes videos or folders of frames, and computes their flow into the store."""
 
 import os
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import replace
-from functools import partial
+from functools import cache, partial
 from pathlib import Path, PurePosixPath
 from typing import Any
 
 from vsodpipe import record_files
 from vsodpipe.arrays import get_file_array
 from vsodpipe.datasets import card, catalogue
-from vsodpipe.datasets.discovery import found, split_folders
+from vsodpipe.datasets.discovery import found, locations, split_folders
 from vsodpipe.datasets.discovery.recognition import clean_name
 from vsodpipe.datasets.discovery.search import Discovery
 from vsodpipe.datasets.file_model import FrameFiles
 from vsodpipe.errors import DataError, few
 from vsodpipe.pack.default_name import choose_store_name
 from vsodpipe.pack.plan import PackPlan
-from vsodpipe.pack.planner import review
+from vsodpipe.pack.planner import mask_sources, review
 from vsodpipe.pack.planner.command import PackCommand, Target
 from vsodpipe.pack.planner.engine import attach_engine
 from vsodpipe.pack.planner.kept_segments import choose_tables
@@ -31,6 +31,7 @@ from vsodpipe.pack.transaction import destination
 from vsodpipe.provenance import readings, video_search
 from vsodpipe.provenance.records import mask_choices
 from vsodpipe.provenance.records.relocation import Relocator
+from vsodpipe.provenance.records.scanned import ScannedVideo
 from vsodpipe.provenance.records.segment_tables import read_tables
 from vsodpipe.provenance.records.source_arguments import merge_arguments
 from vsodpipe.provenance.records.source_list import SourceList
@@ -90,19 +91,27 @@ def plan_decoding(command: PackCommand) -> PackPlan:
         if not is_whole:
             split_folders.check_single_split(options.names, discovery.dataset.videos)
         entries = None if is_whole else _read_source_list(target)
+        absent_paths = []
         if entries is not None:
             listed = {video.url for video in discovery.videos}
             absent_paths = [path for path in dict.fromkeys(entries.urls) if path not in listed]
             discovery = replace(discovery, absent_paths=absent_paths) if absent_paths else discovery
         conventions = [] if options.force else _list_conventions(entries, target)
         videos = _find_masks(command, discovery, choice, conventions)
+        load_stored = cache(partial(_load_stored, entries, target))
+        mask_sources.check_new_class(command, target.url, choice, stored_choices, load_stored)
+        if is_whole or has_tables:
+            choices = mask_choices.add_choice(stored_choices, choice)
+        else:
+            videos, choices = mask_sources.apply_choice(
+                command, choice, stored_choices, videos, load_stored
+            )
         review.check_classes(command, choice, stored_choices, videos)
         own_masks = (f.gt for video in videos if not video.masks for f in video.frames if f.gt)
         if is_whole and (mask := next(own_masks, None)):
             readings.check_mask_file(mask, choice.reading, target.url)
         if choice.ignores_nearby:
             videos = _drop_layout_masks(videos, None if options.masks else target)
-        choices = mask_choices.add_choice(stored_choices, choice)
         _, split = catalogue.get_group_and_split(card.load_cards(command.root), dataset)
         inherited = replace(options, unlabelled=choice.unlabelled)
         watched_names = () if options.is_dataset or has_tables else options.names
@@ -115,6 +124,8 @@ def plan_decoding(command: PackCommand) -> PackPlan:
                 is_official=is_official, for_new_masks=choice.reading, **inherited.mask_arguments
             ),
             keep_unlisted=not is_whole,
+            names_absent=command.turn.is_last,
+            gone_urls=_list_gone_urls(absent_paths, options.names),
             skip_bad=options.skip_bad,
             unreadable=command.screened.unreadable if options.is_dataset else {},
             default_url=target.url if options.out is None and not options.is_dataset else None,
@@ -147,6 +158,16 @@ def _read_source_list(target: Target) -> SourceList | None:
         with suppress(DataError):  # packing reports a damaged list
             return SourceList(target.url, list_stored_names(target.metadata))
     return None
+
+
+def _load_stored(entries: SourceList | None, target: Target) -> list[ScannedVideo]:
+    return Relocator(target.url).locate_videos(entries.load_all() if entries else [])
+
+
+def _list_gone_urls(unlisted: Sequence[str], names: Sequence[str]) -> set[str]:
+    """Return those `unlisted` URLs that lie in the remote folders which a command has listed."""
+    folders = [name for name in names if "://" in name and not locations.is_video_file(name)]
+    return {url for url in unlisted if any(mask_choices.contains(f, url) for f in folders)}
 
 
 def _list_conventions(entries: SourceList | None, target: Target) -> list[found.Convention]:

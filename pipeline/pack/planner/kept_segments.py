@@ -132,7 +132,8 @@ def choose_tables(
             recordings=old.recordings if old else [],
         )
     options = replace(options, name=names[0], more=names[1:], segments=files[-1], masks=masks)
-    return ChosenTables(PackCommand(options, command.stage, command.reporter), tables, named, added)
+    completed = PackCommand(options, command.stage, command.reporter, command.turn)
+    return ChosenTables(completed, tables, named, added)
 
 
 def _recall_tables(command: PackCommand, target: Target) -> list[SegmentTable]:

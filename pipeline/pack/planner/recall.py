@@ -7,7 +7,7 @@ from pathlib import Path
 from vsodpipe.errors import DataError, use_slashes
 from vsodpipe.io.files import shorten_location, shorten_path
 from vsodpipe.pack.options import PackOptions
-from vsodpipe.pack.planner.command import find_named_store
+from vsodpipe.pack.planner.command import ONLY_TURN, Turn, find_named_store
 from vsodpipe.provenance import store_origin
 from vsodpipe.provenance.records import mask_choices, store_record
 from vsodpipe.provenance.records.recorded_sources import RecordedSource, list_sources
@@ -18,7 +18,7 @@ from vsodpipe.updates.confirmation import require_confirmation
 from vsodpipe.updates.record import MASKS
 
 
-def recall_commands(options: PackOptions) -> list[PackOptions]:
+def recall_commands(options: PackOptions) -> list[tuple[PackOptions, Turn]]:
     """Return a command for each recorded source if `options` name only a store; else themselves.
 
     They also stay if all sources are gone: `routes` then updates only maps and tables.
@@ -26,12 +26,13 @@ def recall_commands(options: PackOptions) -> list[PackOptions]:
     """
     reads_no_video = options.remove or options.attributes
     if options.out and options.classes:
-        return [options, *_spread_class(options)]
+        further = Turn(is_recalled=True)
+        return [(options, ONLY_TURN), *((command, further) for command in _spread_class(options))]
     if options.more or options.out or options.network or reads_no_video:
-        return [options]
+        return [(options, ONLY_TURN)]
     store = find_named_store(options)
     if store is None or options.container not in ("zarr", store.container):
-        return [options]
+        return [(options, ONLY_TURN)]
     skip_bad = options.skip_bad or bool(store.metadata.get("skipped"))
     container: Container = "hdf5" if store.container == "hdf5" else "zarr"
     update = replace(options, out=store.url, container=container, skip_bad=skip_bad)
@@ -40,7 +41,9 @@ def recall_commands(options: PackOptions) -> list[PackOptions]:
     if others:
         parted = plan_store(store).parted
         require_confirmation(store.url, parted, options.confirm, lambda _: ())
-    return [first, *(replace(other, force=False) for other in others)]  # one rebuilds all videos
+    commands = [first, *(replace(other, force=False) for other in others)]  # one rebuilds all
+    is_recalled = options.masks is None
+    return [(command, Turn(is_recalled, is_last=command is commands[-1])) for command in commands]
 
 
 def _spread_class(options: PackOptions) -> list[PackOptions]:
@@ -103,9 +106,8 @@ def _name_dataset(
         for name in source.names
         if Path(name).resolve() == folder.resolve()
     }
-    masks = update.masks or next(
-        (s.masks for s in sources if own_names.intersection(s.names)), None
-    )
+    own_sources = (source for source in reversed(sources) if own_names.intersection(source.names))
+    masks = update.masks or next((source.masks for source in own_sources), None)
     commands = [replace(update, name=folder.name, data=shorten_path(folder.parent), masks=masks)]
     for source in sources:
         if names := tuple(name for name in source.names if name not in own_names):
@@ -127,8 +129,12 @@ def _choose_readable(
         return [source for source in sources if source.segments == file] or lacking
     plan = plan_store(store)
     if update.force or plan.moved or plan.files or plan.list_outdated(keys=(MASKS,)):
+        table, recording = lacking[0].segments, shorten_location(lacking[0].names[0])
         raise DataError(
-            f"{shorten_location(str(lacking[0].segments))}: is gone, but lists the segments of the "
-            "store. Name the table with --segments."
+            f"{shorten_location(table)}: is gone, but lists the segments of the store. Name the "
+            "table with --segments."
+            if table
+            else f"{recording}: its table has the segments of another recording now. Pack it with "
+            "a table of its own rows, and the store as --out."
         )
     return [source for source in sources if not source.lacks_table]

@@ -1,7 +1,8 @@
 """The commands that a store of decoded videos has to repeat to read all its sources again."""
 
 import os
-from collections.abc import Mapping, Sequence
+from collections.abc import Container, Mapping, Sequence
+from functools import cache, partial
 from typing import Any, NamedTuple
 
 from vsodpipe.datasets.discovery.patterns import is_pattern
@@ -11,7 +12,7 @@ from vsodpipe.provenance.records.mask_choices import MaskChoice, contains
 from vsodpipe.provenance.records.relocation import Relocator
 from vsodpipe.provenance.records.removed_videos import read_removed
 from vsodpipe.provenance.records.scanned import ScannedVideo
-from vsodpipe.provenance.records.segment_tables import read_tables
+from vsodpipe.provenance.records.segment_tables import SegmentTable, read_tables
 from vsodpipe.provenance.records.source_list import load_videos
 from vsodpipe.provenance.records.store_record import DecodeSettings, parse_settings
 from vsodpipe.provenance.video_search import locate_argument
@@ -23,11 +24,14 @@ class RecordedSource(NamedTuple):
     names: tuple[str, ...]
     masks: str | None = None
     segments: str | None = None
+    """Its table; empty for segments whose table was given to another recording."""
+    overruled: Container[str] = ()
+    """The URLs of the videos that a later source gives their masks."""
 
     @property
     def lacks_table(self) -> bool:
         """Whether its table of segments is gone: it can then be compared, but not packed."""
-        return self.segments is not None and not _exists(self.segments)
+        return self.segments is not None and not (self.segments and _exists(self.segments))
 
 
 def list_sources(
@@ -39,25 +43,57 @@ def list_sources(
     """
     if type(parse_settings(metadata, url)) is not DecodeSettings:
         return []
-    if tables := read_tables(url, metadata):
-        sources = (
-            RecordedSource(tuple(filter(_exists, t.sources)), _keep_existing(t.masks), t.file)
-            for t in tables
-            if _exists(t.file) or t.recordings != []
-        )
-        return [source for source in sources if source.names]
-
     videos = Relocator(url).locate_videos(load_videos(url)) if videos is None else videos
+    if tables := read_tables(url, metadata):
+        return _list_segment_sources(tables, videos)
     choices = mask_choices.read_choices(url, metadata)
-    by_source = {source: choice for choice in choices for source in choice.sources}
-    names_by_masks: dict[str | None, list[str]] = {}
-    for name, own_videos in _list_arguments(url, metadata, videos, choices).items():
-        choice = by_source.get(name) or next((c for c in choices[::-1] if c.covers([name])), None)
-        masks = (choice and choice.masks) or older_records.recall_mask_source(own_videos)
-        if masks == mask_choices.NO_MASKS and any("gt" in v.labels.arrays for v in own_videos):
-            masks = None  # a later command has given them masks, which `none` would drop
-        names_by_masks.setdefault(_keep_existing(masks), []).append(name)
-    return [RecordedSource(tuple(names), masks) for masks, names in names_by_masks.items()]
+    by_name: dict[str, list[MaskChoice]] = {}
+    for choice in choices:
+        for name in choice.sources:
+            by_name.setdefault(name, []).append(choice)
+    list_overruled = cache(partial(mask_choices.list_overruled, choices, videos))
+    groups: dict[tuple[str | None, str | None, str], list[str]] = {}
+    for name, own in _list_arguments(url, metadata, videos, choices).items():
+        covering = (choice for choice in reversed(choices) if choice.covers([name]))
+        *earlier, latest = by_name.get(name) or [next(covering, MaskChoice(sources=[]))]
+        used_sources = set(map(mask_choices.get_mask_source, own)) - {mask_choices.NO_MASKS}
+        for choice in (*(c for c in earlier if c.mask_source in used_sources), latest):
+            overruled = list_overruled(choice.mask_source)
+            if name not in overruled:
+                masks = _recall_masks(choice, [v for v in own if v.url not in overruled])
+                options = choice.model_dump_json(exclude={"sources"})
+                groups.setdefault((masks, choice.mask_source, options), []).append(name)
+    return [
+        RecordedSource(tuple(dict.fromkeys(names)), masks, overruled=list_overruled(source))
+        for (masks, source, _), names in groups.items()
+    ]
+
+
+def _recall_masks(choice: MaskChoice, videos: Sequence[ScannedVideo]) -> str | None:
+    """Return the value of `--masks` that updates the `videos` of a choice."""
+    masks = choice.masks or older_records.recall_mask_source(videos)
+    if masks == mask_choices.NO_MASKS and any("gt" in video.labels.arrays for video in videos):
+        return None  # a later command has given them masks, which `none` would drop
+    return _keep_existing(masks)
+
+
+def _list_segment_sources(
+    tables: Sequence[SegmentTable], videos: Sequence[ScannedVideo]
+) -> list[RecordedSource]:
+    """Return a source for each table, and for each recording whose table has another one now."""
+    sources = [
+        RecordedSource(tuple(filter(_exists, t.sources)), _keep_existing(t.masks), t.file)
+        for t in tables
+        if _exists(t.file) or t.recordings != []
+    ]
+    if all(table.recordings is not None for table in tables):
+        listed = {url for table in tables for url in table.recordings or ()}
+        without_table = {v.url: v for v in videos if v.segment and v.url not in listed}
+        for url, video in without_table.items():
+            masks = None if video.labels.has_layout_masks else mask_choices.get_mask_source(video)
+            masks = None if masks == mask_choices.NO_MASKS else _keep_existing(masks)
+            sources.append(RecordedSource(tuple(filter(_exists, [url])), masks, segments=""))
+    return [source for source in sources if source.names]
 
 
 def _list_arguments(

@@ -88,9 +88,9 @@ def warn_of_lost_masks(
         reporter.warn(f"the new frames of {few(unlabelled)} have no masks. Name any with --masks.")
 
 
-def report_absent(url: str, unlisted: Sequence[ScannedVideo], reporter: Reporter) -> None:
-    """Name those of the stored videos that a command has not found whose files are gone."""
-    if names := [video.name for video in unlisted if video.place.is_gone]:
+def report_absent(url: str, names: Sequence[str], reporter: Reporter) -> None:
+    """Name the stored videos whose files are gone."""
+    if names:
         store = redact(shorten_location(url))
         reporter.say(f"note: {describe_absent(store, names, ('vsodpipe', 'pack', store))}")
 
