@@ -10,6 +10,7 @@ from vsodpipe.datasets.discovery.map_folders import MapFolder
 from vsodpipe.datasets.user_maps import MapName
 from vsodpipe.errors import DataError
 from vsodpipe.manifest.inheritance import METADATA_KEY, read_part
+from vsodpipe.provenance import video_places
 from vsodpipe.provenance.records import label_checksums, stored_maps
 from vsodpipe.provenance.records.relocation import Relocator
 from vsodpipe.provenance.records.scanned import ScannedVideo
@@ -60,7 +61,7 @@ def _open_folders(
         return [frame for name in names_by_owner.get(owner, ()) for frame in store.frames(name)]
 
     locate = Relocator(store.url).locate_argument
-    names = stored_maps.index_names(owners)
+    names = stored_maps.index_names(owners, video_places.trace_store(store))
     key = MapName(get_array(array).key)
     return [
         MapFolder(key, Path(path), names, list_frames, stored_map.forms.get(folder, ""))

@@ -17,6 +17,7 @@ from vsodpipe.datasets.hints import import_commands, manifest_commands
 from vsodpipe.datasets.importing.dataset_plan import plan_dataset
 from vsodpipe.errors import VsodpipeError, counted, few, shell, use_slashes
 from vsodpipe.io.files import shorten_location
+from vsodpipe.io.remote import is_web_url
 from vsodpipe.manifest import freshness, inheritance
 from vsodpipe.manifest.source import Source
 from vsodpipe.provenance import copy_changes, manifest_changes, stale_flow, store_origin
@@ -250,7 +251,7 @@ class ResultGraph:
 
     def open_store(self, url: str, store: Store | None = None) -> Result:
         """Return the result of the store at `url`, which the caller may have opened already."""
-        if "://" in url:
+        if is_web_url(url):  # its paths are those of the server
             return Result(url, self)
         return self._remember(lambda: StoreResult(url, self, store), url)
 

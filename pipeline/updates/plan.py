@@ -135,6 +135,13 @@ def is_renamed(old: VideoEntry, new: VideoEntry) -> bool:
     return has_moved(old, new) and get_file_name(old.path) != get_file_name(new.path)
 
 
+def is_renumbered(old: VideoEntry, new: VideoEntry) -> bool:
+    """Return whether a folder has the same images, but some of them under each other's names."""
+    if old.content != new.content or old.has_pattern or new.has_pattern:  # which may count anew
+        return False
+    return any(old.images[name] != new.images[name] for name in old.images.keys() & new.images)
+
+
 def _inherit_labels(old: VideoEntry, found: VideoEntry) -> VideoEntry:
     """Return a found video with its stored name. Unless renamed, it keeps the unread labels."""
     kept = dict.fromkeys(old.labels, "") if is_renamed(old, found) else old.labels
@@ -163,7 +170,7 @@ def _compare_video(
     # What a moved video has is still right if its labels have only stayed behind.
     has_left = name in plan.moved or old.is_unchecked
     outdated = [key for key in differing if not has_left or new.labels.get(key) != ""]
-    if old.content != new.content:
+    if old.content != new.content or is_renumbered(old, new):
         outdated.insert(0, FRAMES)
     if outdated:
         plan.changed[name] = tuple(outdated)
@@ -178,6 +185,10 @@ def _compare_video(
             plan.parted[name] = f"has other frames, but {same} {_name_labels(kept, old, new)}"
             if not (differing or new.images) and new.path.lower().endswith(tuple(VIDEO_SUFFIXES)):
                 plan.still_fitting.add(name)
+    elif is_renumbered(old, new) and (
+        kept := [key for key, files in old.labels.items() if files and key not in differing]
+    ):
+        plan.parted[name] = f"has renumbered frames, but the same {_name_labels(kept, old, new)}"
     elif has_left:
         if other := [key for key in differing if key in known_keys]:
             plan.parted[name] = (

@@ -6,6 +6,7 @@ from pathlib import Path
 from unittest import mock
 
 import cv2
+import fsspec
 import numpy as np
 import pytest
 
@@ -24,6 +25,7 @@ from sequences.numbered import (
     read_labels,
     read_widths,
     record,
+    save,
     start,
     write_table,
 )
@@ -341,3 +343,170 @@ def test_flow_names_the_import_that_takes_given_flow_back():
     (remedy,) = refuse("flow lab --engine dis --force").list_remedies()
     succeed(" ".join(remedy)), succeed("flow lab --engine dis"), succeed(IMPORT)
     assert "dis" in Path("datasets/lab/a/FLOW/flow.json").read_text()
+
+
+@ROADS
+def test_renumbered_frames_with_the_same_masks_stop_the_update(command):
+    record("a", 1, is_folder=True, length=4)
+    for frame in (0, 3):
+        Path(f"masks/a/{frame:05d}.png").unlink()
+    succeed(command)
+
+    def renumber(folder):
+        for file in sorted(Path(folder).iterdir(), reverse=True):
+            file.rename(file.with_stem(f"{int(file.stem) + 1:05d}"))
+
+    renumber("clips/a")
+    assert stop(command).endswith("--confirm a")
+    renumber("masks/a")
+    succeed(command)
+    assert read_widths(command) == {1: [0, 2, 2, 0]}
+
+
+@ROADS
+def test_a_folder_with_one_of_its_old_images_has_other_frames(command):
+    start(command, is_folder=True)
+    first_image = Path("clips/a/00000.png").read_bytes()
+    record("a", 3, is_folder=True)
+    Path("clips/a/00000.png").write_bytes(first_image)
+    assert stop(command).endswith("--confirm a")
+
+
+@ROADS
+def test_masks_that_are_exchanged_between_frames_are_an_update(command):
+    record("a", 1), paint("a", 0, 9)
+    succeed(command)
+    first, second = Path("masks/a/00000.png"), Path("masks/a/00001.png")
+    first.rename("spare"), second.rename(first), Path("spare").rename(second)
+    with pytest.raises(vp.VsodpipeError, match="changed: a"):
+        read_widths(command)
+    succeed(command)
+    assert read_widths(command) == {1: [2, 9, 2]}
+
+
+@pytest.mark.parametrize("first", [PACK, IMPORT], ids=["store", "dataset"])
+def test_the_rules_hold_for_the_own_maps_of_a_copy(first):
+    copy = f"pack {'lab.zarr' if first == PACK else 'lab'} --size native --out copy.zarr"
+    record("a", 1), record("b", 2), shutil.copytree("masks", "edges")
+    succeed(first), succeed(f"{copy} --map edge=edges")
+    move("a", "spare"), move("b", "a"), move("spare", "b")
+    succeed(first)
+    assert "would get other edge" in refuse(copy).error
+    move("a", "spare", "edges"), move("b", "a", "edges"), move("spare", "b", "edges")
+    succeed(copy)
+    clips = read_clips(copy, "edge")
+    assert {n: int(clip["edge"][0, 0, 4].sum()) for n, clip in clips.items()} == {1: 2, 2: 4}
+
+
+@ROADS
+def test_a_table_alone_does_not_call_swapped_videos_absent(command):
+    start(command)
+    move("a", "spare"), move("b", "a"), move("spare", "b")
+    write_table("b.mp4,1", "a.mp4,2")
+    bare = "import --own lab" if command == IMPORT else "pack lab.zarr"
+    assert "first update without --attributes" in refuse(f"{bare} --attributes t.csv").error
+    succeed(bare)
+    assert read_labels(command) == {1: 1, 2: 2}
+
+
+@ROADS
+def test_a_confirmation_restores_no_other_removed_video(command):
+    start(command)
+    succeed(f"{command} --remove b")
+    record("a", 3)
+    succeed(stop(command))
+    assert read_labels(command) == {3: 1}
+
+
+@ROADS
+def test_a_bare_update_keeps_unlabelled_frames_empty(command):
+    record("a", 1), Path("masks/a/00002.png").unlink()
+    succeed(f"{command} --unlabelled empty")
+    paint("a", 0, 9)
+    succeed("import --own lab" if command == IMPORT else "pack lab.zarr")
+    assert read_clips(command, "gt")[1]["valid"].all()
+
+
+@ROADS
+def test_a_flattened_mask_among_transparent_ones_stops_the_update(command):
+    record("a", 1)
+    for file in Path("masks/a").iterdir():
+        mask = cv2.imread(str(file), cv2.IMREAD_GRAYSCALE)
+        save(file, np.dstack([np.full_like(mask, 255)] * 3 + [mask]))
+    succeed(command)
+    paint("a", 1, 9)
+    assert "00001.png: this mask has no transparency" in refuse(command).error
+
+
+@ROADS
+def test_force_stops_if_the_masks_no_longer_prove_their_numbering(command):
+    record("a", 1, length=8), shutil.rmtree("masks")
+    paint("a", 3, 5), paint("a", 8, 7)
+    succeed(command)
+    shutil.rmtree("masks"), paint("a", 2, 5), paint("a", 7, 7)
+    assert "may belong to frame 1 or 2" in refuse(f"{command} --force").error
+
+
+@ROADS
+def test_a_video_that_is_added_alone_gets_the_numbering_of_its_source(command):
+    record("a", 1, length=8), shutil.rmtree("masks"), paint("a", 8, 5)
+    succeed(command)
+    record("b", 2, length=8), shutil.rmtree("masks/b"), paint("b", 4, 7)
+    succeed(command.replace("clips", "clips/b.mp4"))
+    assert read_widths(command)[2] == [0, 0, 0, 7, 0, 0, 0, 0]
+
+
+@ROADS
+def test_the_first_four_masks_of_a_video_file_may_count_from_one(command):
+    record("a", 1, length=8), shutil.rmtree("masks")
+    for frame in range(1, 5):
+        paint("a", frame, 5)
+    assert "{frame+1}" in refuse(command).error
+
+
+@ROADS
+def test_a_new_object_gets_the_same_id_in_all_videos(command):
+    record("a", 1), record("b", 2), shutil.rmtree("masks")
+    paint("a/person", 0, 5), paint("b/person", 0, 5)
+    command_with_objects = command.replace(
+        "masks masks", "masks masks/{video}/{object}/{frame}.png"
+    )
+    succeed(command_with_objects)
+    paint("b/ball", 1, 7)
+    succeed(command_with_objects)
+    clips = read_clips(command, "object_ids")
+    assert [int(clip["object_ids"][0].max()) for clip in clips.values()] == [2, 2]
+
+
+@pytest.mark.parametrize("edit", ["row", "mask"])
+def test_a_deleted_row_or_a_further_mask_outdates_its_segment(edit):
+    record("a", 1, length=8), Path("masks/a/00002.png").unlink()
+    header = "video,start_frame,end_frame"
+    write_table("a,1,4", "a,5,8", header=header)
+    succeed(SEGMENTS)
+    if edit == "row":
+        write_table("a,5,8", header=header)
+    else:
+        paint("a", 2, 9)
+    with pytest.raises(vp.VsodpipeError, match="changed: a_1-4"):
+        vp.VideoDataset("lab.zarr", keys=["gt"])
+
+
+@pytest.mark.slow
+@pytest.mark.filterwarnings("ignore::DeprecationWarning", "ignore::ResourceWarning")
+@pytest.mark.usefixtures("s3_server")
+def test_the_rules_hold_in_a_bucket():
+    record("a", 1), record("b", 2), write_table("a.mp4,1", "b.mp4,2")
+    command = PACK.replace("lab.zarr", "s3://bucket/lab.zarr")
+    succeed(command)
+    paint("a", 0, 9)
+    with pytest.raises(vp.VsodpipeError, match="changed: a"):
+        read_widths(command)
+
+    bucket = fsspec.filesystem("s3", skip_instance_cache=True)
+    bucket.put("clips", "bucket/clips", recursive=True), bucket.put("t.csv", "bucket/t.csv")
+    succeed("pack s3://bucket/clips --attributes s3://bucket/t.csv --size native --out lab.zarr")
+    write_table("a.mp4,7", "b.mp4,2")
+    bucket.put("t.csv", "bucket/t.csv"), bucket.rm("bucket/clips/b.mp4")
+    assert "--remove b" in succeed("pack lab.zarr").text
+    assert read_labels() == {1: 7, 2: 2}

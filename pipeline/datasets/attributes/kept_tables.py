@@ -16,8 +16,10 @@ from vsodpipe.attribute_table import AttributeRows, AttributeTable
 from vsodpipe.datasets.attributes import matching, table_file, table_forms
 from vsodpipe.datasets.attributes.matching import VideoList
 from vsodpipe.datasets.attributes.table_file import TableFile
+from vsodpipe.datasets.owners import VideoPlace
 from vsodpipe.datasets.video_table import VideoTable
 from vsodpipe.errors import counted, few
+from vsodpipe.io import remote
 from vsodpipe.io.files import read_bytes, shorten_location
 from vsodpipe.redaction import redact
 from vsodpipe.runtime.option_fields import NONE
@@ -135,7 +137,7 @@ class TableReader:
         """Return the tables that the store or dataset `place` is to remember, with their rows."""
         tables = [
             self._match_file(table.file, table.columns, videos)
-            if self._can_read(place, table)
+            if self._can_read(place, table, videos)
             else ReadTable(table, None)
             for table in kept
             if table.file != self._named and not self.forgets_tables
@@ -155,12 +157,14 @@ class TableReader:
             )
         return [*staying, named]
 
-    def _can_read(self, place: str, table: KeptTable) -> bool:
+    def _can_read(self, place: str, table: KeptTable, videos: VideoList) -> bool:
         """Return whether a remembered table is read again, and say so."""
         file = shorten_location(table.file)
-        # A URL may need a signature, and one in a foreign store may lead anywhere.
-        if "://" in file or not os.path.isfile(file):
-            reason = "is only read when it is named" if "://" in file else "is gone"
+        # Any other URL may need a signature, and one in a foreign store may lead anywhere.
+        is_beside_videos = self.names_videos and _shares_bucket(file, videos.list_places())
+        if not (remote.is_visible_file(file) if is_beside_videos else os.path.isfile(file)):
+            is_skipped = "://" in file and not is_beside_videos
+            reason = "is only read when it is named" if is_skipped else "is gone"
             self._reporter.say(f"note: {file} {reason}, so its attributes stay as they are")
             return False
         self._reporter.say(f"note: {place} keeps --attributes {file}")
@@ -191,6 +195,13 @@ class TableReader:
         is_matched = any(t.earlier_columns or (t.rows and t.rows.videos) for t in named)
         if self._named and not is_matched and not self.has_several_targets:
             raise matching.make_no_match_error(self._tables[self._named], videos)
+
+
+def _shares_bucket(file: str, videos: Iterable[VideoPlace]) -> bool:
+    if "://" not in file or remote.is_web_url(file):
+        return False
+    bucket = "/".join(file.split("/")[:3])
+    return any(video.url.startswith(f"{bucket}/") for video in videos)
 
 
 def _is_replaced(old: ReadTable, new: ReadTable) -> bool:

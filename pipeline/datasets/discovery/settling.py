@@ -248,7 +248,8 @@ def settle_names(
         videos: The videos with their files.
         recorded: The pattern that an earlier command has settled, if any.
         stored_frames: Some files -> the frames that have them in a result without a record.
-        is_forced: Whether to replace the `recorded` pattern if it does not fit.
+        is_forced: Whether to infer the pattern again. If the `recorded` one still fits, the two
+            have to agree.
         earlier: The source that the videos had before. If that is gone, and its pattern fits, it
             has moved here. Otherwise its pattern is a further way to read the files.
 
@@ -269,6 +270,10 @@ def settle_names(
         if rivals:
             raise source_patterns.make_choice_error(videos, [best, *rivals])
         names = best.pattern
+    elif is_forced:
+        kept, inferred = inference.read_videos(named, names), inference.infer_readings(named)
+        if len(inferred[0].files) == len(videos) and all(r.files != kept.files for r in inferred):
+            raise source_patterns.make_choice_error(videos, [kept, inferred[0]])
     if len(as_before.files) == len(videos):
         reading = inference.read_videos(named, names)
         if len(reading.files) == len(videos) and reading.files != as_before.files:

@@ -12,6 +12,7 @@ from pathlib import Path
 
 from vsodpipe import record_files
 from vsodpipe.datasets import given_flow
+from vsodpipe.datasets.discovery.found import FileSet
 from vsodpipe.datasets.importing import import_record
 from vsodpipe.datasets.importing.dataset_plan import FoundSource, ImportPlan
 from vsodpipe.io.files import is_leftover
@@ -46,7 +47,9 @@ def hash_state(dataset: Path, name: str, source: FoundSource) -> str:
     given = [*options, settings.require_stride(), map_names, sorted(settings.dropped_keys)]
     labels = sorted(item for item in entry.labels.items() if item[1])
     found = [entry.content, entry.images, labels, *_name_sources(dataset, source)]
-    return hash_texts([repr(given), repr(found), *_list_files(dataset / name)])
+    # The ID of a named object depends on the objects of the other videos too.
+    objects = {f"{f.object}={f.object_id}" for f in (video.masks or FileSet()).placed if f.object}
+    return hash_texts([repr(given), repr(found), *objects, *_list_files(dataset / name)])
 
 
 def _name_sources(dataset: Path, source: FoundSource) -> Iterator[str]:

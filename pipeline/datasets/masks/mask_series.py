@@ -46,9 +46,12 @@ class SeriesCheck:
     def add(self, file: str, data: bytes) -> tuple[int, int]:
         """Decode the next mask, and return its (height, width), so that nobody decodes it for that.
 
-        Raises UnclearMasksError if the mask seems inverted, or would lose its object.
+        Raises UnclearMasksError if the mask seems inverted or flattened, or would be empty.
         """
         pixels = mask_decoding.decode_pixels(file, data)
+        if self._encoding.by == "alpha" and pixels.alpha is None:
+            option = f", or if its object fills the frame, add {spell_options(masks_as='alpha')}"
+            raise self._make_error(file, "has no transparency", option)
         levels = mask_decoding.pixels_to_levels(pixels, self._encoding)
         if levels.max() <= THRESHOLD and self._hides_object(file, pixels):
             raise self._make_error(file, "seems to have an object, but would be empty")

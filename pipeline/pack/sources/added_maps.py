@@ -50,7 +50,7 @@ from vsodpipe.provenance.records.stored_maps import (
     read_stored_maps,
 )
 from vsodpipe.provenance.source_checksums import list_paths
-from vsodpipe.runtime.progress import Reporter
+from vsodpipe.runtime.progress import Reporter, SilentReporter
 from vsodpipe.store.frame_facts import FrameFacts
 from vsodpipe.store.reader import Store
 from vsodpipe.updates.hashes import hash_pixels
@@ -192,7 +192,8 @@ class MappedSource:
     ) -> list[MapFolder]:
         """Return the folder of a map that the command names, and the earlier ones that exist."""
         given_paths = set(map(str, self._given_maps.values()))
-        names = index_names(videos)
+        origin = self._source.collect_attributes(list(videos.values()), SilentReporter())
+        names = index_names(videos, origin.locate_videos())
         return [
             MapFolder(
                 name, Path(path), names, lambda v: videos[v].list_names(), forms.get(path, "")

@@ -69,7 +69,12 @@ def plan_attributes(
     if (earlier.tables or reader.has_named_table) and not reader.forgets_tables:
         listed = _list_videos(given, turnover)
     places = listed.places if listed else {}
+    if turnover.has_maps and not listed:
+        known = given.locate_videos()
+        places = {name: known[name] for name in videos if name in known}
     present_names, renamed = _follow_renaming(earlier, turnover.list_copied(places))
+    if not (earlier.tables or turnover.has_maps):  # then nothing was found under the old name
+        renamed = set()
 
     kept = stored.select_videos(videos)
     if stored:
@@ -119,7 +124,7 @@ def _follow_renaming(
             names[video] = old.get(video, "")
         else:
             names[video] = place.present_name if place.is_renamed else ""
-    renamed = {video for video in names if earlier.tables and names[video] != old.get(video, "")}
+    renamed = {video for video in names if names[video] != old.get(video, "")}
     return {video: name for video, name in names.items() if name}, renamed
 
 

@@ -28,9 +28,9 @@ from vsodpipe.provenance.source_checksums import FrameFile, list_paths
 from vsodpipe.redaction import redact
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.store.reader import Store
-from vsodpipe.updates.confirmation import require_confirmation
+from vsodpipe.updates.confirmation import OVERWRITTEN, require_confirmation
 from vsodpipe.updates.hashes import hash_pixels
-from vsodpipe.updates.plan import UpdatePlan, compare_videos
+from vsodpipe.updates.plan import UpdatePlan, compare_videos, is_renumbered
 from vsodpipe.updates.record import FRAMES, VideoEntry, get_file_name, is_vacated
 
 _ROWS = "rows"
@@ -48,6 +48,12 @@ class Turnover:
     url: str
     stored: Sequence[PackVideo]
     listing: Listing[Any]
+
+    @property
+    def has_maps(self) -> bool:
+        """Whether a video has files of `--map`, before or after the update."""
+        videos = (*self.stored, *self.listing.videos)
+        return any(isinstance(video, MappedVideo) and video.maps for video in videos)
 
     def list_moved(self) -> set[str]:
         """Return the videos that need their rows under another path than before."""
@@ -95,8 +101,9 @@ class Turnover:
         recorded, entries = [], []
         for name, (before, after) in self._groups.items():
             if before != after or any(video.name in other_rows for video in before):
-                first, second = self._describe_labels(name, places)
-                if place := next((places[v.name] for v in after if v.name in renamed), None):
+                place = next((places[v.name] for v in after if v.name in renamed), None)
+                first, second = self._describe_labels(name, places, is_renamed=bool(place))
+                if place:
                     first = replace(first, is_unchecked=True)
                     second = replace(second, path=place.url)
                 recorded.append(replace(first, values=hash_rows(old, _list_names(before))))
@@ -104,7 +111,10 @@ class Turnover:
         if not recorded:
             return
         known_keys = {_ROWS, *old.kinds, *(get_array(array).key for array in self._store.arrays)}
-        parted = compare_videos(recorded, entries, known_keys).parted
+        plan = compare_videos(recorded, entries, known_keys)
+        parted = plan.parted
+        if self.request.tables and self.request.tables.is_correction:
+            parted |= dict.fromkeys(parted.keys() & plan.absent, OVERWRITTEN)
 
         paths = {entry.name: entry.path for entry in entries}
         if isinstance(self.request.source.context.settings, MemorySettings):
@@ -179,15 +189,15 @@ class Turnover:
         return sources.keeps_frames(self._store, video.name, video.list_names())
 
     def _describe_labels(
-        self, name: str, places: Mapping[str, VideoPlace]
+        self, name: str, places: Mapping[str, VideoPlace], *, is_renamed: bool
     ) -> tuple[VideoEntry, VideoEntry]:
         """Return the same entries with the labels that the rules compare."""
         before, after = self._groups[name]
         old, new = self._describe_frames(name)
-        is_same = (old.path, old.content) == (new.path, new.content)
+        is_same = (old.path, old.content) == (new.path, new.content) and not is_renumbered(old, new)
         if is_same and self._is_absent(after[0], places):
             new = replace(new, is_absent=True)
-        elif is_same and not old.is_unchecked:  # it may get any labels
+        elif is_same and not (old.is_unchecked or is_renamed):  # it may get any labels
             return old, new
 
         old_files, new_files = self._list_label_files(before), self._list_label_files(after)

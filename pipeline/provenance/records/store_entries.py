@@ -46,10 +46,8 @@ def describe_recording(videos: Sequence[ScannedVideo]) -> VideoEntry:
         )
     # The stamp of a folder is the hash of all its images.
     content = first.stamp if first.frames.files else first.frames.content
-    is_unchecked = bool(first.former_urls)
-    return VideoEntry(
-        first.recording, redact(first.url), content, first.stamp, images, is_unchecked=is_unchecked
-    )
+    entry = VideoEntry(first.recording, redact(first.url), content, first.stamp, images)
+    return replace(entry, has_pattern=bool(first.pattern), is_unchecked=bool(first.former_urls))
 
 
 def record_removal(video: ScannedVideo) -> RemovedVideo:

@@ -15,6 +15,7 @@ from vsodpipe.datasets.discovery import locations
 from vsodpipe.datasets.discovery.found import list_aliases
 from vsodpipe.datasets.discovery.map_folders import MapFolder
 from vsodpipe.datasets.discovery.video_names import VideoNames
+from vsodpipe.datasets.owners import VideoPlace
 from vsodpipe.io.fingerprints import compute_fingerprints
 from vsodpipe.provenance.records.scanned import ScannedVideo
 from vsodpipe.store import pack_record
@@ -52,12 +53,19 @@ def read_stored_maps(metadata: Mapping[str, Any]) -> dict[str, StoredMap]:
     return {name: entry for name, entry in maps.items() if find_array(name)}
 
 
-def index_names(videos: Mapping[str, object]) -> VideoNames:
-    """Return what map files may call each of the `videos`, by its name or that of its recording."""
+def index_names(videos: Mapping[str, object], places: Mapping[str, VideoPlace]) -> VideoNames:
+    """Return what map files may call each of the `videos`, by its name or that of its recording.
+
+    `places` has where the dataset or store that they are copied from has found them.
+    """
     aliases = {name: [name] for name in videos}
     paths = {}
     for name, video in videos.items():
-        if isinstance(video, ScannedVideo):
+        place = places.get(name)
+        is_own = isinstance(video, ScannedVideo) and (not place or place.url == video.url)
+        if place and not is_own and place.present_name != name:
+            aliases[name] = [place.present_name]
+        elif isinstance(video, ScannedVideo):
             paths[name] = video.url
             path = Path(locations.to_path(video.url))
             aliases[name] = list_aliases(video.place.present_name, path, not video.frames.files)
