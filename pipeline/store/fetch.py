@@ -166,7 +166,7 @@ class Files:
     def open_stream(self) -> Any:
         """Open a store that is a single file."""
         if not self.is_local:
-            self.read_ranges([("", 1, 2)])  # finds out whether the server sends parts
+            Files.read_ranges(self, [("", 1, 2)])  # finds out whether the server sends parts
             if self.cache is None:
                 return RemoteFile.locate(self.url).open()
         file = self._open_new_file("")  # closes when it goes out of scope
