@@ -2,7 +2,8 @@
 
 import os
 from collections import defaultdict
-from collections.abc import Callable, Container, Hashable, Iterable, Sequence
+from collections.abc import Callable, Container, Hashable, Iterable, Iterator, Mapping, Sequence
+from functools import partial
 
 from vsodpipe.io.images import VIDEO_SUFFIXES
 from vsodpipe.updates.record import VideoEntry, get_file_name
@@ -27,7 +28,43 @@ def recognise_videos(
     pairing.match(lambda video: [video.path], lambda old, new: True)
     # A file of another format finds the same labels, and so is at the same path.
     pairing.match(_list_bare_paths, lambda old, new: old.path not in unread)
+    # In a folder that has moved, that path is below the folder's new one.
+    moves = _list_moved_folders(recorded, pairing.matches, unread)
+    pairing.match(partial(_list_present_paths, moves), lambda old, new: True)
     return pairing.matches
+
+
+def _list_moved_folders(
+    recorded: Sequence[VideoEntry], matches: Mapping[int, VideoEntry], unread: Container[str]
+) -> dict[str, str]:
+    """Return old -> new path of each folder whose videos have all left it for one new folder."""
+    targets: dict[str, set[str]] = defaultdict(set)
+    for position, new in matches.items():
+        old_path, new_path = recorded[position].path, new.path
+        if old_path != new_path and os.path.basename(old_path) == os.path.basename(new_path):
+            while old_path and os.path.basename(old_path) == os.path.basename(new_path):
+                old_path, new_path = os.path.dirname(old_path), os.path.dirname(new_path)
+            targets[old_path].add(new_path)
+    if not targets:
+        return {}
+    present = (*(v.path for v in matches.values()), *(v.path for v in recorded if v.path in unread))
+    used_now = {folder for path in present for folder in _list_folders(path)}
+    used_before = {folder for video in recorded for folder in _list_folders(video.path)}
+    return {
+        old: min(new)
+        for old, new in targets.items()
+        if len(new) == 1 and old not in used_now and used_before.isdisjoint(new)
+    }
+
+
+def _list_folders(path: str) -> Iterator[str]:
+    while path != (path := os.path.dirname(path)) and path:
+        yield path
+
+
+def _list_present_paths(moves: Mapping[str, str], video: VideoEntry) -> list[str]:
+    folder = next(filter(moves.__contains__, _list_folders(video.path) if moves else ()), None)
+    return [moves[folder] + video.path.removeprefix(folder) if folder else video.path]
 
 
 def _list_bare_paths(video: VideoEntry) -> list[str]:

@@ -203,7 +203,7 @@ def test_a_file_of_another_format_replaces_its_namesake(command):
 def test_an_absent_video_leaves_its_masks_to_a_namesake_once_it_is_removed(command):
     record("a", 1), record("b", 2)
     succeed(command)
-    record("a", 3), Path("clips").rename("takes")
+    record("a", 3), Path("takes").mkdir(), Path("clips/a.mp4").rename("takes/a.mp4")
     moved = command.replace("clips", "takes")
     assert "take it out with --remove" in refuse(moved).error
     succeed(f"{'pack lab.zarr' if command == PACK else 'import --own lab'} --remove a")
@@ -510,3 +510,16 @@ def test_the_rules_hold_in_a_bucket():
     bucket.put("t.csv", "bucket/t.csv"), bucket.rm("bucket/clips/b.mp4")
     assert "--remove b" in succeed("pack lab.zarr").text
     assert read_labels() == {1: 7, 2: 2}
+
+
+@ROADS
+@pytest.mark.parametrize("is_folder", [False, True])
+def test_a_video_is_replaced_in_a_folder_that_has_moved(command, is_folder):
+    start(command, is_folder=is_folder)
+    record("b", 3, is_folder=is_folder)
+    Path("clips").rename("moved")
+    further = command.replace("clips", "moved")
+    assert stop(further).endswith("--confirm b")
+    write_table("a,1", "b,3")
+    succeed(further)
+    assert (read_labels(command), read_widths(command)) == ({1: 1, 3: 3}, {1: [2] * 3, 3: [6] * 3})
