@@ -1,4 +1,4 @@
-"""Decoding a store with `--compression video` beside torchcodec, for `compression.py`."""
+"""Decoding a store with `--compression video` beside torchcodec, for `compression_tiers.py`."""
 
 import time
 from collections.abc import Callable

@@ -286,3 +286,9 @@ def test_help_imports_nothing_heavy() -> None:
     )
     done = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True)
     assert done.stdout.splitlines()[-1] == "HEAVY []"
+
+
+@pytest.mark.parametrize("folder", ["benchmarks", "examples"])
+def test_no_script_hides_a_module_of_python_from_its_neighbours(folder: str) -> None:
+    names = {script.stem for script in (Path(__file__).parents[2] / folder).glob("*.py")}
+    assert names and names.isdisjoint(sys.stdlib_module_names)

@@ -1,6 +1,6 @@
 """The compression `video` against `small`: bytes, errors, a slow line.
 
-    python benchmarks/compression.py DAVIS [--videos NAME ...] [--rounds N] [--only PART]
+    python benchmarks/compression_tiers.py DAVIS [--videos NAME ...] [--rounds N] [--only PART]
 
 DAVIS is the folder of the download. The first 32 frames of each video are stored at 384x384, with
 masks and DIS flow. It needs 1.5 GB of temporary space, and more than ten minutes.
