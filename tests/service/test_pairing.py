@@ -3,7 +3,9 @@
 import json
 import shlex
 import shutil
+from io import BytesIO
 from pathlib import Path
+from zipfile import ZipFile
 
 import pytest
 
@@ -141,8 +143,9 @@ def test_the_videos_of_one_export_lose_their_masks_together(client, settings, re
 
 
 def test_masks_that_only_the_store_has_are_shown_and_can_be_removed(client, settings, remove):
-    send(client, "masks.zip", make_masks(""))
     add_videos(client, cat=4)
+    with ZipFile(BytesIO(make_masks(""))) as archive:
+        archive.extractall(SOURCES / "masks")  # without a folder, they serve a single video only
     prepare(client, settings)
     add_videos(client, dog=3)
     send(client, "dog.zip", make_masks("", [0], left=30))
