@@ -147,7 +147,7 @@ class FrameLabeller:
     def list_notes(self) -> list[str]:
         """Return how many frames have each map or lack labels, and what was assumed."""
         notes = [matching.describe_unlabelled(self._omitted_count)] if self._omitted_count else []
-        for folder in self.map_folders:
+        for folder in self.map_folders if self._frame_count else ():
             count = self._map_counts[folder.array.kind]
             is_detected = folder.name.role is None
             notes.append(

@@ -94,3 +94,4 @@ def test_the_folders_are_recorded_and_the_remedy_works(run, command, option):
         assert list_labelled(command) == [[0, 2]] * 2
     else:
         assert "edge: 4 of 8 frames" in said
+        assert "0 of 0" not in run(f"{command} clips {remedy}")
