@@ -68,6 +68,8 @@ def detect_layout(folder: Path) -> VideoLayout | None:
 
     Besides `LAYOUTS`, this may be `frames/VIDEO` and `masks/VIDEO` with any usual names.
     """
+    if not any(map(is_folder, list_entries(folder))):  # spares each folder of frames the search
+        return None
     for layout in LAYOUTS:
         if list_video_names(folder, layout):
             return layout
