@@ -91,7 +91,9 @@ class ListContext[V: PackVideo]:
     stored: Sequence[V]
     """The videos of the existing store."""
     is_rebuilt: bool
-    """Whether nothing of the store is kept, so that the `stored` videos have to be read again."""
+    """Whether the `stored` videos have to be read again."""
+    can_copy: bool = False
+    """Whether a rebuilt store keeps its settings, and so the videos that cannot be read again."""
     is_removed: Callable[[str], bool]
     """Returns whether the video of this name is to be left out."""
     removed_earlier: Collection[RemovedVideo] = ()
@@ -122,6 +124,8 @@ class Listing[V: PackVideo]:
     """The videos of `--remove`, in this command or earlier, that later updates leave out."""
     moved: Mapping[str, str] = field(default_factory=dict)
     """The old URL of each stored recording that has moved -> its new one."""
+    copied: Collection[str] = ()
+    """The names of the videos that a rebuilt store keeps, since they cannot be read again."""
 
 
 @dataclass(frozen=True, kw_only=True)

@@ -297,6 +297,44 @@ def test_force_keeps_settings_and_removals_and_none_takes_labels_back(command):
     assert command == IMPORT or "gt" not in vp.Store("lab.zarr").arrays
 
 
+@pytest.mark.parametrize(("command", "is_folder"), [(PACK, False), (PACK, True), (IMPORT, False)])
+def test_force_leaves_an_absent_video_as_it_is(command, is_folder):
+    record("a", 1, is_folder=is_folder), record("b", 2, is_folder=is_folder)
+    write_table("a,1", "b,2"), shutil.copytree("masks", "edges")
+    succeed(f"{command} --attributes t.csv --map edge=edges")
+    os.rename("clips/a" if is_folder else "clips/a.mp4", "elsewhere")
+    shutil.rmtree("masks/a"), shutil.rmtree("edges/a"), paint("b", 0, 9)
+    assert "--remove a" in succeed(f"{command} --force").text
+    assert (read_labels(command), read_widths(command)) == (
+        {1: 1, 2: 2},
+        {1: [2] * 3, 2: [9, 4, 4]},
+    )
+    assert read_clips(command, "edge")[1]["edge"].any()
+    assert not list(Path().glob(".set-aside/*"))
+
+
+def test_force_leaves_the_segments_of_an_absent_recording_as_they_are():
+    record("a", 1), record("b", 2)
+    write_table("a,0,3,1", "b,0,3,2", header="video,start_frame,end_frame,label")
+    succeed(SEGMENTS)
+    delete("a")
+    for command in (SEGMENTS, "pack lab.zarr"):
+        succeed(f"{command} --force")
+        assert (read_labels(), read_widths()) == ({1: 1, 2: 2}, {1: [2] * 3, 2: [4] * 3})
+    succeed("pack lab.zarr --force --compression jpeg")
+    assert read_labels() == {2: 2}
+    assert len(list(Path().glob(".set-aside/old-*"))) == 1
+
+
+@ROADS
+def test_an_absent_video_whose_row_is_that_of_another_can_be_removed(command):
+    start(command)
+    delete("a"), write_table("a.mp4,3", "b.mp4,2")
+    assert "drop an absent one with --remove" in refuse(command).error
+    succeed(f"{command} --remove a")
+    assert read_labels(command) == {2: 2}
+
+
 def test_a_bare_import_reads_all_recorded_sources_and_copies_masks():
     record("day1/a", 1), record("day2/b", 2)
     for day in ("day1", "day2"):

@@ -148,8 +148,13 @@ class MappedSource:
         inner_context = replace(context, stored=[video.video for video in context.stored])
         listing = self._source.list_videos(inner_context)
         maps_by_video: dict[str, dict[str, VideoMap]] = {v.name: {} for v in listing.videos}
+        stored = {
+            video.name: video
+            for video in context.stored
+            if not context.is_rebuilt or video.name in listing.copied
+        }
         for name in self._paths_by_map:
-            for array, video_maps in self._read_map(name, listing.videos, context).items():
+            for array, video_maps in self._read_map(name, listing.videos, stored, context).items():
                 for video, video_map in video_maps.items():
                     maps_by_video[video][array] = video_map
         keys = {name.key for name in self._paths_by_map}
@@ -158,10 +163,16 @@ class MappedSource:
         return replace(listing, videos=videos, is_stored=is_stored)
 
     def _read_map(
-        self, name: MapName, videos: Sequence[PackVideo], context: ListContext[MappedVideo]
+        self,
+        name: MapName,
+        videos: Sequence[PackVideo],
+        stored: Mapping[str, MappedVideo],
+        context: ListContext[MappedVideo],
     ) -> dict[str, dict[str, VideoMap]]:
-        """Return each array of one map -> video -> its files, and add the map to the record."""
-        stored = {} if context.is_rebuilt else {video.name: video for video in context.stored}
+        """Return each array of one map -> video -> its files, and add the map to the record.
+
+        `stored` has the videos whose maps can be copied.
+        """
         by_name = {_name_owner(video): video for video in videos}
         forms = {} if context.is_rebuilt else self._recall(name.key, lambda entry: entry.forms)
         folders = self._open_folders(name, by_name, forms)

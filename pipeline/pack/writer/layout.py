@@ -217,6 +217,8 @@ class StoredState[V: PackVideo]:
     These files must not be overwritten before the commit, even if the store is rebuilt.
     """
     damage: Damage = Damage()
+    copied: Collection[str] | None = None
+    """The only videos whose frames may be copied; None for all."""
 
     @cached_property
     def shards(self) -> dict[tuple[str, int], Shard]:
@@ -256,6 +258,7 @@ class StoredState[V: PackVideo]:
         return {
             (array, content_hash, video.size, self.layout.choose_size(video), video.count): offset
             for video, offset in zip(self.layout.videos, self.layout.offsets, strict=False)
+            if self.copied is None or video.name in self.copied
             for array, content_hash in video.hash_arrays(self.layout.settings).items()
         }
 

@@ -164,11 +164,12 @@ def _update_store[V: PackVideo](
         dropped_labels = []
         if not request.is_disposable:
             dropped_labels = list_dropped_labels(sources, stored_videos, layout, outgoing)
-        provenance = update.describe_source(listing, stored)
+        copies = update.describe_copies(stored_videos, listing) if listing.copied else stored
+        provenance = update.describe_source(listing, copies)
         if _has_unchecked_vectors(request, provenance):
             GivenVectors(update.source, layout, stored).check(name, reporter)
         with update.commit_afterwards(layout, provenance, stored, changes, table) as journal:
-            update.write_shards(journal, layout, stored, changes)
+            update.write_shards(journal, layout, copies, changes)
             write_copy = partial(pack_store, cluster=cluster, reporter=reporter)
             set_aside = partial(copy_aside, name, write_copy)
             keeping.release_videos(name, outgoing, set_aside, reporter)
@@ -252,7 +253,7 @@ class _StoreUpdate[V: PackVideo]:
     def load_stored(self) -> tuple[list[V], StoredState[V]]:
         """Return the videos of the existing store, and the state that the update builds on.
 
-        With `force`, the state is empty, and the videos only serve to check what would be lost.
+        With `force`, the state is empty, since only absent videos are copied.
         """
         name = self._target.name
         url = self._target.url
@@ -285,6 +286,7 @@ class _StoreUpdate[V: PackVideo]:
             metadata=self.metadata,
             stored=stored_videos,
             is_rebuilt=is_rebuilt,
+            can_copy=is_rebuilt and bool(stored_videos) and self._has_stored_settings(),
             is_removed=removal.matches,
             # The store of a training has to have all videos of its dataset.
             removed_earlier=set() if self._request.is_disposable else removed,
@@ -299,6 +301,18 @@ class _StoreUpdate[V: PackVideo]:
         listing = self.source.list_videos(context)
         removal.check_used(self._target.name, stored_names)
         return replace(listing, is_stored=listing.is_stored and set(listing.removed) == removed)
+
+    def _has_stored_settings(self) -> bool:
+        try:
+            check_settings(self._target.name, self.metadata, self.source.dataset, self._settings)
+        except DataError:
+            return False
+        return True
+
+    def describe_copies(self, stored_videos: list[V], listing: Listing[V]) -> StoredState[V]:
+        """Return the state from which a rebuilt store copies the videos that it cannot read."""
+        state = describe_stored(self._target.url, self.metadata, stored_videos, self._settings)
+        return replace(state, copied=listing.copied)
 
     def _read_removed(self) -> set[RemovedVideo]:
         """Return the videos that earlier commands have removed, with their current paths."""

@@ -167,6 +167,7 @@ class DecodedSource:
         whole_videos = (video for video in (*located.stored, *videos) if not video.segment)
         check_removal(context.is_removed, {video.name: video.url for video in whole_videos})
         check_video_count(len(videos))
+        unread = _select_unread(videos, located.stored) if context.is_rebuilt else []
         failed = context.failed
         skipped += [BadVideo(v.url, failed[v.name]) for v in videos if v.name in failed]
         old_videos = {} if context.is_rebuilt else {video.name: video for video in context.stored}
@@ -211,7 +212,7 @@ class DecodedSource:
             unlisted = (video for video in videos if video.url not in self._by_url)
             absent = [v.name for v in unlisted if v.url in self.gone_urls or v.place.is_gone]
             checks.report_absent(context.journal.output.url, absent, context.reporter)
-        return Listing(videos, skipped, is_stored, removed, moves)
+        return Listing(videos, skipped, is_stored, removed, moves, {v.name for v in unread})
 
     def _check_headers(self, context: ListContext[ScannedVideo]) -> None:
         """Raise UsageError if the headers of the videos promise more frames than a store holds."""
@@ -379,19 +380,21 @@ class DecodedSource:
     def _rescan_unlisted(
         self, videos: Sequence[ScannedVideo], context: ListContext[ScannedVideo]
     ) -> list[ScannedVideo]:
-        """Scan again the stored videos that the command has not named, and drop unreadable ones."""
-        stored_ids = {id(video) for video in context.stored}  # a named video is a new object
-        unlisted_videos = [video for video in videos if id(video) in stored_ids]
-        found_videos = list(listing.to_found_videos(unlisted_videos))
+        """Scan again the stored videos that the command has not named.
+
+        An unreadable one stays as it is if its frames can be copied, and is dropped otherwise.
+        """
+        unlisted = {video.name: video for video in _select_unread(videos, context.stored)}
+        whole_videos = [video for video in unlisted.values() if not video.segment]
+        found_videos = list(listing.to_found_videos(whole_videos))
         scans, _ = self._scan_videos(found_videos, context, skip_bad=True)
         scan_by_url = {video.url: video for video in scans}
         remaining_videos = []
         for video in videos:
-            if id(video) not in stored_ids:
+            if video.name in unlisted and video.url in scan_by_url and not video.segment:
+                remaining_videos.append(replace(scan_by_url[video.url], name=video.name))
+            elif video.name not in unlisted or context.can_copy:
                 remaining_videos.append(video)
-            elif video.url in scan_by_url:
-                scanned = scan_by_url[video.url]
-                remaining_videos.append(replace(scanned, name=video.name))
         return remaining_videos
 
     @cached_property
@@ -492,6 +495,14 @@ class DecodedSource:
 def decodes_whole_dataset(source: object) -> bool:
     """Return whether a source of any kind decodes the videos of a dataset, and no others."""
     return isinstance(source, DecodedSource) and not source.keep_unlisted
+
+
+def _select_unread(
+    videos: Sequence[ScannedVideo], stored: Sequence[ScannedVideo]
+) -> list[ScannedVideo]:
+    """Return those `videos` that are taken from the store, since no scan has replaced them."""
+    stored_ids = set(map(id, stored))
+    return [video for video in videos if id(video) in stored_ids]
 
 
 def _describe_selection(

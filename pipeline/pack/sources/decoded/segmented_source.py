@@ -234,7 +234,7 @@ class SegmentedSource(WatchedSource):
                         f"{stored.url}. Choose another name."
                     )
                 videos.append(new)
-            elif not (stored.segment and (stored.url in described_urls or context.is_rebuilt)):
+            elif not (stored.segment and stored.url in described_urls):
                 videos.append(stored)
         return videos + [scanned[name] for name in rows if name in scanned]
 
@@ -303,8 +303,8 @@ class SegmentedSource(WatchedSource):
             ]
             for unlabelled in listing.to_found_videos(others):
                 source = self._by_url.get(unlabelled.url, unlabelled)
-                if not (rows[source.url] or recordings.is_available(source)):
-                    continue  # its segments are set aside
+                if not recordings.is_available(source):
+                    continue  # its segments are copied, or set aside
                 videos = stored[source.url]
                 if videos[0].labels.has_layout_masks:
                     source = listing.add_dataset_masks(source)
