@@ -7,6 +7,7 @@ from itertools import pairwise
 
 from vsodpipe.errors import DataError, few, shell
 from vsodpipe.updates.name_patterns import NamePatterns
+from vsodpipe.updates.plan import IS_ABSENT
 
 MAX_EXPLAINED = 10
 """Videos whose reasons the error gives."""
@@ -14,7 +15,7 @@ MAX_NAMED = 40
 """Videos that a printed command names one by one; for more, it has `*`."""
 ABSENT = "which its sources no longer have"
 """The words by which a server knows the line of `describe_absent`."""
-KEEPS_CLASS = "is absent, and would keep the earlier --class unless you restore it"
+KEEPS_CLASS = f"{IS_ABSENT}, and would keep the earlier --class unless you restore it"
 """A reason for `require_confirmation`."""
 OVERWRITTEN = (
     "would get the values of the video that has its path now (after a renaming, first update "
@@ -47,9 +48,12 @@ def require_confirmation(
     reasons = [f"{name} {parted[name]}" for name in names[:MAX_EXPLAINED]]
     if len(names) > MAX_EXPLAINED:
         reasons.append(f"{len(names) - MAX_EXPLAINED} further videos are in doubt")
+    remedy = "Put the masks, maps and rows of each video under its present name"
+    if any(parted[name].startswith(IS_ABSENT) for name in names):
+        remedy += ", or drop an absent one with --remove"
     error = UnconfirmedError(
         f"{result}: stays as it is, since frames and labels may have parted: {'; '.join(reasons)}. "
-        "Put the masks, maps and rows of each video under its present name."
+        f"{remedy}."
     )
     error.videos = names
     raise error

@@ -17,6 +17,9 @@ from vsodpipe.updates.record import (
     vacate_path,
 )
 
+IS_ABSENT = "is absent"
+"""How the reason begins for which an absent video needs `--confirm`."""
+
 
 @dataclass(frozen=True)
 class UpdatePlan:
@@ -162,7 +165,7 @@ def _compare_video(
     if new.is_absent:
         plan.absent.append(name)
         if lost := [key for key in differing if old.labels.get(key) or key in old.values]:
-            plan.parted[name] = f"is absent, but would get other {_name_labels(lost, old, new)}"
+            plan.parted[name] = f"{IS_ABSENT}, but would get other {_name_labels(lost, old, new)}"
         return
 
     if has_moved(old, new):
