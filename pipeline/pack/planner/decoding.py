@@ -17,6 +17,7 @@ from vsodpipe.datasets.discovery.search import Discovery
 from vsodpipe.datasets.file_model import FrameFiles
 from vsodpipe.errors import DataError, few
 from vsodpipe.pack.default_name import choose_store_name
+from vsodpipe.pack.options import PackOptions
 from vsodpipe.pack.plan import PackPlan
 from vsodpipe.pack.planner import mask_sources, review
 from vsodpipe.pack.planner.command import PackCommand, Target
@@ -81,63 +82,17 @@ def plan_decoding(command: PackCommand) -> PackPlan:
     # A dataset or frame list is the whole content of its store. Other videos are added to a store.
     is_whole = (options.is_dataset or command.frame_list is not None) and not has_tables
     dataset = _choose_store_name(command) if is_whole else clean_name(PurePosixPath(url).stem)
-
-    def find_videos() -> PackSource[Any]:
-        is_official = is_whole and card.find_card(dataset, command.root) is not None
-        # A choice is the `--masks` and `--unlabelled` of one command, which the store remembers.
-        stored_choices = mask_choices.read_choices(target.url, target.metadata)
-        choice = command.choose_masks(target)
-        discovery = command.discovery
-        if not is_whole:
-            split_folders.check_single_split(options.names, discovery.dataset.videos)
-        entries = None if is_whole else _read_source_list(target)
-        absent_paths = []
-        if entries is not None:
-            listed = {video.url for video in discovery.videos}
-            absent_paths = [path for path in dict.fromkeys(entries.urls) if path not in listed]
-            discovery = replace(discovery, absent_paths=absent_paths) if absent_paths else discovery
-        conventions = [] if options.force else _list_conventions(entries, target)
-        videos = _find_masks(command, discovery, choice, conventions)
-        load_stored = cache(partial(_load_stored, entries, target))
-        mask_sources.check_new_class(command, target.url, choice, stored_choices, load_stored)
-        if is_whole or has_tables:
-            choices = mask_choices.add_choice(stored_choices, choice)
-        else:
-            videos, choices = mask_sources.apply_choice(
-                command, choice, stored_choices, videos, load_stored
-            )
-        review.check_classes(command, choice, stored_choices, videos)
-        own_masks = (f.gt for video in videos if not video.masks for f in video.frames if f.gt)
-        if is_whole and (mask := next(own_masks, None)):
-            readings.check_mask_file(mask, choice.reading, target.url)
-        if choice.ignores_nearby:
-            videos = _drop_layout_masks(videos, None if options.masks else target)
-        _, split = catalogue.get_group_and_split(card.load_cards(command.root), dataset)
-        inherited = replace(options, unlabelled=choice.unlabelled)
-        watched_names = () if options.is_dataset or has_tables else options.names
-        source = make_source(
-            dataset=dataset,
-            split=split,
-            videos=listing.add_stamps(videos),
-            settings=settings,
-            masks=MaskSettings(
-                is_official=is_official, for_new_masks=choice.reading, **inherited.mask_arguments
-            ),
-            keep_unlisted=not is_whole,
-            names_absent=command.turn.is_last,
-            gone_urls=_list_gone_urls(absent_paths, options.names),
-            skip_bad=options.skip_bad,
-            unreadable=command.screened.unreadable if options.is_dataset else {},
-            default_url=target.url if options.out is None and not options.is_dataset else None,
-            remote_list=entries if "://" in target.url else None,
-            remote_metadata=target.metadata,
-            attribute_file=_find_attribute_file(command),
-            arguments=merge_arguments(target.url, target.metadata, watched_names),
-            choices=choices,
-            tables=stored_tables,
-            has_new_choices=not mask_choices.have_same_options(stored_choices, choices),
-        )
-        return attach_engine(source, options, command.reporter)
+    make_source = partial(make_source, settings=settings, tables=stored_tables)
+    open_source = partial(
+        _open_source,
+        command,
+        options,
+        target,
+        dataset,
+        make_source,
+        is_whole=is_whole,
+        has_tables=has_tables,
+    )
 
     named = f"the {'segments' if has_tables else 'videos'} of {few(options.names, 3)}"
     return PackPlan(
@@ -145,12 +100,78 @@ def plan_decoding(command: PackCommand) -> PackPlan:
         url=target.url,
         settings=chosen,
         flow=flow_origin,
-        open_source=find_videos,
+        open_source=open_source,
         remove=options.remove,
         warnings=review.warn_of_decoding(command, target, has_engine),
         root=command.root,
         is_engine_new=has_engine and not target.has_flow and bool(command.options.engine_arguments),
     )
+
+
+def _open_source(
+    command: PackCommand,
+    options: PackOptions,
+    target: Target,
+    dataset: str,
+    make_source: Callable[..., WatchedSource],
+    *,
+    is_whole: bool,
+    has_tables: bool,
+) -> PackSource[Any]:
+    """Find the videos of a command and their masks. `options` have the engine of the store."""
+    is_official = is_whole and card.find_card(dataset, command.root) is not None
+    # A choice is the `--masks` and `--unlabelled` of one command, which the store remembers.
+    stored_choices = mask_choices.read_choices(target.url, target.metadata)
+    choice = command.choose_masks(target)
+    discovery = command.discovery
+    if not is_whole:
+        split_folders.check_single_split(options.names, discovery.dataset.videos)
+    entries = None if is_whole else _read_source_list(target)
+    absent_paths = []
+    if entries is not None:
+        listed = {video.url for video in discovery.videos}
+        absent_paths = [path for path in dict.fromkeys(entries.urls) if path not in listed]
+        discovery = replace(discovery, absent_paths=absent_paths) if absent_paths else discovery
+    conventions = [] if options.force else _list_conventions(entries, target)
+    videos = _find_masks(command, discovery, choice, conventions)
+    load_stored = cache(partial(_load_stored, entries, target))
+    mask_sources.check_new_class(command, target.url, choice, stored_choices, load_stored)
+    if is_whole or has_tables:
+        choices = mask_choices.add_choice(stored_choices, choice)
+    else:
+        videos, choices = mask_sources.apply_choice(
+            command, choice, stored_choices, videos, load_stored
+        )
+    review.check_classes(command, choice, stored_choices, videos)
+    own_masks = (f.gt for video in videos if not video.masks for f in video.frames if f.gt)
+    if is_whole and (mask := next(own_masks, None)):
+        readings.check_mask_file(mask, choice.reading, target.url)
+    if choice.ignores_nearby:
+        videos = _drop_layout_masks(videos, None if options.masks else target)
+    _, split = catalogue.get_group_and_split(card.load_cards(command.root), dataset)
+    inherited = replace(options, unlabelled=choice.unlabelled)
+    watched_names = () if options.is_dataset or has_tables else options.names
+    source = make_source(
+        dataset=dataset,
+        split=split,
+        videos=listing.add_stamps(videos),
+        masks=MaskSettings(
+            is_official=is_official, for_new_masks=choice.reading, **inherited.mask_arguments
+        ),
+        keep_unlisted=not is_whole,
+        names_absent=command.turn.is_last,
+        gone_urls=_list_gone_urls(absent_paths, options.names),
+        skip_bad=options.skip_bad,
+        unreadable=command.screened.unreadable if options.is_dataset else {},
+        default_url=target.url if options.out is None and not options.is_dataset else None,
+        remote_list=entries if "://" in target.url else None,
+        remote_metadata=target.metadata,
+        attribute_file=_find_attribute_file(command),
+        arguments=merge_arguments(target.url, target.metadata, watched_names),
+        choices=choices,
+        has_new_choices=not mask_choices.have_same_options(stored_choices, choices),
+    )
+    return attach_engine(source, options, command.reporter)
 
 
 def _read_source_list(target: Target) -> SourceList | None:
