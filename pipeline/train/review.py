@@ -171,8 +171,8 @@ def propose_fine_tuning(job: Job, data: StageData, reporter: Reporter) -> None:
     if label_count < FEW_LABELS:
         model = models.code(job.model).get("file", job.model)
         words = ("train", model, "--stage", names[0], "--manifest", job.source.file)
-        reporter.say(
-            f"note: stage {data.stage.name} starts its decoder from random weights, with only "
+        reporter.say(  # not as a note, which would be held until the training runs
+            f"stage {data.stage.name}: starts its decoder from random weights, with only "
             f"{counted(label_count, 'annotated frame')}. To fine-tune our pretrained small variant "
             f"instead, on a GPU too: {shell('vsodpipe', *words)}"
         )

@@ -44,6 +44,7 @@ def test_few_labels_lead_to_the_pretrained_variant(
     assert not reporter.warn.called
     said = str(reporter.say.mock_calls)
     assert ("only 9 annotated frames" in said and "train dbsnet --stage cpu" in said) == is_advised
+    assert "note: stage" not in said, "the advice comes before the packing"
 
 
 def test_the_next_stage_follows_a_pretraining(source):
