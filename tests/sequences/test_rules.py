@@ -248,6 +248,18 @@ def test_an_absent_video_stays_and_takes_no_changed_row_unasked(command):
 
 
 @ROADS
+def test_a_bare_update_names_the_videos_if_all_sources_are_gone(command):
+    start(command)
+    shutil.rmtree("clips")
+    bare = "pack lab.zarr" if command == PACK else "import --own lab"
+    assert f"vsodpipe {bare} --remove a --remove b" in succeed(bare).text
+    if command == PACK:
+        assert "leads to no source files" in refuse(f"{bare} --force").error
+        succeed(f"{bare} --force --out copy.zarr")
+    assert read_labels(command) == {1: 1, 2: 2}
+
+
+@ROADS
 def test_a_table_alone_changes_no_video_whose_path_has_another(command):
     start(command)
     record("a", 3), write_table("a.mp4,3", "b.mp4,2")

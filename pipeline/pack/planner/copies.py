@@ -257,7 +257,10 @@ def _choose_copy_target(
         values = command.choose_file_settings(Target("", {}, None), has_vectors).values
         url = for_stage.choose_target(dataset, command.stage.data, PackSettings(**values))
     elif dataset.is_stored:
-        raise UsageError(f"{dataset.source.file}: is a store already. Name the new one with --out.")
+        raise UsageError(
+            f"{dataset.source.file}: leads to no source files from which to pack it again. "
+            "To copy its stored frames, name a new store with --out."
+        )
     else:
         url = f"{dataset.locate_stem()}.zarr"
     destination.check_name(url, options.container)

@@ -100,7 +100,7 @@ class DecodedSource:
     keep_unlisted: bool = True
     """Whether to keep videos of the store that are not among the `videos`."""
     names_absent: bool = True
-    """False if a further command follows, which may find a video that this one misses."""
+    """False if the command looks for no videos, or a further one follows that may find them."""
     gone_urls: Collection[str] = ()
     """The stored URLs that the listing of their folder no longer has."""
     skip_bad: bool = False
@@ -208,7 +208,7 @@ class DecodedSource:
             new_urls = {v.url for v in videos if v.frames.content not in stored_contents}
             warn_of_conversion((v for v in self.videos if v.url in new_urls), context.reporter)
             context.journal.save_order([redact(video.url) for video in videos])
-        if self.videos and self.names_absent:
+        if self.names_absent:
             unlisted = (video for video in videos if video.url not in self._by_url)
             absent = [v.name for v in unlisted if v.url in self.gone_urls or v.place.is_gone]
             checks.report_absent(context.journal.output.url, absent, context.reporter)
