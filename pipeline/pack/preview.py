@@ -60,7 +60,7 @@ def preview_update(
             if plan.open_sample:  # it stands in for the files of a dataset
                 stored_videos = load_file_videos(Store(url, allow_damage=True))
             else:
-                source = add_maps(source, {}, (), url, recorded, reporter)
+                source = add_maps(source, {}, (), (), url, recorded, reporter)
                 stored_videos = source.load_stored(url, recorded)
             metadata = recorded
     stored = describe_stored(url, metadata, stored_videos, settings)

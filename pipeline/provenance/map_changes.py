@@ -61,13 +61,16 @@ def _open_folders(
         return [frame for name in names_by_owner.get(owner, ()) for frame in store.frames(name)]
 
     locate = Relocator(store.url).locate_argument
-    names = stored_maps.index_names(owners, video_places.trace_store(store))
+    places = video_places.trace_store(store)
     key = MapName(get_array(array).key)
-    return [
-        MapFolder(key, Path(path), names, list_frames, stored_map.forms.get(folder, ""))
-        for folder in stored_map.folders
-        if source_paths.has_match(path := locate(folder))
-    ]
+    sources = {folder: list(map(locate, named)) for folder, named in stored_map.sources.items()}
+    folders = []
+    for folder in stored_map.folders:
+        if source_paths.has_match(path := locate(folder)):
+            names = stored_maps.index_names(owners, places, folder, sources)
+            form = stored_map.forms.get(folder, "")
+            folders.append(MapFolder(key, Path(path), names, list_frames, form))
+    return folders
 
 
 def _differs(store: Store, array: str, videos: Sequence[str], files: Sequence[str]) -> bool:

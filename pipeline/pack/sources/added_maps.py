@@ -59,6 +59,7 @@ from vsodpipe.updates.hashes import hash_pixels
 def add_maps(
     source: PackSource[Any],
     given: Mapping[MapName, Path],
+    arguments: Sequence[str],
     dropped_keys: Collection[str],
     url: str,
     metadata: Mapping[str, Any],
@@ -69,18 +70,21 @@ def add_maps(
     Args:
         source: The videos to pack.
         given: The folder or pattern of each `--map` of this command.
+        arguments: The videos that the command names, as absolute paths, URLs or globs.
         dropped_keys: The maps that the store is to lose.
         url: The store.
         metadata: The metadata of the existing store, which records its earlier maps.
         reporter: Gets notes on how the files were matched.
     """
     stored = mapped_flow.drop_replaced(read_stored_maps(metadata), source.context)
-    stored = {name: stored[name] for name in stored if get_array(name).key not in dropped_keys}
-    if MapName("flow") in given or any(get_array(name).key == "flow" for name in stored):
+    kept = {name: stored[name] for name in stored if get_array(name).key not in dropped_keys}
+    if MapName("flow") in given or any(get_array(name).key == "flow" for name in kept):
         source = mapped_flow.hide_own_flow(source)
     if not given and not stored:
         return source
-    return MappedSource(source, given, stored, Relocator(url), reporter)
+    relocator = Relocator(url)
+    paths_by_map = _collect_search_paths(given, kept, relocator)
+    return MappedSource(source, given, arguments, stored, paths_by_map, relocator, reporter)
 
 
 class MappedSource:
@@ -93,16 +97,19 @@ class MappedSource:
         self,
         source: PackSource[Any],
         given: Mapping[MapName, Path],
+        arguments: Sequence[str],
         stored: Mapping[str, StoredMap],
+        paths_by_map: Mapping[MapName, list[str]],
         relocator: Relocator,
         reporter: Reporter,
     ) -> None:
+        self._arguments = arguments
         self._source = source
         self._given_maps = given
         self._stored_maps = stored
         self._relocator = relocator
         self._reporter = reporter
-        self._paths_by_map = _collect_search_paths(given, stored, relocator)
+        self._paths_by_map = paths_by_map
         self._new_record: dict[str, StoredMap] = {}
         """What the store will record about each map, by the name of its array."""
         self._doubts: list[str] = []
@@ -204,14 +211,32 @@ class MappedSource:
         """Return the folder of a map that the command names, and the earlier ones that exist."""
         given_paths = set(map(str, self._given_maps.values()))
         origin = self._source.collect_attributes(list(videos.values()), SilentReporter())
-        names = index_names(videos, origin.locate_videos())
+        places = origin.locate_videos()
+        sources = self._list_sources(name)
         return [
             MapFolder(
-                name, Path(path), names, lambda v: videos[v].list_names(), forms.get(path, "")
+                name,
+                Path(path),
+                index_names(videos, places, path, sources),
+                lambda v: videos[v].list_names(),
+                forms.get(path, ""),
             )
             for path in self._paths_by_map[name]
             if path in given_paths or source_paths.has_match(path)
         ]
+
+    def _list_sources(self, name: MapName) -> dict[str, list[str]]:
+        """Return `StoredMap.sources` with present paths, and with the arguments of this command."""
+        recorded = self._recall(name.key, lambda entry: entry.sources)
+        sources = {
+            path: list(map(self._relocator.locate_argument, recorded[path]))
+            for path in self._paths_by_map[name]
+            if path in recorded
+        }
+        if name in self._given_maps:
+            path = str(self._given_maps[name])
+            sources[path] = sorted({*sources.get(path, ()), *self._arguments})
+        return sources
 
     def _describe_map(
         self,
@@ -232,6 +257,7 @@ class MappedSource:
             files=self._fingerprint_map(array, paths, list(names_of)),
             names=self._recall(name.key, lambda entry: entry.names) | names,
             forms=forms | {str(f.root): f.folders for f in names_of if f.folders},
+            sources=self._list_sources(name),
         )
 
     def _hash_pixels(self, array: Array, video_maps: Mapping[str, VideoMap]) -> dict[str, str]:
@@ -289,10 +315,10 @@ class MappedSource:
         sources = (settling.EarlierSource.inspect(*item) for item in reversed(recorded.items()))
         return next((s for s in sources if is_stored and s.is_gone), settling.NO_EARLIER_SOURCE)
 
-    def _recall(
-        self, key: str, get_patterns: Callable[[StoredMap], dict[str, str]]
-    ) -> dict[str, str]:
-        """Return some recorded patterns of a map, by the present paths of its folders."""
+    def _recall[T](
+        self, key: str, get_patterns: Callable[[StoredMap], dict[str, T]]
+    ) -> dict[str, T]:
+        """Return something that a map records of its folders, by their present paths."""
         entries = (entry for name, entry in self._stored_maps.items() if get_array(name).key == key)
         by_folder = next(map(get_patterns, entries), {})
         return {self._relocator.locate_argument(folder): by_folder[folder] for folder in by_folder}

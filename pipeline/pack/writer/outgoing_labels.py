@@ -163,6 +163,7 @@ def release_labels(
     counts = (
         ArrayCount(labels.video, get_array(labels.array).key, deleted=labels.unlabelled_count)
         for labels in dropped
+        if get_array(labels.array).key not in sources.request.dropped_keys
     )
     report_losses(counts, reporter)
     if not (dropped := [labels for labels in dropped if labels.lost]):

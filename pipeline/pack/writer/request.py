@@ -33,6 +33,8 @@ class PackRequest[V: PackVideo]:
     """Called with the tasks of the missing shards before they start."""
     maps: Mapping[MapName, Path] = field(default_factory=dict)
     """The folders of `--map`."""
+    arguments: Sequence[str] = ("*",)
+    """The videos for which these folders are named, as absolute paths, URLs or globs."""
     dropped_keys: Collection[str] = ()
     """The labels that `--masks none` and `--map KEY=none` take out."""
     tables: TableReader | None = None

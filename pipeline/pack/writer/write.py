@@ -233,7 +233,13 @@ class _StoreUpdate[V: PackVideo]:
             damage.restore_metadata(target.output, reporter.say)
         self.metadata = self._read_metadata()
         self.source = add_maps(
-            request.source, request.maps, request.dropped_keys, target.name, self.metadata, reporter
+            request.source,
+            request.maps,
+            request.arguments,
+            request.dropped_keys,
+            target.name,
+            self.metadata,
+            reporter,
         )
 
     def _read_metadata(self) -> dict[str, Any]:

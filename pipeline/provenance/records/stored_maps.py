@@ -4,7 +4,9 @@ A map is an additional array of each frame, such as depth or edges. `pack.source
 this record, with a hash from `fingerprint_folders`. `map_changes` computes the hash again.
 """
 
-from collections.abc import Mapping, Sequence
+import os
+from collections import Counter
+from collections.abc import Collection, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
@@ -17,6 +19,8 @@ from vsodpipe.datasets.discovery.map_folders import MapFolder
 from vsodpipe.datasets.discovery.video_names import VideoNames
 from vsodpipe.datasets.owners import VideoPlace
 from vsodpipe.io.fingerprints import compute_fingerprints
+from vsodpipe.io.text import make_name_key
+from vsodpipe.provenance.records.mask_choices import contains
 from vsodpipe.provenance.records.scanned import ScannedVideo
 from vsodpipe.store import pack_record
 from vsodpipe.updates.record import is_vacated
@@ -43,6 +47,8 @@ class StoredMap(BaseModel):
     """Each of the `folders` that is no pattern -> the pattern of its file names."""
     forms: dict[str, str] = {}
     """The same for the pattern of its subfolders."""
+    sources: dict[str, list[str]] = {}
+    """Each of the `folders` -> the video arguments of the commands that have named it."""
     has_named_role: bool = False
     """Whether the user has named the role, which then holds for any files."""
 
@@ -53,10 +59,16 @@ def read_stored_maps(metadata: Mapping[str, Any]) -> dict[str, StoredMap]:
     return {name: entry for name, entry in maps.items() if find_array(name)}
 
 
-def index_names(videos: Mapping[str, object], places: Mapping[str, VideoPlace]) -> VideoNames:
+def index_names(
+    videos: Mapping[str, object],
+    places: Mapping[str, VideoPlace],
+    folder: str,
+    sources: Mapping[str, Sequence[str]],
+) -> VideoNames:
     """Return what map files may call each of the `videos`, by its name or that of its recording.
 
     `places` has where the dataset or store that they are copied from has found them.
+    The names hold in one `folder` of a map, whose `StoredMap.sources` are given.
     """
     aliases = {name: [name] for name in videos}
     paths = {}
@@ -71,7 +83,41 @@ def index_names(videos: Mapping[str, object], places: Mapping[str, VideoPlace]) 
             aliases[name] = list_aliases(video.place.present_name, path, not video.frames.files)
             if is_vacated(video.url):
                 aliases[name] = [path.parent.name]  # which no map has
-    return VideoNames(aliases, paths)
+    return VideoNames(aliases | _restrict_aliases(aliases, paths, folder, sources), paths)
+
+
+def _restrict_aliases(
+    aliases: Mapping[str, Sequence[str]],
+    paths: Mapping[str, str],
+    folder: str,
+    sources: Mapping[str, Sequence[str]],
+) -> dict[str, list[str]]:
+    """Return other aliases for the videos that must not take the files of a namesake in `folder`.
+
+    A video for which the folder was not named is known in it only as `day1/cat`, if another folder
+    was named for it, or this one for a namesake.
+    """
+
+    def select_videos(arguments: Collection[str]) -> set[str]:
+        files, others = set(arguments), [a for a in arguments if not os.path.isfile(a)]
+        return {n for n, p in paths.items() if p in files or any(contains(a, p) for a in others)}
+
+    if folder not in sources:
+        return {}
+    named = select_videos(sources[folder])
+    served = select_videos([a for other in sources if other != folder for a in sources[other]])
+    keys = {name: set(map(make_name_key, aliases[name])) for name in paths}
+    taken = {key for name in named for key in keys[name]}
+    excluded = {n for n in paths.keys() - named if n in served or not taken.isdisjoint(keys[n])}
+    counts = Counter(key for name in paths.keys() - excluded for key in keys[name])
+    restricted = {}
+    for name, path in paths.items():
+        own = aliases[name]
+        if name in excluded:
+            restricted[name] = [f"{locations.to_path(path).parent.name}/{alias}" for alias in own]
+        elif counts[make_name_key(own[0])] > 1:  # having been stored first wins no tie
+            restricted[name] = [f"{locations.to_path(path).parent.name}-{own[0]}", *own]
+    return restricted
 
 
 def fingerprint_folders(folders: Sequence[MapFolder]) -> str:
