@@ -49,7 +49,7 @@ def find_labels(
     finding: Finding, dataset: Path, recorded: Sequence[VideoEntry], work_dir: Path
 ) -> Finding:
     """Add the masks and maps to a `finding`. Converted masks are written below `work_dir`."""
-    settings = finding.command.settings
+    _, settings, typed = finding.command
     # Discovery knows all videos, so that it gives none the masks of one that it has not found.
     listed = {os.path.realpath(video.url) for video in finding.videos} if recorded else set()
     absent_paths = [entry.path for entry in recorded if entry.path and entry.path not in listed]
@@ -60,7 +60,9 @@ def find_labels(
     else:
         mask_folder = (work_dir / annotation_masks.FOLDER).absolute()
         locate_unpacked = partial(_locate_unpacked_masks, work_dir)
-        request = MaskRequest(settings.masks, mask_folder, locate_unpacked, settings.classes)
+        request = MaskRequest(
+            settings.masks, mask_folder, locate_unpacked, settings.classes, bool(typed.masks)
+        )
         videos = discovery.find_masks(replace(request, conventions=recall(conventions.MASKS)))
 
     # A map that the dataset already has keeps its role.
@@ -68,8 +70,14 @@ def find_labels(
     video_dirs = folders.list_entries(dataset) if maps else []
     kinds = {kind for video in video_dirs for kind, _ in folders.list_map_folders(video)}
     existing = {arrays.get_file_array(kind).name for kind in kinds}
+    typed_keys = set(map(user_maps.get_key, typed.maps or ()))
     map_folders = [
-        discovery.find_map(name.inherit_role(existing), source, recall(name.key))
+        discovery.find_map(
+            name.inherit_role(existing),
+            source,
+            recall(name.key),
+            is_required=name.key in typed_keys,
+        )
         for name, source in maps.items()
     ]
     return Finding(finding.command, discovery, videos, map_folders)

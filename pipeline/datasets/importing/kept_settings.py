@@ -60,8 +60,13 @@ def _list_exceptions(calls: Sequence[ImportCall], sources: Sequence[str]) -> lis
 
 
 def list_recorded_commands(folder: Path, settings: ImportSettings) -> list[ImportCommand]:
-    """Return the earlier imports whose sources still exist, with the options of `settings`."""
-    commands = (_repeat_call(call, settings) for call in import_record.read_calls(folder))
+    """Return the earlier imports whose sources still exist, with the options of `settings`.
+
+    If some of them had `--class`, a new one is for these alone.
+    """
+    calls = import_record.read_calls(folder)
+    plain = replace(settings, classes=()) if any(call.classes for call in calls) else settings
+    commands = (_repeat_call(call, settings if call.classes else plain) for call in calls)
     return [command for command in commands if command.sources]
 
 
@@ -94,8 +99,9 @@ def inherit_settings[Settings: ImportSettings](
     """Return `settings` with unset options taken from earlier imports into `folder`; report these.
 
     The stride holds for all videos. Masks, maps and `--damaged` come from imports of the same
-    `sources`, and `--unlabelled` from imports of the same masks. So does the reading, which new
-    masks take from the last import of their kind.
+    `sources`; masks and maps also from the import of a folder in which these lie. `--unlabelled`
+    comes from imports of the same masks. So does the reading, which new masks take from the last
+    import of their kind.
     """
     if not import_record.is_imported(folder):
         return settings
@@ -103,8 +109,15 @@ def inherit_settings[Settings: ImportSettings](
     same_source_calls = [call for call in calls if call.has_sources(sources)]
     # A shell expands `clips/*.mp4` to more arguments once a video is added.
     extended_calls = same_source_calls or [call for call in calls if call.is_extended_by(sources)]
-    masks = _find_earlier_masks(extended_calls) if settings.masks is None else None
-    maps = {user_maps.get_key(text): text for call in same_source_calls for text in call.maps}
+    # The labels of an only video may lie in no folder of its name, and so would fit any video.
+    outer_calls = [
+        call
+        for call in calls
+        if call.contains(sources) and len({*(call.videos or ()), *call.removed}) > 1
+    ]
+    masks = _find_earlier_masks(extended_calls or outer_calls) if settings.masks is None else None
+    map_calls = same_source_calls or outer_calls
+    maps = {user_maps.get_key(text): text for call in map_calls for text in call.maps}
     explicit_map_keys = set(map(user_maps.get_key, settings.maps or ()))
     same_mask_calls = [
         call for call in calls if _used_same_masks(call, settings.masks or masks, same_source_calls)
