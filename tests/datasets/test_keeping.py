@@ -272,7 +272,7 @@ def test_an_earlier_import_without_a_record_of_its_map_is_current(is_linked):
 
 
 @pytest.mark.parametrize("has_video_column", [False, True])
-def test_force_sets_aside_the_segments_of_a_deleted_recording(has_video_column):
+def test_new_settings_set_aside_the_segments_of_a_deleted_recording(has_video_column):
     def pack(name, options=""):
         title, cell = ("video,", f"{name},") if has_video_column else ("", "")
         Path("t.csv").write_text(f"{title}start_frame,end_frame,name\n{cell}0,2,{name}")
@@ -283,7 +283,8 @@ def test_force_sets_aside_the_segments_of_a_deleted_recording(has_video_column):
     first = pack("a")
     Path("card/a.mp4").unlink()
     assert list(pack("b")) == ["a", "b"]
-    assert list(pack("b", "--force")) == ["b"]
+    assert list(pack("b", "--force")) == ["a", "b"]
+    assert list(pack("b", "--force --compression lossless")) == ["b"]
     assert list(map(read_store, list_aside())) == [first]
 
 

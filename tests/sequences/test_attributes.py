@@ -186,7 +186,7 @@ def test_no_second_table_or_missing_row_loses_a_value():
     assert read("lab.zarr") == {"fox": VALUES["fox"], "owl": {"label": 5}, "elk": {"note": "big"}}
     assert "007" not in zarr.open_group("lab.zarr", mode="r")["video_attributes/patient"][:]
 
-    succeed(f"{PACK} --force")  # which sets aside the video without a source
+    succeed(f"{PACK} --force --compression lossless")  # which sets aside the absent video
     assert read("lab.zarr") == {"owl": {"label": 5}, "elk": {"note": "big"}}
     assert {"fox": VALUES["fox"]} in [read(path) for path in Path(".set-aside").glob("*.zarr")]
 

@@ -333,7 +333,8 @@ def test_force_leaves_the_segments_of_an_absent_recording_as_they_are():
     for command in (SEGMENTS, "pack lab.zarr"):
         succeed(f"{command} --force")
         assert (read_labels(), read_widths()) == ({1: 1, 2: 2}, {1: [2] * 3, 2: [4] * 3})
-    succeed("pack lab.zarr --force --compression jpeg")
+    assert "--skip-bad" in refuse("pack lab.zarr --force --compression jpeg").error
+    succeed("pack lab.zarr --force --compression jpeg --skip-bad"), succeed("pack lab.zarr")
     assert read_labels() == {2: 2}
     assert len(list(Path().glob(".set-aside/old-*"))) == 1
 

@@ -51,6 +51,7 @@ from vsodpipe.pack.sources.decoded.label_reading import MaskSettings
 from vsodpipe.pack.sources.decoded.recordings import (
     drop_left_labels,
     has_other_content,
+    has_unchanged_source,
     locate_recordings,
 )
 from vsodpipe.pack.sources.inherited_attributes import inherit_attributes
@@ -387,7 +388,12 @@ class DecodedSource:
         unlisted = {video.name: video for video in _select_unread(videos, context.stored)}
         whole_videos = [video for video in unlisted.values() if not video.segment]
         found_videos = list(listing.to_found_videos(whole_videos))
-        scans, _ = self._scan_videos(found_videos, context, skip_bad=True)
+        scans, bad_videos = self._scan_videos(found_videos, context, skip_bad=True)
+        reasons = {bad.url: bad.reason for bad in bad_videos}
+        for video in () if context.can_copy else whole_videos:
+            # A video whose file is intact would not be set aside, and so would lose its values.
+            if video.url in reasons and has_unchanged_source(video):
+                raise DataError(reasons[video.url])
         scan_by_url = {video.url: video for video in scans}
         remaining_videos = []
         for video in videos:

@@ -303,7 +303,8 @@ class SegmentedSource(WatchedSource):
             ]
             for unlabelled in listing.to_found_videos(others):
                 source = self._by_url.get(unlabelled.url, unlabelled)
-                if not recordings.is_available(source):
+                needs_frames = rows[source.url] and not context.can_copy
+                if not (needs_frames or recordings.is_available(source)):
                     continue  # its segments are copied, or set aside
                 videos = stored[source.url]
                 if videos[0].labels.has_layout_masks:
