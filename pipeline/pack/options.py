@@ -93,6 +93,16 @@ class PackOptions(FrameSelection, MaskOptions, EngineOptions):
         values = (self.size, self.compression, self.flow, self.flow_error, self.network)
         return self.needs_decoding or any(value is not None for value in values)
 
+    @property
+    def reads_no_video(self) -> bool:
+        """Whether `pack STORE` with these options only removes videos, or only reads a table."""
+        return bool(self.remove or (self.attributes and not self.list_source_options()))
+
+    def list_source_options(self) -> set[str]:
+        """Return the given options for which `pack STORE` needs the sources of the store."""
+        others = ("name", "more", "remove", "attributes", "confirm", "dry_run", "cluster", "data")
+        return collect_given(self, PackOptions).keys() - {*others, "allow_outdated"}
+
     def format_command(self, **changes: Any) -> str:
         """Return the shell command with these options, after replacing the fields in `changes`."""
         options = replace(self, **changes)

@@ -15,7 +15,7 @@ from vsodpipe.datasets.importing.dataset_plan import ImportPlan
 from vsodpipe.datasets.importing.import_types import ImportSettings
 from vsodpipe.io.text import make_name_key
 from vsodpipe.runtime.progress import Reporter
-from vsodpipe.updates.confirmation import KEEPS_CLASS, OVERWRITTEN, require_confirmation
+from vsodpipe.updates.confirmation import KEEPS_READING, OVERWRITTEN, require_confirmation
 from vsodpipe.updates.record import MASKS, VideoEntry, is_vacated, vacate_path
 
 
@@ -63,7 +63,7 @@ def decide_update(
         values.old, values.new, is_correction=attributes.is_correction
     )
     by_name = {entry.name: entry for entry in entries}
-    parted = dict.fromkeys(_list_with_old_class(dataset, import_plan, settings), KEEPS_CLASS)
+    parted = dict.fromkeys(_list_with_old_class(dataset, import_plan, settings), KEEPS_READING)
     parted |= dict.fromkeys(plan.parted, OVERWRITTEN) if attributes.is_correction else plan.parted
     require_confirmation(
         str(dataset),

@@ -135,7 +135,7 @@ def _open_source(
     conventions = [] if options.force else _list_conventions(entries, target)
     videos = _find_masks(command, discovery, choice, conventions)
     load_stored = cache(partial(_load_stored, entries, target))
-    mask_sources.check_new_class(command, target.url, choice, stored_choices, load_stored)
+    mask_sources.check_new_reading(command, target.url, choice, stored_choices, load_stored)
     if is_whole or has_tables:
         choices = mask_choices.add_choice(stored_choices, choice)
     else:

@@ -8,7 +8,7 @@ from vsodpipe.pack.planner.command import PackCommand
 from vsodpipe.provenance.records import mask_choices
 from vsodpipe.provenance.records.mask_choices import MaskChoice
 from vsodpipe.provenance.records.scanned import ScannedVideo
-from vsodpipe.updates.confirmation import KEEPS_CLASS, require_confirmation
+from vsodpipe.updates.confirmation import KEEPS_READING, require_confirmation
 
 LoadVideos = Callable[[], Sequence[ScannedVideo]]
 """Returns the stored videos, which is slow for a large store."""
@@ -48,19 +48,19 @@ def _withhold_masks(videos: Sequence[FoundVideo], urls: Container[str]) -> list[
     return [replace(video, masks=None) if video.url in urls else video for video in videos]
 
 
-def check_new_class(
+def check_new_reading(
     command: PackCommand,
     url: str,
     choice: MaskChoice,
     stored_choices: Sequence[MaskChoice],
     load_stored: LoadVideos,
 ) -> None:
-    """Raise UnconfirmedError for the absent videos that a changed `--class` cannot reach."""
-    related = (old for old in stored_choices if old.covers(choice.sources))
-    classes = set(command.options.classes)
-    replaced = [old.reading for old in related if classes not in (set(), {*old.reading.classes})]
+    """Raise UnconfirmedError for the absent videos that a changed reading cannot reach."""
+    related = (old.reading for old in stored_choices if old.covers(choice.sources))
+    is_given = bool(command.options.reading_arguments or command.options.masks_as)
+    replaced = [old for old in related if is_given and not old.reads_like(choice.reading)]
     parted = {
-        video.name: KEEPS_CLASS
+        video.name: KEEPS_READING
         for video in (load_stored() if replaced else ())
         if "gt" in video.labels.arrays and video.place.is_gone
         if any(map(video.labels.chosen_reading.reads_like, replaced))

@@ -24,11 +24,10 @@ def recall_commands(options: PackOptions) -> list[tuple[PackOptions, Turn]]:
     They also stay if all sources are gone: `routes` then updates only maps and tables.
     Raises UnconfirmedError if one of several commands would stop after another has written.
     """
-    reads_no_video = options.remove or options.attributes
     if options.out and options.classes:
         further = Turn(is_recalled=True)
         return [(options, ONLY_TURN), *((command, further) for command in _spread_class(options))]
-    if options.more or options.out or options.network or reads_no_video:
+    if options.more or options.out or options.network or options.reads_no_video:
         return [(options, ONLY_TURN)]
     store = find_named_store(options)
     if store is None or options.container not in ("zarr", store.container):
@@ -84,6 +83,7 @@ def _name_sources(update: PackOptions, store: Store) -> list[PackOptions]:
         return _name_dataset(update, origin, sources)
     if origin is not None and not isinstance(origin, Path):
         return [replace(update, name=use_slashes(str(origin.source.file)))]
+    has_classes = any(source.has_classes for source in sources)
     return [
         replace(
             update,
@@ -91,6 +91,7 @@ def _name_sources(update: PackOptions, store: Store) -> list[PackOptions]:
             more=source.names[1:],
             masks=update.masks or source.masks,
             segments=update.segments or source.segments,
+            classes=update.classes if source.has_classes or not has_classes else (),
         )
         for source in _choose_readable(update, store, sources)
     ]

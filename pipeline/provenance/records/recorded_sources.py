@@ -27,6 +27,8 @@ class RecordedSource(NamedTuple):
     """Its table; empty for segments whose table was given to another recording."""
     overruled: Container[str] = ()
     """The URLs of the videos that a later source gives their masks."""
+    has_classes: bool = False
+    """Whether its masks are read with `--class`."""
 
     @property
     def lacks_table(self) -> bool:
@@ -52,7 +54,7 @@ def list_sources(
         for name in choice.sources:
             by_name.setdefault(name, []).append(choice)
     list_overruled = cache(partial(mask_choices.list_overruled, choices, videos))
-    groups: dict[tuple[str | None, str | None, str], list[str]] = {}
+    groups: dict[tuple[str | None, str | None, bool, str], list[str]] = {}
     for name, own in _list_arguments(url, metadata, videos, choices).items():
         covering = (choice for choice in reversed(choices) if choice.covers([name]))
         *earlier, latest = by_name.get(name) or [next(covering, MaskChoice(sources=[]))]
@@ -62,10 +64,13 @@ def list_sources(
             if name not in overruled:
                 masks = _recall_masks(choice, [v for v in own if v.url not in overruled])
                 options = choice.model_dump_json(exclude={"sources"})
-                groups.setdefault((masks, choice.mask_source, options), []).append(name)
+                key = masks, choice.mask_source, bool(choice.reading.classes), options
+                groups.setdefault(key, []).append(name)
     return [
-        RecordedSource(tuple(dict.fromkeys(names)), masks, overruled=list_overruled(source))
-        for (masks, source, _), names in groups.items()
+        RecordedSource(
+            tuple(dict.fromkeys(names)), masks, None, list_overruled(source), has_classes
+        )
+        for (masks, source, has_classes, _), names in groups.items()
     ]
 
 
