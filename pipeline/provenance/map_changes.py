@@ -13,6 +13,7 @@ from vsodpipe.manifest.inheritance import METADATA_KEY, read_part
 from vsodpipe.provenance import video_places
 from vsodpipe.provenance.records import label_checksums, stored_maps
 from vsodpipe.provenance.records.relocation import Relocator
+from vsodpipe.provenance.records.removed_videos import read_removed
 from vsodpipe.provenance.records.scanned import ScannedVideo
 from vsodpipe.provenance.records.stored_maps import StoredMap
 from vsodpipe.store.reader import Store
@@ -64,10 +65,11 @@ def _open_folders(
     places = video_places.trace_store(store)
     key = MapName(get_array(array).key)
     sources = {folder: list(map(locate, named)) for folder, named in stored_map.sources.items()}
+    removed = [video.relocate(locate) for video in read_removed(store.metadata)]
     folders = []
     for folder in stored_map.folders:
         if source_paths.has_match(path := locate(folder)):
-            names = stored_maps.index_names(owners, places, folder, sources)
+            names = stored_maps.index_names(owners, places, folder, sources, removed)
             form = stored_map.forms.get(folder, "")
             folders.append(MapFolder(key, Path(path), names, list_frames, form))
     return folders

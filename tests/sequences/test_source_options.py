@@ -120,6 +120,47 @@ def test_a_store_gives_up_a_map_and_sets_its_only_copy_aside(options):
     assert len(list(Path(".set-aside").rglob("*.png"))) == 3
 
 
+@ROADS
+def test_a_moved_folder_keeps_its_sources_of_labels(command):
+    record_with_edges("a", 1), record_with_edges("b", 2), os.rename("masks", "painted")
+    succeed(command.replace("--masks masks", "--masks painted --map edge:mask=edges"))
+    os.rename("clips", "videos")
+    succeed(command.replace("clips --masks masks", "videos"))
+    paint("a", 0, 9, "painted"), paint("b", 0, 20, "edges")
+    succeed(make_bare(command))
+    assert (read_widths(command)[1], read_edges(command)) == ([9, 2, 2], {1: 11, 2: 20})
+
+
+@ROADS
+@pytest.mark.parametrize("videos", ["clips/day1", "moved"])
+def test_moved_masks_keep_their_class(command, videos):
+    record("day1/a", 1), record("day2/b", 2)
+    succeed(add_day(command, "day1", "--class 255")), succeed(add_day(command, "day2", "--class 0"))
+    os.rename("masks/day1", "labels"), os.rename("clips/day1", videos)
+    record("c", 3), os.rename("clips/c.mp4", f"{videos}/c.mp4"), os.rename("masks/c", "labels/c")
+    succeed(command.replace("clips --masks masks", f"{videos} --masks labels"))
+    assert read_widths(command) == {1: [2] * 3, 2: [44] * 3, 3: [6] * 3}
+
+
+@ROADS
+def test_the_maps_of_a_removed_video_go_to_no_namesake(command):
+    record_with_edges("day1/a", 1), record_with_edges("day1/b", 2), record("day2/a", 3)
+    succeed(add_day(command, "day1", "--map edge:mask=edges/day1"))
+    succeed(f"{make_bare(command)} --remove a")
+    os.rename("edges/day1", "flat")
+    succeed(add_day(command, "day1", "--map edge:mask=flat")), succeed(add_day(command, "day2"))
+    assert read_edges(command) == {2: 12, 3: 0}
+
+
+def test_a_bare_import_gives_no_two_videos_the_same_maps():
+    record_with_edges("day1/a", 1), record_with_edges("day2/a", 2)
+    succeed(add_day(IMPORT, "day1")), succeed(add_day(IMPORT, "day2"))
+    os.rename("edges/day1", "flat")
+    assert "may be the edge of" in refuse("import --own lab --map edge:mask=flat").error
+    succeed(add_day(IMPORT, "day1", "--map edge:mask=flat"))
+    assert read_edges(IMPORT) == {1: 11, 2: 0}
+
+
 def test_a_table_goes_with_force():
     start(PACK)
     write_table("a,5", "b,6", file="other.csv")

@@ -4,7 +4,7 @@
 """
 
 import os
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from dataclasses import replace
 from pathlib import Path
 
@@ -49,6 +49,19 @@ def list_commands(
         if (repeated := _repeat_call(call, new_class)).sources
     ]
     return [*others, command, *later]
+
+
+def follow_moved_videos(
+    folder: Path, command: ImportCommand, moved: Collection[str], reporter: Reporter
+) -> ImportCommand:
+    """Return a `command` for new sources with the settings that their `moved` videos had."""
+    calls = import_record.read_calls(folder)
+    former = next((c for c in reversed(calls) if set(c.videos or ()).issuperset(moved)), None)
+    if former is None or any(call.has_sources(command.sources) for call in calls):
+        return command
+    return command._replace(
+        settings=inherit_settings(command.typed, folder, former.sources, reporter)
+    )
 
 
 def _list_exceptions(calls: Sequence[ImportCall], sources: Sequence[str]) -> list[ImportCall]:
@@ -124,7 +137,10 @@ def inherit_settings[Settings: ImportSettings](
     ]
     mask_call = same_mask_calls[-1] if same_mask_calls else ImportCall()
     kind = _name_kind_of_masks(settings.masks or masks)
-    reading_calls = same_mask_calls or [c for c in calls if _name_kind_of_masks(c.masks) == kind]
+    alike_calls = [call for call in calls if _name_kind_of_masks(call.masks) == kind]
+    reading_calls = (
+        same_mask_calls or [c for c in alike_calls if c in same_source_calls] or alike_calls
+    )
     stride = import_record.read_stride(folder) if settings.stride is None else None
     recorded = {
         "masks": masks,

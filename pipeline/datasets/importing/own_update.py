@@ -13,6 +13,8 @@ from vsodpipe.datasets.importing import import_record, update
 from vsodpipe.datasets.importing.attribute_import import AttributeImport, AttributeUpdate
 from vsodpipe.datasets.importing.dataset_plan import ImportPlan
 from vsodpipe.datasets.importing.import_types import ImportSettings
+from vsodpipe.errors import DataError
+from vsodpipe.io.files import shorten_location
 from vsodpipe.io.text import make_name_key
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.updates.confirmation import KEEPS_READING, OVERWRITTEN, require_confirmation
@@ -56,6 +58,7 @@ def decide_update(
     update.report_left_out(dataset, import_plan, left_out - returning, reporter)
     entries = [_apply_removal(entry, removed, returning) for entry in entries]
     _check_shared_masks(dataset, import_plan, entries)
+    _check_shared_maps(import_plan, entries)
 
     values = attributes.plan_update(dataset, entries, import_plan.recorded, plan)
     attributes.check_updates([values])
@@ -130,6 +133,21 @@ def _check_shared_masks(
             own_folders = set(Path(entry.path).parent.parts) - set(Path(owner.path).parent.parts)
             if own_folders.isdisjoint(set(Path(masks[0]).parts) - set(Path(source).parts)):
                 raise make_sharing_error(owner.path, entry.path, masks[0])
+
+
+def _check_shared_maps(import_plan: ImportPlan, entries: Sequence[VideoEntry]) -> None:
+    """Raise DataError if the commands of two namesakes would give both the same files of a map."""
+    owners: dict[tuple[str, str], VideoEntry] = {}
+    for entry in (e for e in entries if e.path in import_plan.found and not e.is_removed):
+        source = import_plan.found[entry.path]
+        for key, files in source.label_files.items() if source.finding.maps else ():
+            if key != MASKS and files:
+                owner = owners.setdefault((key, str(files[0])), entry)
+                if owner.content != entry.content:
+                    raise DataError(
+                        f"{shorten_location(str(files[0]))}: may be the {key} of {owner.name} or "
+                        f"of {entry.name}. Give --map together with the videos that it is for."
+                    )
 
 
 def _names_anew(dataset: Path, sources: Sequence[str]) -> bool:

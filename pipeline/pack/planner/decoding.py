@@ -132,9 +132,11 @@ def _open_source(
         listed = {video.url for video in discovery.videos}
         absent_paths = [path for path in dict.fromkeys(entries.urls) if path not in listed]
         discovery = replace(discovery, absent_paths=absent_paths) if absent_paths else discovery
+    load_stored = cache(partial(_load_stored, entries, target))
+    if absent_paths and not has_tables:
+        choice = mask_sources.follow_moved_videos(command, choice, stored_choices, load_stored)
     conventions = [] if options.force else _list_conventions(entries, target)
     videos = _find_masks(command, discovery, choice, conventions)
-    load_stored = cache(partial(_load_stored, entries, target))
     mask_sources.check_new_reading(command, target.url, choice, stored_choices, load_stored)
     if is_whole or has_tables:
         choices = mask_choices.add_choice(stored_choices, choice)

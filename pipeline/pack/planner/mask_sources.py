@@ -5,13 +5,38 @@ from dataclasses import replace
 
 from vsodpipe.datasets.discovery.found import FoundVideo
 from vsodpipe.pack.planner.command import PackCommand
+from vsodpipe.pack.sources.decoded.recordings import locate_recordings
 from vsodpipe.provenance.records import mask_choices
 from vsodpipe.provenance.records.mask_choices import MaskChoice
 from vsodpipe.provenance.records.scanned import ScannedVideo
+from vsodpipe.redaction import redact
 from vsodpipe.updates.confirmation import KEEPS_READING, require_confirmation
 
 LoadVideos = Callable[[], Sequence[ScannedVideo]]
 """Returns the stored videos, which is slow for a large store."""
+
+
+def follow_moved_videos(
+    command: PackCommand,
+    choice: MaskChoice,
+    stored_choices: Sequence[MaskChoice],
+    load_stored: LoadVideos,
+) -> MaskChoice:
+    """Return the `choice` for new sources, completed from that of the videos that moved there."""
+    if not stored_choices or any(old.covers(choice.sources) for old in stored_choices):
+        return choice
+    gone = [video for video in load_stored() if video.place.is_gone]
+    moves = locate_recordings(gone, command.discovery.videos).moves
+    moved = [video for video in gone if redact(video.url) in moves]
+    former = next((c for c in reversed(stored_choices) if all(map(c.has_video, moved))), None)
+    if not moved or former is None:
+        return choice
+    options = command.options
+    kept = choice if options.masks or not former.masks else former
+    unlabelled = options.unlabelled or former.unlabelled
+    reading = options.complete_from(former.reading)
+    changes = {"sources": choice.sources, "unlabelled": unlabelled, "reading": reading}
+    return kept.model_copy(update=changes)
 
 
 def apply_choice(

@@ -41,6 +41,7 @@ from vsodpipe.pack.sources.decoded.recordings import has_other_recording
 from vsodpipe.pack.sources.mapped_video import MappedVideo, VideoMap
 from vsodpipe.pack.writer.rows import ReadContext, RowReader
 from vsodpipe.provenance.records.relocation import Relocator
+from vsodpipe.provenance.records.removed_videos import RemovedVideo
 from vsodpipe.provenance.records.scanned import ScannedVideo
 from vsodpipe.provenance.records.stored_maps import (
     RECORD_KEY,
@@ -112,6 +113,7 @@ class MappedSource:
         self._paths_by_map = paths_by_map
         self._new_record: dict[str, StoredMap] = {}
         """What the store will record about each map, by the name of its array."""
+        self._removed: Collection[RemovedVideo] = ()
         self._doubts: list[str] = []
         """Warnings that files may be paired with the wrong frames."""
         self._counts: list[ArrayCount] = []
@@ -154,6 +156,7 @@ class MappedSource:
         """List the videos of the wrapped source, and match the files of each map to them."""
         inner_context = replace(context, stored=[video.video for video in context.stored])
         listing = self._source.list_videos(inner_context)
+        self._removed = listing.removed
         maps_by_video: dict[str, dict[str, VideoMap]] = {v.name: {} for v in listing.videos}
         stored = {
             video.name: video
@@ -217,7 +220,7 @@ class MappedSource:
             MapFolder(
                 name,
                 Path(path),
-                index_names(videos, places, path, sources),
+                index_names(videos, places, path, sources, self._removed),
                 lambda v: videos[v].list_names(),
                 forms.get(path, ""),
             )

@@ -4,9 +4,8 @@ A map is an additional array of each frame, such as depth or edges. `pack.source
 this record, with a hash from `fingerprint_folders`. `map_changes` computes the hash again.
 """
 
-import os
 from collections import Counter
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
@@ -14,13 +13,14 @@ from pydantic import BaseModel
 
 from vsodpipe.arrays import find_array
 from vsodpipe.datasets.discovery import locations
-from vsodpipe.datasets.discovery.found import list_aliases
+from vsodpipe.datasets.discovery.found import derive_video_name, list_aliases
 from vsodpipe.datasets.discovery.map_folders import MapFolder
 from vsodpipe.datasets.discovery.video_names import VideoNames
 from vsodpipe.datasets.owners import VideoPlace
 from vsodpipe.io.fingerprints import compute_fingerprints
 from vsodpipe.io.text import make_name_key
 from vsodpipe.provenance.records.mask_choices import contains
+from vsodpipe.provenance.records.removed_videos import RemovedVideo
 from vsodpipe.provenance.records.scanned import ScannedVideo
 from vsodpipe.store import pack_record
 from vsodpipe.updates.record import is_vacated
@@ -64,11 +64,13 @@ def index_names(
     places: Mapping[str, VideoPlace],
     folder: str,
     sources: Mapping[str, Sequence[str]],
+    removed: Iterable[RemovedVideo],
 ) -> VideoNames:
     """Return what map files may call each of the `videos`, by its name or that of its recording.
 
     `places` has where the dataset or store that they are copied from has found them.
     The names hold in one `folder` of a map, whose `StoredMap.sources` are given.
+    The `removed` videos keep their files from a namesake too.
     """
     aliases = {name: [name] for name in videos}
     paths = {}
@@ -83,7 +85,7 @@ def index_names(
             aliases[name] = list_aliases(video.place.present_name, path, not video.frames.files)
             if is_vacated(video.url):
                 aliases[name] = [path.parent.name]  # which no map has
-    return VideoNames(aliases | _restrict_aliases(aliases, paths, folder, sources), paths)
+    return VideoNames(aliases | _restrict_aliases(aliases, paths, folder, sources, removed), paths)
 
 
 def _restrict_aliases(
@@ -91,6 +93,7 @@ def _restrict_aliases(
     paths: Mapping[str, str],
     folder: str,
     sources: Mapping[str, Sequence[str]],
+    removed: Iterable[RemovedVideo],
 ) -> dict[str, list[str]]:
     """Return other aliases for the videos that must not take the files of a namesake in `folder`.
 
@@ -99,7 +102,8 @@ def _restrict_aliases(
     """
 
     def select_videos(arguments: Collection[str]) -> set[str]:
-        files, others = set(arguments), [a for a in arguments if not os.path.isfile(a)]
+        files = set(arguments)  # a shell may have expanded a glob to thousands
+        others = [a for a in files if "*" in a or not locations.is_video_file(a)]
         return {n for n, p in paths.items() if p in files or any(contains(a, p) for a in others)}
 
     if folder not in sources:
@@ -108,6 +112,10 @@ def _restrict_aliases(
     served = select_videos([a for other in sources if other != folder for a in sources[other]])
     keys = {name: set(map(make_name_key, aliases[name])) for name in paths}
     taken = {key for name in named for key in keys[name]}
+    left_out = (
+        v.url for v in removed if v.url and any(contains(a, v.url) for a in sources[folder])
+    )
+    taken.update(make_name_key(derive_video_name(url)) for url in left_out)
     excluded = {n for n in paths.keys() - named if n in served or not taken.isdisjoint(keys[n])}
     counts = Counter(key for name in paths.keys() - excluded for key in keys[name])
     restricted = {}
