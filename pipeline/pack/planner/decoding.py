@@ -40,6 +40,7 @@ from vsodpipe.provenance.records.store_record import (
     DecodeSettings,
     list_stored_names,
 )
+from vsodpipe.redaction import redact
 from vsodpipe.resolve import store_names
 from vsodpipe.store.reader import Store
 
@@ -94,6 +95,7 @@ def plan_decoding(command: PackCommand) -> PackPlan:
         has_tables=has_tables,
     )
 
+    arguments = [redact(name) if "://" in name else os.path.abspath(name) for name in options.names]
     named = f"the {'segments' if has_tables else 'videos'} of {few(options.names, 3)}"
     return PackPlan(
         source=f"the frames of {dataset}" if is_whole else named,
@@ -102,6 +104,7 @@ def plan_decoding(command: PackCommand) -> PackPlan:
         flow=flow_origin,
         open_source=open_source,
         remove=options.remove,
+        arguments=["*"] if command.turn.is_recalled else arguments,
         warnings=review.warn_of_decoding(command, target, has_engine),
         root=command.root,
         is_engine_new=has_engine and not target.has_flow and bool(command.options.engine_arguments),
