@@ -73,8 +73,8 @@ def check_lost_arrays(
                 "vsodpipe", "pack", store, *options, "--allow-outdated", "--out", "NEW.zarr"
             )
             raise DataError(
-                f"{store}: would lose {lost_content}. Restore them. Without them, only a copy of "
-                f"the store can get another size or compression: {copy_command}"
+                f"{store}: would lose {lost_content}. Restore them, or give another size or "
+                f"compression to a copy of the store: {copy_command}"
             ) from None
         # Masks and maps are set aside if the store can be read.
         if not stored_videos or "flow" in lost_arrays:
