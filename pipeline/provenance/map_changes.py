@@ -42,6 +42,8 @@ def add_changed_maps(store: Store, videos: Sequence[ScannedVideo], plan: UpdateP
                 continue
             for owner, names in names_by_owner.items():
                 folder = next((folder for folder in folders if owner in folder.files), None)
+                if owner in stored_map.without:
+                    continue
                 if folder and _differs(store, array, names, folder.files[owner].list_files()):
                     for name in names:
                         plan.add_change(name, get_array(array).key)
@@ -71,7 +73,8 @@ def _open_folders(
         if source_paths.has_match(path := locate(folder)):
             names = stored_maps.index_names(owners, places, folder, sources, removed)
             form = stored_map.forms.get(folder, "")
-            folders.append(MapFolder(key, Path(path), names, list_frames, form))
+            owner = stored_maps.find_owner(owners, sources.get(folder, ()))
+            folders.append(MapFolder(key, Path(path), names, list_frames, form, owner))
     return folders
 
 

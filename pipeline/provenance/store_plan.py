@@ -69,12 +69,19 @@ def _plan_videos(store: Store, videos: Sequence[ScannedVideo]) -> UpdatePlan:
         ),
         *(store_entries.describe_removed(video) for video in removed if video.url),
     ]
-    search = _SourceSearch(store, videos, groups, recorded)
-    for source in list_sources(store.url, store.metadata, videos):
-        search.add_source(source)
 
-    found = list(search.found.values())
-    plan = plan_update(recorded, found, store_entries.list_unread(recorded, found))
+    def plan_sources(sources: Sequence[RecordedSource]) -> tuple[UpdatePlan, _SourceSearch]:
+        search = _SourceSearch(store, videos, groups, recorded)
+        for source in sources:
+            search.add_source(source)
+        found = list(search.found.values())
+        return plan_update(recorded, found, store_entries.list_unread(recorded, found)), search
+
+    sources = list_sources(store.url, store.metadata, videos)
+    plan, search = plan_sources(sources)
+    if plan.moves:
+        followed = list_sources(store.url, store.metadata, videos, plan.moves)
+        plan, search = plan_sources(followed) if followed != sources else (plan, search)
     for name in (group[0].recording for group in search.older_groups.values()):
         if name in plan.moved:  # only `pack` can compare its labels under another path
             plan.changed.pop(name, None)

@@ -15,10 +15,7 @@ MAX_NAMED = 40
 """Videos that a printed command names one by one; for more, it has `*`."""
 ABSENT = "which its sources no longer have"
 """The words by which a server knows the line of `describe_absent`."""
-KEEPS_READING = (
-    f"{IS_ABSENT}, and would keep its masks as they were read, until you restore it "
-    "and give this option again"
-)
+KEEPS_READING = f"{IS_ABSENT}, and would keep its masks as they were read until it returns"
 """A reason for `require_confirmation`."""
 OVERWRITTEN = (
     "would get the values of the video that has its path now (after a renaming, first update "

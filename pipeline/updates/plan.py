@@ -31,6 +31,8 @@ class UpdatePlan:
     """The paths of the new videos."""
     moved: dict[str, str] = field(default_factory=dict)
     """Name -> new path."""
+    moves: dict[str, str] = field(default_factory=dict)
+    """Old path -> new path; see `list_moves`."""
     replaced: list[str] = field(default_factory=list)
     """The videos whose paths have other frames."""
     changed: dict[str, tuple[str, ...]] = field(default_factory=dict)
@@ -117,11 +119,19 @@ def compare_videos(
 
     `known_keys` are the labels and attributes that the result has. Others are new to all videos.
     """
-    plan = UpdatePlan(list(entries))
+    plan = UpdatePlan(list(entries), moves=dict(list_moves(recorded, entries).values()))
     for old, new in zip(recorded, entries, strict=True):
         if not old.is_removed:
             _compare_video(old, new, known_keys, plan)
     return plan
+
+
+def list_moves(
+    recorded: Sequence[VideoEntry], entries: Sequence[VideoEntry]
+) -> dict[str, tuple[str, str]]:
+    """Return name -> old and new path, also of removed videos and of those that lose their path."""
+    pairs = zip(recorded, entries, strict=True)
+    return {old.name: (old.path, new.path) for old, new in pairs if old.path not in ("", new.path)}
 
 
 def has_moved(old: VideoEntry, new: VideoEntry) -> bool:

@@ -69,5 +69,10 @@ def vacate_path(path: str, name: str) -> str:
     return path if is_vacated(path) else f"{folder}/.{name}.gone{path.removeprefix(folder)}"
 
 
+def restore_path(path: str) -> str:
+    """Undo `vacate_path`."""
+    return re.sub(r"/\.[^/\\]*\.gone(?=[/\\][^/\\]*$)", "", path)
+
+
 def is_vacated(path: str) -> bool:
-    return bool(re.search(r"/\.[^/\\]*\.gone[/\\][^/\\]*$", path))
+    return restore_path(path) != path

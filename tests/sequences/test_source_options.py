@@ -171,8 +171,8 @@ def test_a_table_goes_with_force():
 def test_another_reading_stops_at_an_absent_video_of_a_store():
     start(PACK)
     os.rename("clips/a.mp4", "a.mp4")
-    assert "give this option again" in refuse("pack lab.zarr --masks-as black").error
+    assert "until it returns" in refuse("pack lab.zarr --masks-as black").error
     succeed("pack lab.zarr --masks-as black --confirm a")
     os.rename("a.mp4", "clips/a.mp4")
-    succeed("pack lab.zarr --masks-as black")
+    succeed("pack lab.zarr")
     assert read_widths() == {1: [46] * 3, 2: [44] * 3}

@@ -38,6 +38,7 @@ class MapFolder:
         videos: The index of the videos.
         list_frames: Returns the frame names of a video, given its key.
         recorded: The pattern of the `folders` that an earlier command has settled.
+        owner: The video that gets files which name none; by default, an only video.
     """
 
     def __init__(
@@ -47,6 +48,7 @@ class MapFolder:
         videos: VideoNames,
         list_frames: Callable[[str], Iterable[str]],
         recorded: str = "",
+        owner: str = "",
     ) -> None:
         self.name = name
         self.root = Path(patterns.locate_base(str(source)))
@@ -64,7 +66,7 @@ class MapFolder:
         self.files: dict[str, FileSet]
         """The files of each video that has any."""
         if self._pattern is None:
-            owner = next(iter(videos.aliases)) if len(videos.aliases) == 1 else ""
+            owner = next(iter(videos.aliases)) if len(videos.aliases) == 1 else owner
             self.folders, self.files = self._read_folder(self.root, videos, owner, recorded)
         else:
             self.files = self._read_pattern(self._pattern)

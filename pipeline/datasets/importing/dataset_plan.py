@@ -32,13 +32,14 @@ from vsodpipe.datasets.importing import (
 )
 from vsodpipe.datasets.importing.attribute_import import AttributeImport
 from vsodpipe.datasets.importing.findings import Finding
+from vsodpipe.datasets.importing.import_record import ImportCall
 from vsodpipe.datasets.importing.import_types import ImportCommand, ImportSettings
 from vsodpipe.errors import DataError, UsageError
 from vsodpipe.io import archive, images
 from vsodpipe.runtime.option_fields import NONE
 from vsodpipe.runtime.progress import SilentReporter
 from vsodpipe.updates.hashes import hash_pixels
-from vsodpipe.updates.plan import UpdatePlan, compare_videos, plan_update
+from vsodpipe.updates.plan import UpdatePlan, compare_videos, list_moves, plan_update
 from vsodpipe.updates.recognition import has_same_frames, recognise_videos
 from vsodpipe.updates.record import MASKS, VideoEntry
 
@@ -63,6 +64,10 @@ class ImportPlan:
     recorded: Sequence[VideoEntry]
     found: dict[str, FoundSource]
     plan: UpdatePlan
+
+    @property
+    def moves(self) -> dict[str, tuple[str, str]]:
+        return list_moves(self.recorded, self.plan.entries)
 
     def compare_values(
         self, old: AttributeTable, new: AttributeTable, *, is_correction: bool = False
@@ -187,8 +192,10 @@ def plan_dataset(dataset: Path) -> UpdatePlan:
 
     recorded = dataset_record.read_entries(dataset)
     with tempfile.TemporaryDirectory(prefix="vsodpipe-") as work_dir:
-        all_findings, files = _find_recorded(dataset, recorded, Path(work_dir))
-        import_plan = plan_import(dataset, recorded, all_findings, only_looks=True)
+        calls = import_record.read_calls(dataset)
+        import_plan, files = _plan_recorded(dataset, calls, recorded, Path(work_dir))
+        if (followed := kept_settings.follow_videos(calls, import_plan.moves)) != calls:
+            import_plan, files = _plan_recorded(dataset, followed, recorded, Path(work_dir))
     plan = import_plan.plan
     if edited_tables or plan.moved or plan.replaced:
         try:
@@ -200,17 +207,17 @@ def plan_dataset(dataset: Path) -> UpdatePlan:
     return replace(plan, files=files)
 
 
-def _find_recorded(
-    dataset: Path, recorded: Sequence[VideoEntry], work_dir: Path
-) -> tuple[list[Finding], list[str]]:
-    """Return what the recorded commands find, and the changed files that they cannot compare.
+def _plan_recorded(
+    dataset: Path, calls: Sequence[ImportCall], recorded: Sequence[VideoEntry], work_dir: Path
+) -> tuple[ImportPlan, list[str]]:
+    """Return the plan of the recorded `calls`, and the changed files that they cannot compare.
 
     Archives are not unpacked, and labels are converted only if a source has changed.
     """
     files = source_record.read_converted_files(dataset)
     archives = [Path(file) for file in files if archive.is_archive(Path(file))]
     plain_suffixes = tuple(images.IMAGE_SUFFIXES | images.VIDEO_SUFFIXES)
-    commands = kept_settings.list_recorded_commands(dataset, ImportSettings())
+    commands = kept_settings.list_recorded_commands(calls, ImportSettings())
     is_costly = not all(file.lower().endswith(plain_suffixes) for file in files) or any(
         os.path.isfile(command.settings.masks or "") for command in commands
     )
@@ -220,7 +227,7 @@ def _find_recorded(
     uncompared: list[Path] = []
     for command in commands:
         if _select_files(archives, command.sources):
-            call = import_record.ImportCall.from_settings(command.sources, command.settings)
+            call = ImportCall.from_settings(command.sources, command.settings)
             uncompared += _select_files(changed, call.list_paths())
             continue
         try:
@@ -236,7 +243,8 @@ def _find_recorded(
                 all_findings[position] = findings.find_labels(finding, dataset, recorded, work_dir)
             except DataError, UsageError:  # the import says what is wrong
                 uncompared += source_record.list_changed(dataset)
-    return all_findings, list(dict.fromkeys(map(str, uncompared)))
+    import_plan = plan_import(dataset, recorded, all_findings, only_looks=True)
+    return import_plan, list(dict.fromkeys(map(str, uncompared)))
 
 
 def _select_files(files: Sequence[Path], sources: Sequence[str]) -> list[Path]:

@@ -90,6 +90,10 @@ class ImportCall(FrameSelection, MaskOptions):
         paths = map(Path, map(os.path.realpath, sources))
         return all(not own_sources.isdisjoint(map(str, (path, *path.parents))) for path in paths)
 
+    def is_exception_to(self, outer: ImportCall) -> bool:
+        """Return whether this call names masks or maps for some videos of an `outer` one."""
+        return bool(self.masks or self.maps) and outer.contains(self.sources)
+
     def repeats(self, earlier: ImportCall) -> bool:
         """Return whether this call covers all sources, masks and maps of an `earlier` call."""
         new, old = (call.convert_paths(os.path.realpath) for call in (self, earlier))
@@ -375,10 +379,8 @@ def write_record(
     if still_removed := {name: asdict(contents[name]) for name in contents if name not in videos}:
         record[_REMOVED_KEY] = still_removed
     record |= _dump_conventions(folder, conventions) | _dump_tables(folder, read_tables(folder))
-    exceptions = (
-        later for later in calls[position:] if later.masks and call.contains(later.sources)
-    )
-    if position is None or names_masks or not any(exceptions):
+    has_exceptions = any(later.is_exception_to(call) for later in calls[position:])
+    if position is None or names_masks or not has_exceptions:
         position = len(calls)
     calls.insert(position, replace(call, videos=videos or None))
     _write_calls(folder, record, calls)

@@ -4,7 +4,7 @@
 """
 
 import os
-from collections.abc import Collection, Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
 
@@ -17,23 +17,27 @@ from vsodpipe.errors import shell
 from vsodpipe.io.set_aside import FileKeeper
 from vsodpipe.runtime.option_fields import NONE, collect_given, format_flags, inherit_options
 from vsodpipe.runtime.progress import Reporter
+from vsodpipe.updates.arguments import follow_arguments, list_inner
+from vsodpipe.updates.record import is_vacated
 
 
 def list_commands(
-    folder: Path, sources: Sequence[str], settings: ImportSettings, reporter: Reporter
+    folder: Path,
+    sources: Sequence[str],
+    settings: ImportSettings,
+    reporter: Reporter,
+    calls: Sequence[ImportCall],
 ) -> list[ImportCommand]:
-    """Return the commands to carry out: without `sources`, the recorded ones.
+    """Return the commands to carry out: without `sources`, the recorded `calls`.
 
     A changed `--class` applies to all videos that had the old one, so their commands are repeated.
     The first one for new videos is theirs alone, since a source may mix encodings. Without
-    `--masks`, the commands follow that have given single videos other masks.
+    `--masks`, the commands follow that have given single videos other masks or maps.
     """
     if not sources:
-        return list_recorded_commands(folder, settings)
-    calls = import_record.read_calls(folder) if import_record.is_imported(folder) else []
-    command = ImportCommand(
-        sources, inherit_settings(settings, folder, sources, reporter), settings
-    )
+        return list_recorded_commands(calls, settings)
+    inherited = inherit_settings(settings, folder, calls, sources, reporter)
+    command = ImportCommand(sources, inherited, settings)
     exceptions = [] if settings.masks else _list_exceptions(calls, sources)
     later = [repeated for call in exceptions if (repeated := _repeat_call(call, settings)).sources]
     earlier = next((call for call in reversed(calls) if call.contains(sources)), None)
@@ -51,33 +55,57 @@ def list_commands(
     return [*others, command, *later]
 
 
-def follow_moved_videos(
-    folder: Path, command: ImportCommand, moved: Collection[str], reporter: Reporter
-) -> ImportCommand:
-    """Return a `command` for new sources with the settings that their `moved` videos had."""
-    calls = import_record.read_calls(folder)
-    former = next((c for c in reversed(calls) if set(c.videos or ()).issuperset(moved)), None)
-    if former is None or any(call.has_sources(command.sources) for call in calls):
-        return command
-    return command._replace(
-        settings=inherit_settings(command.typed, folder, former.sources, reporter)
-    )
+def follow_videos(
+    calls: Sequence[ImportCall], moves: Mapping[str, tuple[str, str]], sources: Sequence[str] = ()
+) -> list[ImportCall]:
+    """Return the `calls` as they would be if the videos had always had their new paths.
+
+    New `sources` take over the call of the videos that have moved there.
+    """
+    followed = list(calls)
+    moved = {name for name, (_, path) in moves.items() if not is_vacated(path)}
+    others = set(moved)
+    outer = []
+    for position, is_inner in enumerate(list_inner([c.sources for c in calls]) if moves else ()):
+        call = calls[position]
+        own = {name: moves[name] for name in (*(call.videos or ()), *call.removed) if name in moves}
+        if is_inner:
+            names = follow_arguments(call.sources, dict(own.values()))
+            followed[position] = replace(call, sources=tuple(names))
+            others -= own.keys()
+        elif own:
+            outer.append((position, own))
+    position = max((n for n, own in outer if others <= own.keys()), default=-1)
+    if sources and moved and position >= 0 and not any(c.has_sources(sources) for c in followed):
+        former = followed[position]
+        staying = [former] if any(map(source_paths.has_match, former.sources)) else []
+        named = ImportCall.from_settings(sources, ImportSettings()).sources
+        followed[position : position + 1] = [*staying, replace(former, sources=named)]
+    return followed
 
 
 def _list_exceptions(calls: Sequence[ImportCall], sources: Sequence[str]) -> list[ImportCall]:
-    """Return the calls since the last one of `sources` that gave some of its videos other masks."""
-    positions = (n for n, call in enumerate(calls) if call.has_sources(sources))
-    if (last := max(positions, default=None)) is None:
-        return []
-    return [call for call in calls[last + 1 :] if call.masks and calls[last].contains(call.sources)]
+    """Return the calls since the last one for `sources` that gave some of their videos labels."""
+    own_calls = _list_extended(calls, sources) or [c for c in calls if c.contains(sources)]
+    later = calls[calls.index(own_calls[-1]) + 1 :] if own_calls else ()
+    command = ImportCall(sources=tuple(sources))
+    return [call for call in later if call.is_exception_to(command)]
 
 
-def list_recorded_commands(folder: Path, settings: ImportSettings) -> list[ImportCommand]:
+def _list_extended(calls: Sequence[ImportCall], sources: Sequence[str]) -> list[ImportCall]:
+    """Return the calls with most of the `sources`: `clips/*.mp4` grows once a video is added."""
+    extended = [call for call in calls if call.is_extended_by(sources)]
+    size = max((len({*call.sources}) for call in extended), default=0)
+    return [call for call in extended if len({*call.sources}) == size]
+
+
+def list_recorded_commands(
+    calls: Sequence[ImportCall], settings: ImportSettings
+) -> list[ImportCommand]:
     """Return the earlier imports whose sources still exist, with the options of `settings`.
 
     If some of them had `--class`, a new one is for these alone.
     """
-    calls = import_record.read_calls(folder)
     plain = replace(settings, classes=()) if any(call.classes for call in calls) else settings
     commands = (_repeat_call(call, settings if call.classes else plain) for call in calls)
     return [command for command in commands if command.sources]
@@ -107,7 +135,11 @@ def _has_map_files(text: str) -> bool:
 
 
 def inherit_settings[Settings: ImportSettings](
-    settings: Settings, folder: Path, sources: Sequence[str], reporter: Reporter
+    settings: Settings,
+    folder: Path,
+    calls: Sequence[ImportCall],
+    sources: Sequence[str],
+    reporter: Reporter,
 ) -> Settings:
     """Return `settings` with unset options taken from earlier imports into `folder`; report these.
 
@@ -116,12 +148,8 @@ def inherit_settings[Settings: ImportSettings](
     comes from imports of the same masks. So does the reading, which new masks take from the last
     import of their kind.
     """
-    if not import_record.is_imported(folder):
-        return settings
-    calls = import_record.read_calls(folder)
     same_source_calls = [call for call in calls if call.has_sources(sources)]
-    # A shell expands `clips/*.mp4` to more arguments once a video is added.
-    extended_calls = same_source_calls or [call for call in calls if call.is_extended_by(sources)]
+    extended_calls = _list_extended(calls, sources)
     # The labels of an only video may lie in no folder of its name, and so would fit any video.
     outer_calls = [
         call
@@ -129,7 +157,7 @@ def inherit_settings[Settings: ImportSettings](
         if call.contains(sources) and len({*(call.videos or ()), *call.removed}) > 1
     ]
     masks = _find_earlier_masks(extended_calls or outer_calls) if settings.masks is None else None
-    map_calls = same_source_calls or outer_calls
+    map_calls = extended_calls or outer_calls
     maps = {user_maps.get_key(text): text for call in map_calls for text in call.maps}
     explicit_map_keys = set(map(user_maps.get_key, settings.maps or ()))
     same_mask_calls = [

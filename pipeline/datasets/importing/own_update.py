@@ -12,12 +12,15 @@ from vsodpipe.datasets.found_labels import make_sharing_error
 from vsodpipe.datasets.importing import import_record, update
 from vsodpipe.datasets.importing.attribute_import import AttributeImport, AttributeUpdate
 from vsodpipe.datasets.importing.dataset_plan import ImportPlan
+from vsodpipe.datasets.importing.import_record import ImportCall
 from vsodpipe.datasets.importing.import_types import ImportSettings
+from vsodpipe.datasets.importing.kept_settings import follow_videos
 from vsodpipe.errors import DataError
 from vsodpipe.io.files import shorten_location
 from vsodpipe.io.text import make_name_key
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.updates.confirmation import KEEPS_READING, OVERWRITTEN, require_confirmation
+from vsodpipe.updates.plan import list_moves
 from vsodpipe.updates.record import MASKS, VideoEntry, is_vacated, vacate_path
 
 
@@ -29,6 +32,8 @@ class OwnUpdate:
     entries: Sequence[VideoEntry]
     """All videos afterwards, also the new and the removed ones."""
     attributes: AttributeUpdate
+    calls: Sequence[ImportCall]
+    """The earlier imports, with the paths that their videos have afterwards."""
 
     @property
     def removed(self) -> set[str]:
@@ -53,7 +58,8 @@ def decide_update(
     found = [entry for entry in entries if entry.path in import_plan.found]
     left_out = {entry.name for entry in found if entry.is_removed} - removed
     returning = left_out.intersection(settings.confirm or ())
-    if len(left_out) == len(found) and _names_anew(dataset, sources):
+    calls = import_record.read_calls(dataset)
+    if len(left_out) == len(found) and _names_anew(calls, sources):
         returning = left_out
     update.report_left_out(dataset, import_plan, left_out - returning, reporter)
     entries = [_apply_removal(entry, removed, returning) for entry in entries]
@@ -74,7 +80,10 @@ def decide_update(
         settings.confirm or (),
         lambda name: update.list_aliases(by_name[name], by_name),
     )
-    return OwnUpdate(import_plan, entries, values)
+    moves = list_moves(
+        import_plan.recorded, [_apply_removal(e, removed, returning) for e in plan.entries]
+    )
+    return OwnUpdate(import_plan, entries, values, follow_videos(calls, moves, sources))
 
 
 def _list_with_old_class(
@@ -150,10 +159,10 @@ def _check_shared_maps(import_plan: ImportPlan, entries: Sequence[VideoEntry]) -
                     )
 
 
-def _names_anew(dataset: Path, sources: Sequence[str]) -> bool:
-    """Return whether a command names other sources than those from which videos were removed."""
-    calls = import_record.read_calls(dataset)
-    return bool(sources) and not any(call.removed and call.has_sources(sources) for call in calls)
+def _names_anew(calls: Sequence[ImportCall], sources: Sequence[str]) -> bool:
+    """Return whether a command names other sources than those that have lost some videos."""
+    reduced = (call for call in calls if call.removed and call.videos != ())
+    return bool(sources) and not any(call.has_sources(sources) for call in reduced)
 
 
 def _apply_removal(

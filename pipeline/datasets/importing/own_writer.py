@@ -146,6 +146,8 @@ def write_update(
         _record_old_state(dataset_dir, own_update)
         lost_keys = _list_lost_keys(own_update)
         importers = [_write_videos(batch, replaced, lost_keys, labels) for batch in batches]
+        if own_update.calls != import_record.read_calls(dataset_dir):
+            import_record.replace_calls(dataset_dir, own_update.calls)
         update.remove_videos(dataset_dir, own_update.removed, reporter)
         for batch, importer in zip(batches, importers, strict=True):
             returning |= importer.returning

@@ -34,7 +34,7 @@ from vsodpipe.provenance.records import mask_choices
 from vsodpipe.provenance.records.relocation import Relocator
 from vsodpipe.provenance.records.scanned import ScannedVideo
 from vsodpipe.provenance.records.segment_tables import read_tables
-from vsodpipe.provenance.records.source_arguments import merge_arguments
+from vsodpipe.provenance.records.source_arguments import merge_arguments, read_arguments
 from vsodpipe.provenance.records.source_list import SourceList
 from vsodpipe.provenance.records.store_record import (
     DecodeSettings,
@@ -125,7 +125,6 @@ def _open_source(
     is_official = is_whole and card.find_card(dataset, command.root) is not None
     # A choice is the `--masks` and `--unlabelled` of one command, which the store remembers.
     stored_choices = mask_choices.read_choices(target.url, target.metadata)
-    choice = command.choose_masks(target)
     discovery = command.discovery
     if not is_whole:
         split_folders.check_single_split(options.names, discovery.dataset.videos)
@@ -136,16 +135,26 @@ def _open_source(
         absent_paths = [path for path in dict.fromkeys(entries.urls) if path not in listed]
         discovery = replace(discovery, absent_paths=absent_paths) if absent_paths else discovery
     load_stored = cache(partial(_load_stored, entries, target))
+    moves = {} if has_tables or is_whole else mask_sources.find_moves(command, target, load_stored)
+    earlier_arguments = read_arguments(target.url, target.metadata)
+    stored_choices = mask_choices.follow_choices(stored_choices, earlier_arguments, moves)
+    choice = command.choose_masks(target, stored_choices)
     if absent_paths and not has_tables:
-        choice = mask_sources.follow_moved_videos(command, choice, stored_choices, load_stored)
+        sources = choice.sources
+        stored_choices = mask_sources.hand_over_choice(
+            command, sources, stored_choices, load_stored
+        )
+        choice = command.choose_masks(target, stored_choices)
     conventions = [] if options.force else _list_conventions(entries, target)
     videos = _find_masks(command, discovery, choice, conventions)
-    mask_sources.check_new_reading(command, target.url, choice, stored_choices, load_stored)
+    outdated = mask_sources.check_new_reading(
+        command, target.url, choice, stored_choices, load_stored
+    )
     if is_whole or has_tables:
         choices = mask_choices.add_choice(stored_choices, choice)
     else:
         videos, choices = mask_sources.apply_choice(
-            command, choice, stored_choices, videos, load_stored
+            command, choice, stored_choices, videos, load_stored, moves
         )
     review.check_classes(command, choice, stored_choices, videos)
     own_masks = (f.gt for video in videos if not video.masks for f in video.frames if f.gt)
@@ -164,7 +173,9 @@ def _open_source(
             is_official=is_official, for_new_masks=choice.reading, **inherited.mask_arguments
         ),
         keep_unlisted=not is_whole,
-        names_absent=command.turn.is_last,
+        reviews_store=command.turn.is_last,
+        is_recalled=command.turn.is_recalled,
+        awaiting_reading=outdated,
         gone_urls=_list_gone_urls(absent_paths, options.names),
         skip_bad=options.skip_bad,
         unreadable=command.screened.unreadable if options.is_dataset else {},

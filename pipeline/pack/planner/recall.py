@@ -1,6 +1,7 @@
 """`vsodpipe pack STORE`: the commands that read the recorded sources of a store again."""
 
 import os
+from collections.abc import Mapping
 from dataclasses import replace
 from pathlib import Path
 
@@ -10,7 +11,11 @@ from vsodpipe.pack.options import PackOptions
 from vsodpipe.pack.planner.command import ONLY_TURN, Turn, find_named_store
 from vsodpipe.provenance import store_origin
 from vsodpipe.provenance.records import mask_choices, store_record
-from vsodpipe.provenance.records.recorded_sources import RecordedSource, list_sources
+from vsodpipe.provenance.records.recorded_sources import (
+    RecordedSource,
+    list_returning,
+    list_sources,
+)
 from vsodpipe.provenance.store_plan import plan_store
 from vsodpipe.store.reader import Store
 from vsodpipe.store.settings import Container
@@ -24,10 +29,11 @@ def recall_commands(options: PackOptions) -> list[tuple[PackOptions, Turn]]:
     They also stay if all sources are gone: `routes` then updates only maps and tables.
     Raises UnconfirmedError if one of several commands would stop after another has written.
     """
-    if options.out and options.classes:
-        further = Turn(is_recalled=True)
-        return [(options, ONLY_TURN), *((command, further) for command in _spread_class(options))]
-    if options.more or options.out or options.network or options.reads_no_video:
+    if options.out:
+        further = _spread_class(options) if options.classes else []
+        commands = [*_restore(options), options, *further]
+        return [(c, Turn(c is not options, is_last=c is commands[-1])) for c in commands]
+    if options.more or options.network or options.reads_no_video:
         return [(options, ONLY_TURN)]
     store = find_named_store(options)
     if store is None or options.container not in ("zarr", store.container):
@@ -36,13 +42,29 @@ def recall_commands(options: PackOptions) -> list[tuple[PackOptions, Turn]]:
     container: Container = "hdf5" if store.container == "hdf5" else "zarr"
     update = replace(options, out=store.url, container=container, skip_bad=skip_bad)
     store = Store(store.url)  # with the name of its dataset, not of its file
+    returning = _restore(update)
     first, *others = _name_sources(update, store) or [options]
-    if others:
-        parted = plan_store(store).parted
-        require_confirmation(store.url, parted, options.confirm, lambda _: ())
-    commands = [first, *(replace(other, force=False) for other in others)]  # one rebuilds all
+    if others or returning:
+        plan = plan_store(store)
+        require_confirmation(store.url, plan.parted, options.confirm, lambda _: ())
+        if plan.moves:
+            first, *others = _name_sources(update, store, plan.moves)
+    # One command rebuilds all videos.
+    commands = [*returning, first, *(replace(other, force=False) for other in others)]
     is_recalled = options.masks is None
     return [(command, Turn(is_recalled, is_last=command is commands[-1])) for command in commands]
+
+
+def _restore(options: PackOptions) -> list[PackOptions]:
+    """Return the commands that bring back the confirmed videos which had masks of their own."""
+    if options.masks or not (options.out and options.confirm):
+        return []
+    url = options.out.rstrip("/")
+    plain = replace(options, more=(), remove=(), maps=(), classes=())
+    return [
+        replace(plain, name=source.names[0], masks=source.masks)
+        for source in list_returning(url, store_record.read_metadata(url) or {}, options.confirm)
+    ]
 
 
 def _spread_class(options: PackOptions) -> list[PackOptions]:
@@ -72,11 +94,13 @@ def _spread_class(options: PackOptions) -> list[PackOptions]:
     ]
 
 
-def _name_sources(update: PackOptions, store: Store) -> list[PackOptions]:
+def _name_sources(
+    update: PackOptions, store: Store, moves: Mapping[str, str] = {}
+) -> list[PackOptions]:
     """Return `update` once for each source of the store that still exists."""
     origin = store_origin.open_origin(store)
     try:
-        sources = list_sources(store.url, store.metadata)
+        sources = list_sources(store.url, store.metadata, moves=moves)
     except DataError as error:
         raise DataError(f"{error} Name them, and the store with --out.") from error
     if isinstance(origin, Path) and store_origin.mirrors_folder(store):

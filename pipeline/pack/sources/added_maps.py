@@ -8,14 +8,14 @@ map stays as it is stored if its folder has been deleted, or its files together 
 
 import hashlib
 import json
-from collections.abc import Callable, Collection, Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
 from vsodpipe.arrays import VECTOR_ARRAYS, Array, get_array
 from vsodpipe.datasets import array_files, given_flow, source_paths, user_maps
-from vsodpipe.datasets.discovery import matching, patterns, settling, source_patterns
+from vsodpipe.datasets.discovery import matching, settling, source_patterns
 from vsodpipe.datasets.discovery.found import FileSet
 from vsodpipe.datasets.discovery.map_folders import MapFolder
 from vsodpipe.datasets.left_out import ArrayCount, report_losses
@@ -37,15 +37,16 @@ from vsodpipe.pack.source import (
 )
 from vsodpipe.pack.sources import mapped_flow
 from vsodpipe.pack.sources.dataset.file_rows import plan_file_rows
-from vsodpipe.pack.sources.decoded.recordings import has_other_recording
+from vsodpipe.pack.sources.decoded.recordings import has_other_recording, pair_urls
+from vsodpipe.pack.sources.map_sources import MapSources
 from vsodpipe.pack.sources.mapped_video import MappedVideo, VideoMap
 from vsodpipe.pack.writer.rows import ReadContext, RowReader
-from vsodpipe.provenance.records.relocation import Relocator
 from vsodpipe.provenance.records.removed_videos import RemovedVideo
 from vsodpipe.provenance.records.scanned import ScannedVideo
 from vsodpipe.provenance.records.stored_maps import (
     RECORD_KEY,
     StoredMap,
+    find_owner,
     fingerprint_folders,
     index_names,
     read_stored_maps,
@@ -72,20 +73,20 @@ def add_maps(
         source: The videos to pack.
         given: The folder or pattern of each `--map` of this command.
         arguments: The videos that the command names, as absolute paths, URLs or globs.
-        dropped_keys: The maps that the store is to lose.
+        dropped_keys: The maps that these videos are to lose.
         url: The store.
         metadata: The metadata of the existing store, which records its earlier maps.
         reporter: Gets notes on how the files were matched.
     """
     stored = mapped_flow.drop_replaced(read_stored_maps(metadata), source.context)
-    kept = {name: stored[name] for name in stored if get_array(name).key not in dropped_keys}
+    dropped_flow = set(dropped_keys).intersection(given_flow.KEYS)  # all videos have it, or none
+    kept = {name: stored[name] for name in stored if get_array(name).key not in dropped_flow}
     if MapName("flow") in given or any(get_array(name).key == "flow" for name in kept):
         source = mapped_flow.hide_own_flow(source)
     if not given and not stored:
         return source
-    relocator = Relocator(url)
-    paths_by_map = _collect_search_paths(given, kept, relocator)
-    return MappedSource(source, given, arguments, stored, paths_by_map, relocator, reporter)
+    sources = MapSources(given, arguments, dropped_keys, kept, url, metadata)
+    return MappedSource(source, sources, stored, reporter)
 
 
 class MappedSource:
@@ -97,20 +98,14 @@ class MappedSource:
     def __init__(
         self,
         source: PackSource[Any],
-        given: Mapping[MapName, Path],
-        arguments: Sequence[str],
+        map_sources: MapSources,
         stored: Mapping[str, StoredMap],
-        paths_by_map: Mapping[MapName, list[str]],
-        relocator: Relocator,
         reporter: Reporter,
     ) -> None:
-        self._arguments = arguments
         self._source = source
-        self._given_maps = given
+        self._maps = map_sources
         self._stored_maps = stored
-        self._relocator = relocator
         self._reporter = reporter
-        self._paths_by_map = paths_by_map
         self._new_record: dict[str, StoredMap] = {}
         """What the store will record about each map, by the name of its array."""
         self._removed: Collection[RemovedVideo] = ()
@@ -157,17 +152,20 @@ class MappedSource:
         inner_context = replace(context, stored=[video.video for video in context.stored])
         listing = self._source.list_videos(inner_context)
         self._removed = listing.removed
+        videos_before = [*inner_context.stored, *context.removed_earlier]
+        moves = pair_urls(videos_before, [*listing.videos, *listing.removed])
+        self._maps.settle({_name_owner(video): video for video in listing.videos}, moves)
         maps_by_video: dict[str, dict[str, VideoMap]] = {v.name: {} for v in listing.videos}
         stored = {
             video.name: video
             for video in context.stored
             if not context.is_rebuilt or video.name in listing.copied
         }
-        for name in self._paths_by_map:
+        for name in self._maps.paths:
             for array, video_maps in self._read_map(name, listing.videos, stored, context).items():
                 for video, video_map in video_maps.items():
                     maps_by_video[video][array] = video_map
-        keys = {name.key for name in self._paths_by_map}
+        keys = {name.key for name in self._maps.paths}
         videos = [MappedVideo(video, maps_by_video[video.name], keys) for video in listing.videos]
         is_stored = listing.is_stored and self._new_record == self._stored_maps
         return replace(listing, videos=videos, is_stored=is_stored)
@@ -184,7 +182,7 @@ class MappedSource:
         `stored` has the videos whose maps can be copied.
         """
         by_name = {_name_owner(video): video for video in videos}
-        forms = {} if context.is_rebuilt else self._recall(name.key, lambda entry: entry.forms)
+        forms = {} if context.is_rebuilt else self._maps.recall(name.key, lambda entry: entry.forms)
         folders = self._open_folders(name, by_name, forms)
         names_of = {f: self._settle_names(f, folders, by_name, context) for f in folders}
         array, matches = self._match_all_videos(name, names_of, videos, stored)
@@ -194,7 +192,7 @@ class MappedSource:
             mapped_flow.require_all_videos(name.key, lacking)
         if array is None or not video_maps:
             return {}
-        if name.key == "flow" and name in self._given_maps:
+        if name.key == "flow" and name.key in self._maps.given:
             files = [file for folder in folders for file in folder.list_files()]
             sparse_flow.note_unknown_vectors(f"--map {name.key}", files, self._reporter)
 
@@ -212,10 +210,10 @@ class MappedSource:
         self, name: MapName, videos: Mapping[str, PackVideo], forms: Mapping[str, str]
     ) -> list[MapFolder]:
         """Return the folder of a map that the command names, and the earlier ones that exist."""
-        given_paths = set(map(str, self._given_maps.values()))
+        given_paths = set(map(str, self._maps.given.values()))
         origin = self._source.collect_attributes(list(videos.values()), SilentReporter())
         places = origin.locate_videos()
-        sources = self._list_sources(name)
+        sources = self._maps.arguments[name.key]
         return [
             MapFolder(
                 name,
@@ -223,23 +221,11 @@ class MappedSource:
                 index_names(videos, places, path, sources, self._removed),
                 lambda v: videos[v].list_names(),
                 forms.get(path, ""),
+                find_owner(videos, sources.get(path, ())),
             )
-            for path in self._paths_by_map[name]
+            for path in self._maps.paths[name]
             if path in given_paths or source_paths.has_match(path)
         ]
-
-    def _list_sources(self, name: MapName) -> dict[str, list[str]]:
-        """Return `StoredMap.sources` with present paths, and with the arguments of this command."""
-        recorded = self._recall(name.key, lambda entry: entry.sources)
-        sources = {
-            path: list(map(self._relocator.locate_argument, recorded[path]))
-            for path in self._paths_by_map[name]
-            if path in recorded
-        }
-        if name in self._given_maps:
-            path = str(self._given_maps[name])
-            sources[path] = sorted({*sources.get(path, ()), *self._arguments})
-        return sources
 
     def _describe_map(
         self,
@@ -250,7 +236,7 @@ class MappedSource:
         forms: dict[str, str],
     ) -> StoredMap:
         """Return the record of a map. `names_of` has its folders with their file name patterns."""
-        paths = self._paths_by_map[name]
+        paths = self._maps.paths[name]
         names = {str(folder.root): pattern for folder, pattern in names_of.items() if pattern}
         return StoredMap(
             has_named_role=self._has_named_role(name, array),
@@ -258,9 +244,10 @@ class MappedSource:
             videos={video: video_map.content_hash for video, video_map in video_maps.items()},
             pixels=self._hash_pixels(array, video_maps),
             files=self._fingerprint_map(array, paths, list(names_of)),
-            names=self._recall(name.key, lambda entry: entry.names) | names,
+            names=self._maps.recall(name.key, lambda entry: entry.names) | names,
             forms=forms | {str(f.root): f.folders for f in names_of if f.folders},
-            sources=self._list_sources(name),
+            sources=self._maps.arguments[name.key],
+            without=sorted(self._maps.without[name.key]),
         )
 
     def _hash_pixels(self, array: Array, video_maps: Mapping[str, VideoMap]) -> dict[str, str]:
@@ -289,7 +276,7 @@ class MappedSource:
     ) -> str:
         """Return the pattern of the file names in one of a map's `folders`; print a new one."""
         key = folder.name.key
-        known = self._recall(key, lambda entry: entry.names).get(str(folder.root), "")
+        known = self._maps.recall(key, lambda entry: entry.names).get(str(folder.root), "")
         matchers = [self._make_matcher(key, videos[v], files) for v, files in folder.files.items()]
         if not any(matcher.needs_names for matcher in matchers):
             frame_pattern = matchers[0].frame_pattern if matchers else ""
@@ -300,7 +287,7 @@ class MappedSource:
         names = settling.settle_names(
             matchers, known, is_forced=context.is_rebuilt, earlier=earlier
         )
-        if names != known and folder.name in self._given_maps:
+        if names != known and folder.name.key in self._maps.given:
             self._reporter.say(settling.describe_map(matchers, names))
         return names
 
@@ -309,7 +296,7 @@ class MappedSource:
     ) -> settling.EarlierSource:
         """Return where the videos of a new `folder` had this map: in another, or in a lost one."""
         key = folder.name.key
-        recorded = self._recall(key, lambda entry: entry.names)
+        recorded = self._maps.recall(key, lambda entry: entry.names)
         for other in folders:
             if other is not folder and not other.files.keys().isdisjoint(folder.files):
                 return settling.EarlierSource(recorded.get(str(other.root), ""))
@@ -317,14 +304,6 @@ class MappedSource:
         is_stored = any(videos[v].name in entry.videos for entry in entries for v in folder.files)
         sources = (settling.EarlierSource.inspect(*item) for item in reversed(recorded.items()))
         return next((s for s in sources if is_stored and s.is_gone), settling.NO_EARLIER_SOURCE)
-
-    def _recall[T](
-        self, key: str, get_patterns: Callable[[StoredMap], dict[str, T]]
-    ) -> dict[str, T]:
-        """Return something that a map records of its folders, by their present paths."""
-        entries = (entry for name, entry in self._stored_maps.items() if get_array(name).key == key)
-        by_folder = next(map(get_patterns, entries), {})
-        return {self._relocator.locate_argument(folder): by_folder[folder] for folder in by_folder}
 
     def _make_matcher(self, key: str, video: PackVideo, files: FileSet) -> matching.Matcher:
         """Return the matcher of a video's files. A selection tells only its stored frames."""
@@ -365,7 +344,7 @@ class MappedSource:
             The array that holds the map, and the map of each video, None for a video without it.
         """
         folders = list(names_of)
-        is_given = any(given_name.key == name.key for given_name in self._given_maps)
+        is_given = name.key in self._maps.given
         if is_given:
             folders[0].require_files(self._reporter)  # this command's folder comes first
         stored_array = next(
@@ -375,14 +354,16 @@ class MappedSource:
         array = next((_choose_array(folder) for folder in folders if folder.files), stored_array)
         if array is not None and name.key in VECTOR_ARRAYS:
             array = mapped_flow.choose_array(array, self.context.settings)
-        has_deleted_folder = len(folders) < len(self._paths_by_map[name])
+        has_deleted_folder = len(folders) < len(self._maps.paths[name])
         keeps_stored_maps = has_deleted_folder and array == stored_array
         video_maps: list[VideoMap | None] = []
         for video in videos:
             owner = _name_owner(video)
             folder = next((folder for folder in folders if owner in folder.files), None)
             stored_video = stored.get(video.name)
-            if folder is not None:
+            if owner in self._maps.without[name.key]:
+                video_maps.append(None)
+            elif folder is not None:
                 stored_map = stored_video.maps.get(array.name) if stored_video and array else None
                 video_maps.append(
                     self._match_video_or_keep_stored(video, folder, names_of[folder], stored_map)
@@ -521,27 +502,6 @@ class MappedSource:
 
     def take_sample(self, frames: int) -> SourceSample:
         return self._source.take_sample(frames)
-
-
-def _collect_search_paths(
-    given: Mapping[MapName, Path], stored: Mapping[str, StoredMap], relocator: Relocator
-) -> dict[MapName, list[str]]:
-    """Return the folders or patterns of each map: first this command's, then the recorded ones."""
-    earlier_paths_by_key = {
-        get_array(name).key: list(map(relocator.locate_argument, entry.folders))
-        for name, entry in stored.items()
-    }
-    paths_by_map = {}
-    for name, folder in given.items():
-        earlier_paths = earlier_paths_by_key.pop(name.key, [])
-        if patterns.is_pattern(folder):  # a pattern replaces earlier paths with its base folder
-            base = patterns.locate_base(str(folder))
-            earlier_paths = [path for path in earlier_paths if patterns.locate_base(path) != base]
-        unique_paths = list(dict.fromkeys([str(folder), *earlier_paths]))
-        paths_by_map[name.inherit_role(stored)] = unique_paths
-    for key, paths in earlier_paths_by_key.items():  # stored maps that this command does not name
-        paths_by_map[MapName(key).inherit_role(stored)] = paths
-    return paths_by_map
 
 
 def _name_owner(video: PackVideo) -> str:

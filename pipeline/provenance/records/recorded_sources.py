@@ -2,6 +2,7 @@
 
 import os
 from collections.abc import Container, Mapping, Sequence
+from dataclasses import replace
 from functools import cache, partial
 from typing import Any, NamedTuple
 
@@ -37,18 +38,26 @@ class RecordedSource(NamedTuple):
 
 
 def list_sources(
-    url: str, metadata: Mapping[str, Any], videos: Sequence[ScannedVideo] | None = None
+    url: str,
+    metadata: Mapping[str, Any],
+    videos: Sequence[ScannedVideo] | None = None,
+    moves: Mapping[str, str] = {},
 ) -> list[RecordedSource]:
     """Return the sources of a store, as far as they still exist. Raises DataError if it is corrupt.
 
     The `videos` of the store, at their present paths, are loaded unless they are given.
+    `moves` are those of its plan.
     """
     if type(parse_settings(metadata, url)) is not DecodeSettings:
         return []
     videos = Relocator(url).locate_videos(load_videos(url)) if videos is None else videos
     if tables := read_tables(url, metadata):
         return _list_segment_sources(tables, videos)
-    choices = mask_choices.read_choices(url, metadata)
+    stored_choices = mask_choices.read_choices(url, metadata)
+    arguments = source_arguments.read_arguments(url, metadata)
+    choices = mask_choices.follow_choices(stored_choices, arguments, moves)
+    if choices != stored_choices:
+        videos = [replace(video, url=moves.get(video.url, video.url)) for video in videos]
     by_name: dict[str, list[MaskChoice]] = {}
     for choice in choices:
         for name in choice.sources:
@@ -72,6 +81,21 @@ def list_sources(
         )
         for (masks, source, has_classes, _), names in groups.items()
     ]
+
+
+def list_returning(
+    url: str, metadata: Mapping[str, Any], names: Container[str]
+) -> list[RecordedSource]:
+    """Return a source for each removed video of these `names` that has masks of its own command."""
+    choices = mask_choices.read_choices(url, metadata)
+    are_inner = mask_choices.mark_inner(choices, source_arguments.read_arguments(url, metadata))
+    removed = (video for video in read_removed(metadata) if video.name in names and video.url)
+    sources = []
+    for path in filter(_exists, (Relocator(url).locate(video.url) for video in removed)):
+        own = [n for n, choice in enumerate(choices) if choice.covers([path])]
+        if own and are_inner[own[-1]] and (masks := _keep_existing(choices[own[-1]].masks)):
+            sources.append(RecordedSource((path,), masks))
+    return sources
 
 
 def _recall_masks(choice: MaskChoice, videos: Sequence[ScannedVideo]) -> str | None:
@@ -128,7 +152,9 @@ def _list_arguments(
     def may_add_videos(name: str) -> bool:
         is_local_pattern = is_pattern(name) and "://" not in name
         is_replaced = is_local_pattern and not stored.isdisjoint(list_files(name))  # by another
-        return _has_files(name) and not (is_replaced or any(contains(name, p) for p in removed))
+        has_removed = any(contains(name, path) for path in removed)
+        has_only_removed = has_removed and not any(contains(name, path) for path in stored)
+        return _has_files(name) and not (is_replaced or has_only_removed)
 
     return {name: own for name, own in arguments.items() if own or may_add_videos(name)}
 

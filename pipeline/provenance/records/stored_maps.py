@@ -49,6 +49,8 @@ class StoredMap(BaseModel):
     """The same for the pattern of its subfolders."""
     sources: dict[str, list[str]] = {}
     """Each of the `folders` -> the video arguments of the commands that have named it."""
+    without: list[str] = []
+    """The videos or recordings from which `--map KEY=none` has taken the map."""
     has_named_role: bool = False
     """Whether the user has named the role, which then holds for any files."""
 
@@ -88,6 +90,27 @@ def index_names(
     return VideoNames(aliases | _restrict_aliases(aliases, paths, folder, sources, removed), paths)
 
 
+def select_videos(videos: Mapping[str, object], arguments: Collection[str]) -> set[str]:
+    """Return those of the decoded `videos` that some `arguments` name."""
+    scanned = {name: video for name, video in videos.items() if isinstance(video, ScannedVideo)}
+    by_pattern = {name for name, video in scanned.items() if video.pattern in arguments}
+    return by_pattern | select_paths({name: v.url for name, v in scanned.items()}, arguments)
+
+
+def find_owner(videos: Mapping[str, object], arguments: Collection[str]) -> str:
+    """Return the video of a command that has named it alone; else an empty text."""
+    urls = {n: video.url for n, video in videos.items() if isinstance(video, ScannedVideo)}
+    path = next(iter(arguments)) if len(arguments) == 1 else None
+    return next((name for name, url in urls.items() if url == path), "")
+
+
+def select_paths(paths: Mapping[str, str], arguments: Collection[str]) -> set[str]:
+    """Return the keys of the `paths` that some `arguments` name."""
+    files = set(arguments)  # a shell may have expanded a glob to thousands
+    others = [a for a in files if "*" in a or not locations.is_video_file(a)]
+    return {n for n, p in paths.items() if p in files or any(contains(a, p) for a in others)}
+
+
 def _restrict_aliases(
     aliases: Mapping[str, Sequence[str]],
     paths: Mapping[str, str],
@@ -100,16 +123,12 @@ def _restrict_aliases(
     A video for which the folder was not named is known in it only as `day1/cat`, if another folder
     was named for it, or this one for a namesake.
     """
-
-    def select_videos(arguments: Collection[str]) -> set[str]:
-        files = set(arguments)  # a shell may have expanded a glob to thousands
-        others = [a for a in files if "*" in a or not locations.is_video_file(a)]
-        return {n for n, p in paths.items() if p in files or any(contains(a, p) for a in others)}
-
     if folder not in sources:
         return {}
-    named = select_videos(sources[folder])
-    served = select_videos([a for other in sources if other != folder for a in sources[other]])
+    named = select_paths(paths, sources[folder])
+    served = select_paths(
+        paths, [a for other in sources if other != folder for a in sources[other]]
+    )
     keys = {name: set(map(make_name_key, aliases[name])) for name in paths}
     taken = {key for name in named for key in keys[name]}
     left_out = (

@@ -58,7 +58,8 @@ def describe_inputs(
             classes=tuple(inputs.classes),
             maps=inputs.maps,
         )
-        kept = kept_settings.inherit_settings(given, target, sources, SilentReporter())
+        calls = import_record.read_calls(target) if import_record.is_imported(target) else []
+        kept = kept_settings.inherit_settings(given, target, calls, sources, SilentReporter())
         inputs.masks, inputs.classes, inputs.maps = kept.masks, [*kept.classes], [*kept.maps]
         inputs.removed_names = update.list_left_out(target, sources)
         inputs.attributes += (table.file for table in import_record.read_tables(target))
@@ -114,7 +115,7 @@ def _plan_update(
         removed = read_removed(target.metadata)
         inputs.removed = [video.url for video in removed if str(settings.inputs) in video.url]
 
-    choice = command.choose_masks(target)
+    choice = command.choose_masks(target, mask_choices.read_choices(target.url, target.metadata))
     masks = command.locate_masks(choice)
     inputs.masks = os.path.abspath(masks) if masks and masks != mask_choices.NO_MASKS else masks
     inputs.classes = list(choice.reading.classes)

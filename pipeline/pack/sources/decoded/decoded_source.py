@@ -100,10 +100,17 @@ class DecodedSource:
     masks: MaskSettings = MaskSettings()
     keep_unlisted: bool = True
     """Whether to keep videos of the store that are not among the `videos`."""
-    names_absent: bool = True
-    """False if the command looks for no videos, or a further one follows that may find them."""
+    reviews_store: bool = True
+    """Whether to report the absent videos and the masks of the whole store.
+
+    False if the command looks for no videos, or a further one follows.
+    """
+    is_recalled: bool = False
+    """Whether the store has named the `videos`, so that this restores no removed one."""
     gone_urls: Collection[str] = ()
     """The stored URLs that the listing of their folder no longer has."""
+    awaiting_reading: Collection[str] = ()
+    """The absent videos whose masks are to be read with the options of `masks` once they return."""
     skip_bad: bool = False
     unreadable: Mapping[str, BadVideo] = field(default_factory=dict)
     """Videos of a dataset that could not even be listed, by name."""
@@ -146,10 +153,15 @@ class DecodedSource:
         stored = drop_left_labels(context.stored, located, self.videos)
         if self.masks.masks == NONE:
             stored = [replace(v, labels=Labels()) if v.url in self._by_url else v for v in stored]
+        stored = [self._renew_options(v) if v.name in self.awaiting_reading else v for v in stored]
         is_removed = naming.add_present_names(context.is_removed, stored)
         return replace(
             context, stored=stored, removed_earlier=removed, is_removed=is_removed
         ), moves
+
+    def _renew_options(self, video: ScannedVideo) -> ScannedVideo:
+        options = self.masks.complete_from(video.labels.chosen_reading)
+        return replace(video, labels=replace(video.labels, options=options, stamp=""))
 
     def list_videos(self, context: ListContext[ScannedVideo]) -> Listing[ScannedVideo]:
         """Return the videos that the store is to have.
@@ -209,7 +221,7 @@ class DecodedSource:
             new_urls = {v.url for v in videos if v.frames.content not in stored_contents}
             warn_of_conversion((v for v in self.videos if v.url in new_urls), context.reporter)
             context.journal.save_order([redact(video.url) for video in videos])
-        if self.names_absent:
+        if self.reviews_store:
             unlisted = (video for video in videos if video.url not in self._by_url)
             absent = [v.name for v in unlisted if v.url in self.gone_urls or v.place.is_gone]
             checks.report_absent(context.journal.output.url, absent, context.reporter)
@@ -273,7 +285,7 @@ class DecodedSource:
         removed = {v for v in (*stored, *earlier) if context.is_removed(v.name)}
         named_urls = {redact(video.url) for video in self.videos}
         named = {video for video in earlier if video.url in named_urls} - removed
-        is_alone = named_urls <= {video.url for video in named}
+        is_alone = not self.is_recalled and named_urls <= {video.url for video in named}
         staying_out = keep_out(
             named, context, _UNDO_REMOVAL, is_alone=is_alone, has_changed=self._has_changed
         )
@@ -485,7 +497,8 @@ class DecodedSource:
 
     def report_videos(self, videos: Sequence[ScannedVideo], reporter: Reporter) -> None:
         """Tell the user how the masks were read, and how they were paired with the frames."""
-        checks.report_masks(self.dataset, videos, reporter)
+        if self.reviews_store:
+            checks.report_masks(self.dataset, videos, reporter)
         checks.report_pairing(videos, self._by_url, self.masks.unlabelled, reporter)
         if self.masks.masks is not None and self.masks.masks != NONE:
             checks.report_kept_masks(videos, self._by_url, self.masks.masks, reporter)

@@ -26,6 +26,7 @@ from vsodpipe.datasets.masks.mask_options import MaskReading, are_values
 from vsodpipe.datasets.pairing.matcher import read_offset
 from vsodpipe.errors import DataError, shell
 from vsodpipe.pack.sources.decoded.label_arrays import assign_object_ids, to_file_list
+from vsodpipe.pack.sources.decoded.label_hashes import hash_videos
 from vsodpipe.pack.sources.decoded.label_reading import (
     MaskSettings,
     add_mask_details,
@@ -356,7 +357,9 @@ def _choose_masks(source: FoundVideo, stored: ScannedVideo | None) -> FileSet:
     folders = set(map(get_folder, index_stored_frames(stored)))
     folders |= set(map(get_folder, folders))  # objects may have folders of their own
     is_same_source = not stored.labels.pattern and masks.folder in (None, *folders)
-    return masks if is_same_source else FileSet()
+    stored_hash = dict(stored.labels.hashes).get("gt")
+    has_moved_along = stored_hash and stored_hash == dict(hash_videos([source])[0]).get("gt")
+    return masks if is_same_source or has_moved_along else FileSet()
 
 
 def _check_merged_folders(stored: ScannedVideo, masks: _MaskFiles) -> None:

@@ -5,7 +5,7 @@
 """
 
 import os
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Iterable, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from typing import NamedTuple
@@ -119,6 +119,23 @@ def locate_recordings(
         {replace(v, url=moves.get(v.url) or paths.get(v, v.url)) for v in removed},
         moves,
     )
+
+
+def list_moves(
+    stored: Sequence[ScannedVideo], listed: Sequence[FoundVideo], removed: Collection[RemovedVideo]
+) -> dict[str, str]:
+    """Return old URL -> new URL of the `stored` and of the `removed` videos."""
+    located = locate_recordings(stored, listed, removed)
+    return pair_urls(removed, located.removed) | located.moves
+
+
+def pair_urls(old: Iterable[object], new: Iterable[object]) -> dict[str, str]:
+    """Return old URL -> new URL of the scanned or removed videos that both lists have by name."""
+    before, after = (
+        {v.name: redact(v.url) for v in videos if isinstance(v, ScannedVideo | RemovedVideo)}
+        for videos in (old, new)
+    )
+    return {url: after[name] for name, url in before.items() if url and after.get(name, url) != url}
 
 
 def _has_stamp(video: FoundVideo, stamp: str | None) -> bool:
