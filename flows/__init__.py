@@ -107,9 +107,6 @@ def create(
         pair of frames, float32 (H, W, 2) in pixels, and `plan(height, width)` returns its
         `MemoryPlan`. It passes messages about memory to its attribute `say`.
 
-    Raises:
-        UsageError: If the engine or an option is unknown.
-
     Examples:
         >>> import vsodpipe as vp
         >>> from vsodpipe import flows

@@ -171,9 +171,6 @@ def turned(picture: Image, *, mirrored: bool, angle: float = 0.0) -> Image:
         mirrored: Whether to swap left and right first.
         angle: Counter-clockwise rotation in degrees.
 
-    Returns:
-        The recoloured flow image.
-
     Examples:
         >>> import numpy as np
         >>> from vsodpipe.flows.colour import flow_to_picture, turned

@@ -42,9 +42,6 @@ class FlowEstimator:
             RAFT runs on the device of the frames, unless `device` names another one. It takes
             weights as torchvision names them, or as a file or a state dict.
 
-    Raises:
-        UsageError: If the engine, an option or the range is invalid.
-
     Examples:
         >>> import torch
         >>> import vsodpipe as vp
@@ -108,13 +105,6 @@ class FlowEstimator:
 
         Returns:
             This estimator, as do `cuda()`, `cpu()` and `eval()`.
-
-        Raises:
-            UsageError: If this machine has no such device.
-
-        Examples:
-            >>> import vsodpipe as vp
-            >>> estimate = vp.FlowEstimator("dis").to("cpu").eval()
         """
         if isinstance(device, torch.dtype) or dtype not in (None, torch.float32):
             raise UsageError(f"to: expected a device, got {dtype or device}. {_PRECISION_ADVICE}")

@@ -149,10 +149,6 @@ def pairwise(
     Yields:
         The flow of each pair; with the direction `both`, a tuple of two.
 
-    Raises:
-        UsageError: If the direction or the gap is invalid.
-        DataError: If the frames differ in size.
-
     Examples:
         >>> import numpy as np
         >>> from vsodpipe import flows

@@ -59,10 +59,6 @@ def optical_flow(
     Yields:
         The flow of each pair; with direction="both", a tuple of the forward and the backward flow.
 
-    Raises:
-        UsageError: If a name or an option is unknown.
-        DataError: If a frame is corrupt.
-
     Examples:
         >>> import vsodpipe as vp
         >>> for flow in vp.optical_flow("video.mp4", engine="dis"):

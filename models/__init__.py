@@ -295,9 +295,6 @@ def create(name: str, **options: Any) -> nn.Module:
     Returns:
         The network. Its `forward` returns a dict of logits, of which `saliency` is the result.
 
-    Raises:
-        UsageError: If the name or an option is invalid.
-
     Examples:
         >>> import torch
         >>> from vsodpipe import models
@@ -317,9 +314,6 @@ def create_model(name: str, checkpoint_path: str | Path | None = None, **options
         checkpoint_path: A run folder, a checkpoint, or a file of published weights.
         **options: Options of the constructor. They go with a plain state dict of your own network,
             but not with other weights, which come with their own options.
-
-    Returns:
-        The network.
 
     Raises:
         UsageError: If the name or an option is unknown.

@@ -40,9 +40,6 @@ def load_published(
             `module.`.
         **options: Options of the network.
 
-    Returns:
-        The network, and a report of what was loaded.
-
     Raises:
         WeightsError: If any tensor is missing, unexpected or has another shape.
 

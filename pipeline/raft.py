@@ -106,9 +106,6 @@ def raft_large(
         progress: Whether a download shows a progress bar.
         **kwargs: Further arguments of torchvision's function.
 
-    Returns:
-        The model.
-
     Raises:
         WeightsError: If a file is missing, or has no weights of this network.
 
@@ -132,9 +129,6 @@ def raft_small(
             A state dict needs the keys of torchvision.
         progress: Whether a download shows a progress bar.
         **kwargs: Further arguments of torchvision's function.
-
-    Returns:
-        The model.
 
     Raises:
         WeightsError: If a file is missing, or has no weights of this network.

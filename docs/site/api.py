@@ -34,17 +34,24 @@ This page has every public name. For an introduction, read [Loading in PyTorch](
 [Flow in Python](python_flow.md). `import vsodpipe as vp` gives the main names and `vp.commands`. \
 Any other module needs its own import, such as `from vsodpipe import raft`.
 
-The examples run in the folder that `vsodpipe demo` writes. In shapes, B is the batch size, T the \
-frames of a clip, C the channels, and H and W the height and width. A [store](stores.md) holds a \
-dataset as zarr arrays, a [manifest](manifests.md) lists its frames, and an \
-[engine](flow.md#choose-an-engine) estimates flow. `UsageError`, `DataError` and `WeightsError` \
-are subclasses of [`VsodpipeError`](#vsodpipeerror)."""
+The examples run in the folder that `vsodpipe demo` writes, with `vp`, `np` and `torch` imported. \
+In shapes, B is the batch size, T the frames of a clip, C the channels, and H and W the height and \
+width. An invalid argument raises `UsageError`, bad data `DataError`, and bad weights \
+`WeightsError`. All three are subclasses of [`VsodpipeError`](#vsodpipeerror)."""
+USUAL_IMPORTS = re.compile(r">>> import (?:vsodpipe as vp|numpy as np|torch)\n")
 
 
 def format_page() -> str:
     """Return the page: an index, the names of each module, and the commands."""
     names = dict(PUBLIC["list_public_names"]())
-    blocks = [INTRODUCTION, format_index({**names, "vsodpipe.commands": commands})]
+    main_names = {name: value for name, value in names.items() if name.count(".") == 1}
+    modules = dict.fromkeys(name.rpartition(".")[0] for name in names if name not in main_names)
+    links = (f"[`{module}`](#{module.replace('.', '')})" for module in modules)
+    blocks = [
+        INTRODUCTION,
+        format_index({**main_names, "vsodpipe.commands": commands}),
+        f"The further modules are {', '.join(links)}.",
+    ]
     for module, members in groupby(names, lambda name: name.rpartition(".")[0]):
         blocks += [f"## {module}", PUBLIC["MODULES"][module]]
         for name in members:
@@ -79,15 +86,13 @@ def format_entry(name: str, value: Any) -> Iterator[str]:
 
 
 def format_commands() -> Iterator[str]:
-    """Yield the signatures of `vsodpipe.commands`, with links to the tables of their options."""
+    """Yield the section of `vsodpipe.commands`, with links to the tables of their options."""
     yield "## vsodpipe.commands"
+    links = (
+        f"[`{name}`](commands.md#{name.rstrip('_').replace('_', '-')})" for name in commands.__all__
+    )
+    yield f"The functions are {', '.join(links)}."
     yield from format_docstring(commands, {})
-    for name in commands.__all__:
-        function = getattr(commands, name)
-        command = name.rstrip("_").replace("_", "-")
-        yield f"### `commands.{name}`"
-        yield format_signature(f"vsodpipe.commands.{name}", list_parameters(function))
-        yield f"This function runs [`vsodpipe {command}`](commands.md#{command})."
 
 
 def list_parameters(value: Any) -> list[str]:
@@ -144,7 +149,7 @@ def format_docstring(value: Any, types: dict[str, str]) -> Iterator[str]:
     for title, indented in zip(sections[::2], sections[1::2], strict=True):
         text = textwrap.dedent(indented).strip()
         if title == "Examples":
-            example = re.sub(r" +# doctest:.*", "", text)
+            example = re.sub(r" +# doctest:.*", "", USUAL_IMPORTS.sub("", text))
             yield f"**Example:**\n\n```pycon\n{example}\n```"
         elif title in ("Args", "Attributes", "Raises"):
             yield "**Arguments:**" if title == "Args" else f"**{title}:**"

@@ -20,7 +20,7 @@ from vsodpipe.runtime import environment
 
 DOCS = Path(__file__).resolve().parents[1]
 GENERATED = "<!-- Written by docs/site/reference.py. Do not edit. -->"
-SHARED_BY = 3
+SHARED_BY = 2
 """An option that so many commands describe in the same words is explained once, at the end."""
 
 

@@ -37,13 +37,6 @@ def read_frames(video: Video) -> Iterator[NDArray[np.uint8]]:
         video: A video file, a folder of frames, or frames in memory: arrays (H, W, 3), tensors
             (3, H, W) or PIL images, as uint8 or as floats in 0..1.
 
-    Yields:
-        Each frame.
-
-    Raises:
-        UsageError: If a folder has several videos.
-        DataError: If a frame cannot be decoded.
-
     Examples:
         >>> import vsodpipe as vp
         >>> next(vp.read_frames("video.mp4")).dtype

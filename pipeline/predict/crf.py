@@ -74,12 +74,6 @@ def refine(img: NDArray[np.uint8], saliency: Floats, parameters: str = "a2s") ->
         parameters: `dss` for those of dss_crf, which DBSNet's paper uses, or `a2s` for those with
             which A2S-v2 makes pseudo labels.
 
-    Returns:
-        The refined saliency map.
-
-    Raises:
-        UsageError: If a shape or the parameters are wrong, or if values lie outside 0..1.
-
     Examples:
         >>> import vsodpipe as vp
         >>> from vsodpipe.predict import crf

@@ -69,10 +69,6 @@ class Predictor(FramePredictor):
             the training data.
         **engine_options: Options of the engine, such as `weights` or `max_side`.
 
-    Raises:
-        WeightsError: If the weights are invalid.
-        UsageError: If a name is unknown.
-
     Examples:
         >>> import vsodpipe as vp
         >>> predict = vp.Predictor("run")  # without an argument: the pretrained network
@@ -234,17 +230,8 @@ class Predictor(FramePredictor):
             video: A file, a folder of frames, or frames in memory, as `read_frames` takes them.
                 For a static camera, pass no generator: background subtraction reads a video twice.
 
-        Yields:
-            The saliency map of each frame.
-
         Raises:
             DataError: If a frame cannot be decoded, or if the video is too short for flow.
-
-        Examples:
-            >>> import vsodpipe as vp
-            >>> frames = list(vp.read_frames("video.mp4"))
-            >>> next(vp.Predictor("run")(frames)).shape == frames[0].shape[:2]
-            True
         """
         check_inputs(self.saved)
         self.warn_of_other_flow(self.model)

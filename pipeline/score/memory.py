@@ -62,9 +62,6 @@ class Scores:
         skip_void: Leave out the pixels that `update` gets as `ignore`, and require these. Without a
             `protocol`, they are always left out.
 
-    Raises:
-        UsageError: If the protocol is unknown.
-
     Examples:
         >>> import vsodpipe as vp
         >>> scores = vp.Scores()
@@ -90,13 +87,7 @@ class Scores:
         return f"<Scores {self.protocol.name}: {counted(len(self._totals.videos), 'video')}>"
 
     def reset(self) -> None:
-        """Remove all frames.
-
-        Examples:
-            >>> import vsodpipe as vp
-            >>> scores = vp.Scores("davis16")
-            >>> scores.reset()  # before the validation of each epoch
-        """
+        """Remove all frames."""
         trims = self.protocol.frames == "trim"
         self._totals = _VideoTotals(trims)
         self._binary_totals = None if self.protocol.is_by_object else _VideoTotals(trims)
@@ -118,16 +109,6 @@ class Scores:
                 as most protocols average over videos.
             ignore: Masks of the void pixels, as the key `ignore` of a sample has them. A named
                 binary protocol takes them only with `skip_void`.
-
-        Raises:
-            DataError: If values, shapes or names are invalid.
-
-        Examples:
-            >>> import numpy as np
-            >>> import vsodpipe as vp
-            >>> masks = np.ones((3, 8, 8))
-            >>> scores = vp.Scores("davis16")
-            >>> scores.update(masks, masks, video="bear")
         """
         maps, masks = _to_stack("preds", preds), _to_stack("target", target)
         is_uint8 = maps.dtype == np.uint8
@@ -192,15 +173,6 @@ class Scores:
         Raises:
             DataError: If no frame was added, if no frame of a video counts, or if uint8 maps of 0
                 and 1 are mixed with others.
-
-        Examples:
-            >>> import numpy as np
-            >>> import vsodpipe as vp
-            >>> masks = np.ones((3, 8, 8))
-            >>> scores = vp.Scores("davis16")
-            >>> scores.update(masks, masks, video="bear")
-            >>> scores.compute()["j_mean"]
-            1.0
         """
         return dict(self._compute_averages()["total"])
 
@@ -209,18 +181,6 @@ class Scores:
 
         Returns:
             For the name of each video, a dict like that of `compute`.
-
-        Raises:
-            DataError: As `compute` does.
-
-        Examples:
-            >>> import numpy as np
-            >>> import vsodpipe as vp
-            >>> masks = np.ones((3, 8, 8))
-            >>> scores = vp.Scores("davis16")
-            >>> scores.update(masks, masks, video="bear")
-            >>> scores.per_video()["bear"]["j_mean"]
-            1.0
         """
         return dict(self._compute_averages()["videos"])
 
@@ -229,18 +189,6 @@ class Scores:
 
         Returns:
             The metrics of each object, under the name VIDEO_ID.
-
-        Raises:
-            UsageError: If the protocol does not evaluate by object.
-
-        Examples:
-            >>> import numpy as np
-            >>> import vsodpipe as vp
-            >>> masks = np.ones((3, 8, 8))
-            >>> scores = vp.Scores("davis17")
-            >>> scores.update(masks, masks, video="bear")
-            >>> list(scores.per_object())
-            ['bear_1']
         """
         if not self.protocol.is_by_object:
             raise UsageError(

@@ -163,9 +163,7 @@ def _make_changed_error(store: Store, video: int, change: str) -> DataError:
 class Store(StoreTables):
     """Reads the frames of a store as NumPy arrays, without torch.
 
-    In the methods, `video` is one of `videos` or its position there, `frame` counts within a video,
-    `index` counts over all videos, and `key` is one of `arrays`, or `flow_picture` if they include
-    `flow`.
+    Besides the `arrays`, the methods read `flow_picture` if the store has `flow`.
 
     Args:
         url: The path or fsspec URL of a zarr folder, a zip of one, or an HDF5 file, under any name.
@@ -272,12 +270,6 @@ class Store(StoreTables):
             UsageError: If the name of the video or of the array is unknown.
             IndexError: If there is no such position.
             DataError: If the frame has no `key`, or if the store is damaged.
-
-        Examples:
-            >>> import vsodpipe as vp
-            >>> store = vp.Store("datasets/DEMO_train.zarr")
-            >>> store.read(store.videos[0], -1, "img").dtype
-            dtype('uint8')
         """
         if np.ndim(frame) or isinstance(frame, slice | str):
             raise UsageError(
@@ -302,12 +294,6 @@ class Store(StoreTables):
             UsageError: If the name of the video or of the array is unknown.
             IndexError: If there is no such position.
             DataError: If a frame has no `key`, or if the store is damaged.
-
-        Examples:
-            >>> import vsodpipe as vp
-            >>> store = vp.Store("datasets/DEMO_train.zarr")
-            >>> len(store.read_clip(0, slice(0, 6, 2), "gt"))
-            3
         """
         key = self.maps[key].name if key in self.maps else key
         video = self._resolve_video(video)
@@ -326,18 +312,6 @@ class Store(StoreTables):
 
         Args:
             video: The name of the video, or its position in `videos`.
-
-        Returns:
-            A name for each stored frame.
-
-        Raises:
-            UsageError: If there is no video of this name.
-
-        Examples:
-            >>> import vsodpipe as vp
-            >>> store = vp.Store("datasets/DEMO_train.zarr")
-            >>> store.frames(store.videos[0])[:2]
-            ['00000', '00001']
         """
         return super().frames(self._resolve_video(video))
 

@@ -64,10 +64,8 @@ class VideoDataset(Dataset[Any]):
     `frames_per_clip`, there is no T. A store packed with `--occlusion` also gives `occlusion`
     (T, 1, H, W), 1 where the clip's flow cannot be trusted. Built-in clips never span a cut.
 
-    With flow comes `flow_valid` (T,), and with backward flow `flow_backward_valid`. It is True
-    where the flow was computed or supplied for that very step, and False at the end of a shot, for
-    padding and for still images. Vectors never point backwards or cross a cut: at the end of a
-    shot, they are extrapolated. Flow images stay as they are stored.
+    With flow comes `flow_valid` (T,), and with backward flow `flow_backward_valid`. It is False at
+    the end of a shot, for padding and for still images; see docs/python.md.
 
     A dataset of image files is read from the store beside it if the samples are exactly the same,
     as with `pack --size native`. If they are not, a warning says once how to read that store.
@@ -309,13 +307,6 @@ class VideoDataset(Dataset[Any]):
             settings: Changes of the recipe as for `--set`, such as {"data.size": (192, 320)}.
             videos: As for the constructor.
             allow_outdated: As for the constructor.
-
-        Returns:
-            The dataset.
-
-        Raises:
-            UsageError: If the network, the stage or a setting is unknown.
-            DataError: If the data lacks what the recipe needs.
 
         Examples:
             >>> import vsodpipe as vp

@@ -106,9 +106,6 @@ def fit(
         quiet: Print only warnings.
         allow_outdated: Train on the data as it is stored, even if its sources have changed.
 
-    Returns:
-        The run folder.
-
     Raises:
         UsageError: If the network is unsuitable, or if no dataset has the given name.
         DataError: If data of a dataset is missing or outdated.

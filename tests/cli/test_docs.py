@@ -204,7 +204,7 @@ def test_site_has_every_page_and_the_api(site: Path) -> None:
     assert 'src="pipeline.svg"' in start and (site / "pipeline.svg").is_file()
     assert "url=../api.html" in (site / "api/names.html").read_text(encoding="utf-8")
     names = (site / "api.html").read_text(encoding="utf-8")
-    for name in ("Store.read_clip", "VideoDataset.from_recipe", "commands.import_"):
+    for name in ("Store.read_clip", "VideoDataset.from_recipe", "import_"):
         assert f"<code>{name}</code>" in names
     assert all(f">{title}:<" in names for title in ("Arguments", "Returns", "Raises", "Example"))
     assert "plan_epoch" not in names

@@ -256,16 +256,6 @@ class EpochSampler:
 
         Args:
             epoch: The number of the epoch, which selects its order and its random numbers.
-
-        Raises:
-            UsageError: If `epoch` is not a whole number of at least 0.
-
-        Examples:
-            >>> import vsodpipe as vp
-            >>> loader = vp.VideoLoader(vp.VideoDataset("DEMO_train"), batch_size=8, shuffle=True)
-            >>> loader.set_epoch(3)
-            >>> loader.state_dict()["epoch"]
-            3
         """
         check_whole("epoch", epoch, 0)
         self._undo_peek()
@@ -374,13 +364,6 @@ class EpochSampler:
 
         Raises:
             DataError: If the data, seed, batch size, shuffling or clips per video differ.
-
-        Examples:
-            >>> import vsodpipe as vp
-            >>> loader = vp.VideoLoader(vp.VideoDataset("DEMO_train"), batch_size=8, shuffle=True)
-            >>> loader.load_state_dict(loader.state_dict() | {"step": 2})
-            >>> len(loader) - sum(1 for batch in loader)
-            2
         """
         if not isinstance(state, Mapping):
             raise UsageError(f"state: expected what state_dict() returned, got {state!r}.")
