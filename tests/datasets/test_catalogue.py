@@ -1,5 +1,6 @@
 """Cards, layouts, matching files by number, and errors for missing datasets."""
 
+import os
 from pathlib import Path
 
 import numpy as np
@@ -145,14 +146,14 @@ def test_folders_that_cannot_be_read_are_named(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     touch(tmp_path, "S/v/RGB/1.jpg", "T/v/RGB/1.jpg")
-    below = Path.iterdir
+    below = os.listdir
 
     def refuse(folder: Path) -> object:
         if folder == tmp_path / "S":
             raise PermissionError(13, "Permission denied")
         return below(folder)
 
-    monkeypatch.setattr(Path, "iterdir", refuse)
+    monkeypatch.setattr(os, "listdir", refuse)
     with pytest.raises(DataError, match="S: cannot be read: Permission denied"):
         catalogue.find("S", tmp_path)
     assert catalogue.find("T", tmp_path).name == "T"
