@@ -32,7 +32,7 @@ def follow_arguments(names: Sequence[str], moves: Mapping[str, str]) -> list[str
         path = name if name in moves or "://" in name else os.path.realpath(name)
         if path in moves:
             followed.append(moves[path])
-        elif os.path.exists(path):
+        elif "://" in name or os.path.exists(path):
             followed.append(name)
         else:  # frames that share a folder have the path of an image, which names no video
             inside = (new for old, new in moves.items() if old.startswith(os.path.join(path, "")))

@@ -8,8 +8,18 @@ from pathlib import Path
 
 import pytest
 
-from sequences.numbered import IMPORT, ROADS, move, paint, read_clips, record, write_table
+from sequences.numbered import (
+    IMPORT,
+    ROADS,
+    move,
+    paint,
+    read_clips,
+    read_widths,
+    record,
+    write_table,
+)
 from sequences.shell import refuse, succeed
+from vsodpipe.datasets.importing.update import list_left_out
 
 STEPS = ("own", "own", "rename", "swap", "edit", "add", "lend", "move", "remove", "restore")
 
@@ -219,3 +229,37 @@ def test_a_folder_is_still_read_if_its_videos_are_removed_or_have_own_commands(c
     project.add()
     succeed(project.bare)
     project.check()
+
+
+def test_a_client_sends_the_video_that_it_restores():
+    project = Project(IMPORT)
+    project.single_out(1, ["gt"])
+    project.remove(1)
+    assert list_left_out(Path("datasets/lab"), ["clips"]) == ["v0x"]
+    assert list_left_out(Path("datasets/lab"), ["clips/v0x.mp4"]) == []
+
+
+@ROADS
+@pytest.mark.parametrize("source", ["flat", "flat/{frame}.png"])
+def test_the_files_of_an_only_video_stay_its_own_in_a_grown_list(command, source):
+    record("a", 1), record("b", 2)
+    for frame in range(3):
+        paint("", frame, 8, "flat")
+    labels = f"--masks {source} --map edge:mask={source}"
+    succeed(command.replace("clips --masks masks", f"clips/a.mp4 {labels}"))
+    succeed(command.replace("clips --masks masks", "clips/a.mp4 clips/b.mp4"))
+    for frame in range(3):
+        paint("", frame, 9, "flat")
+    succeed("import --own lab" if command == IMPORT else "pack lab.zarr")
+    for key in ("gt", "edge"):
+        clips = read_clips(command, key)
+        assert clips[1][key][0, 0, 4].sum() == 9 != clips[2][key][0, 0, 4].sum()
+
+
+@ROADS
+def test_a_folder_gets_a_second_video_beside_the_masks_of_its_only_one(command):
+    record("a", 1)
+    succeed(command.replace("--masks masks", "--masks masks/a"))
+    record("b", 2)
+    succeed("import --own lab" if command == IMPORT else "pack lab.zarr")
+    assert read_widths(command) == {1: [2] * 3, 2: [0] * 3}

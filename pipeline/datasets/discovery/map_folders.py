@@ -69,6 +69,8 @@ class MapFolder:
             owner = next(iter(videos.aliases)) if len(videos.aliases) == 1 else owner
             self.folders, self.files = self._read_folder(self.root, videos, owner, recorded)
         else:
+            if owner and not self._pattern.has("video"):
+                self._videos = VideoNames({owner: videos.aliases[owner]})
             self.files = self._read_pattern(self._pattern)
 
     def _read_folder(

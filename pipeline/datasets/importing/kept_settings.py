@@ -9,6 +9,7 @@ from dataclasses import replace
 from pathlib import Path
 
 from vsodpipe.datasets import source_paths, user_maps
+from vsodpipe.datasets.discovery import patterns
 from vsodpipe.datasets.importing import import_record
 from vsodpipe.datasets.importing.annotations.annotation_masks import LABEL_SUFFIXES
 from vsodpipe.datasets.importing.import_record import ImportCall
@@ -18,7 +19,7 @@ from vsodpipe.io.set_aside import FileKeeper
 from vsodpipe.runtime.option_fields import NONE, collect_given, format_flags, inherit_options
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.updates.arguments import follow_arguments, list_inner
-from vsodpipe.updates.record import is_vacated
+from vsodpipe.updates.record import MASKS, is_vacated
 
 
 def list_commands(
@@ -149,16 +150,17 @@ def inherit_settings[Settings: ImportSettings](
     import of their kind.
     """
     same_source_calls = [call for call in calls if call.has_sources(sources)]
-    extended_calls = _list_extended(calls, sources)
     # The labels of an only video may lie in no folder of its name, and so would fit any video.
     outer_calls = [
         call
         for call in calls
         if call.contains(sources) and len({*(call.videos or ()), *call.removed}) > 1
     ]
+    extended_calls = same_source_calls or [
+        _drop_own_labels(folder, c) for c in _list_extended(calls, sources)
+    ]
     masks = _find_earlier_masks(extended_calls or outer_calls) if settings.masks is None else None
-    map_calls = extended_calls or outer_calls
-    maps = {user_maps.get_key(text): text for call in map_calls for text in call.maps}
+    maps = {user_maps.get_key(text): text for c in extended_calls or outer_calls for text in c.maps}
     explicit_map_keys = set(map(user_maps.get_key, settings.maps or ()))
     same_mask_calls = [
         call for call in calls if _used_same_masks(call, settings.masks or masks, same_source_calls)
@@ -192,6 +194,20 @@ def inherit_settings[Settings: ImportSettings](
         damaged=settings.damaged or inherited.damaged,
         maps=(*inherited.maps, *(settings.maps or ())),
     )
+
+
+def _drop_own_labels(folder: Path, call: ImportCall) -> ImportCall:
+    """Return a call without the masks and maps whose files name no video, and so suit no other."""
+    conventions = import_record.read_conventions(folder)
+
+    def suits_any_video(key: str, source: str) -> bool:
+        own = (conventions.get(key, {}).get(video) for video in call.videos or ())
+        is_nameless = patterns.is_pattern(source) and "{video}" not in source
+        return not is_nameless and all(convention.shared_source for convention in own if convention)
+
+    maps = (t for t in call.maps if suits_any_video(user_maps.get_key(t), t.partition("=")[2]))
+    masks = call.masks if suits_any_video(MASKS, call.masks or "") else None
+    return replace(call, masks=masks, maps=tuple(maps))
 
 
 def inherit_reading[Settings: ImportSettings](

@@ -59,7 +59,7 @@ def decide_update(
     left_out = {entry.name for entry in found if entry.is_removed} - removed
     returning = left_out.intersection(settings.confirm or ())
     calls = import_record.read_calls(dataset)
-    if len(left_out) == len(found) and _names_anew(calls, sources):
+    if len(left_out) == len(found) and sources and not update.list_kept_out(calls, sources):
         returning = left_out
     update.report_left_out(dataset, import_plan, left_out - returning, reporter)
     entries = [_apply_removal(entry, removed, returning) for entry in entries]
@@ -80,9 +80,8 @@ def decide_update(
         settings.confirm or (),
         lambda name: update.list_aliases(by_name[name], by_name),
     )
-    moves = list_moves(
-        import_plan.recorded, [_apply_removal(e, removed, returning) for e in plan.entries]
-    )
+    afterwards = [_apply_removal(entry, removed, returning) for entry in plan.entries]
+    moves = list_moves(import_plan.recorded, afterwards)
     return OwnUpdate(import_plan, entries, values, follow_videos(calls, moves, sources))
 
 
@@ -157,12 +156,6 @@ def _check_shared_maps(import_plan: ImportPlan, entries: Sequence[VideoEntry]) -
                         f"{shorten_location(str(files[0]))}: may be the {key} of {owner.name} or "
                         f"of {entry.name}. Give --map together with the videos that it is for."
                     )
-
-
-def _names_anew(calls: Sequence[ImportCall], sources: Sequence[str]) -> bool:
-    """Return whether a command names other sources than those that have lost some videos."""
-    reduced = (call for call in calls if call.removed and call.videos != ())
-    return bool(sources) and not any(call.has_sources(sources) for call in reduced)
 
 
 def _apply_removal(

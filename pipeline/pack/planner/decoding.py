@@ -138,15 +138,12 @@ def _open_source(
     moves = {} if has_tables or is_whole else mask_sources.find_moves(command, target, load_stored)
     earlier_arguments = read_arguments(target.url, target.metadata)
     stored_choices = mask_choices.follow_choices(stored_choices, earlier_arguments, moves)
-    choice = command.choose_masks(target, stored_choices)
+    conventions = _list_conventions(entries, target)
+    choice = command.choose_masks(target, stored_choices, conventions)
     if absent_paths and not has_tables:
-        sources = choice.sources
-        stored_choices = mask_sources.hand_over_choice(
-            command, sources, stored_choices, load_stored
-        )
-        choice = command.choose_masks(target, stored_choices)
-    conventions = [] if options.force else _list_conventions(entries, target)
-    videos = _find_masks(command, discovery, choice, conventions)
+        stored_choices = mask_sources.hand_over_choice(command, choice, stored_choices, load_stored)
+        choice = command.choose_masks(target, stored_choices, conventions)
+    videos = _find_masks(command, discovery, choice, [] if options.force else conventions)
     outdated = mask_sources.check_new_reading(
         command, target.url, choice, stored_choices, load_stored
     )
@@ -249,7 +246,7 @@ def _find_masks(
     masks = command.locate_masks(choice)
     if masks is None and command.frame_list is not None:  # its rows name the masks
         return discovery.videos
-    is_named = options.masks is not None
+    is_named = options.masks is not None and not command.turn.is_recalled
     return label_exports.find_lasting_masks(
         discovery,
         masks,

@@ -34,12 +34,12 @@ def find_moves(command: PackCommand, target: Target, load_stored: LoadVideos) ->
 
 def hand_over_choice(
     command: PackCommand,
-    sources: Sequence[str],
+    choice: MaskChoice,
     stored_choices: Sequence[MaskChoice],
     load_stored: LoadVideos,
 ) -> list[MaskChoice]:
-    """Return the choices, in which new `sources` have that of the videos which moved there."""
-    choices = list(stored_choices)
+    """Return the choices, in which new sources have that of the videos which moved there."""
+    choices, sources = list(stored_choices), choice.sources
     if not choices or any(old.covers(sources) for old in choices):
         return choices
     gone = [video for video in load_stored() if video.place.is_gone]
