@@ -91,8 +91,8 @@ def format_commands() -> Iterator[str]:
     links = (
         f"[`{name}`](commands.md#{name.rstrip('_').replace('_', '-')})" for name in commands.__all__
     )
-    yield f"The functions are {', '.join(links)}."
-    yield from format_docstring(commands, {})
+    summary, *details = format_docstring(commands, {})
+    yield from (summary, f"The functions are {', '.join(links)}.", *details)
 
 
 def list_parameters(value: Any) -> list[str]:
