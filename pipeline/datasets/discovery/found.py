@@ -18,7 +18,7 @@ from vsodpipe.datasets.discovery.patterns import PatternFile
 from vsodpipe.datasets.file_model import FrameFiles, VideoFiles
 from vsodpipe.datasets.masks.mask_options import MaskReading
 from vsodpipe.datasets.naming import folders
-from vsodpipe.errors import DataError, UsageError
+from vsodpipe.errors import UsageError
 from vsodpipe.io import conversion_loss
 from vsodpipe.io.text import make_name_key
 from vsodpipe.redaction import redact
@@ -88,11 +88,7 @@ class FileSet:
         if self.listing:
             return dict(json.loads(zlib.decompress(self.listing)))
         if self.folder is not None:
-            stamps = locations.read_mask_stamps(self.folder)
-            for file in folders.list_images(Path(self.folder)):
-                if str(file) not in stamps and not file.exists():
-                    raise DataError(f"{file}: is a link to a missing file. Restore or delete it.")
-            return stamps
+            return locations.read_mask_stamps(self.folder)
         return {file: locations.read_stamp(file) for file in self.list_files()}
 
     def list_sources(self) -> list[str]:

@@ -7,7 +7,7 @@ stamps to notice that a video or mask has changed.
 import glob
 import os
 import re
-from collections.abc import Mapping
+import stat
 from pathlib import Path, PurePosixPath
 from urllib.parse import unquote, urlsplit
 
@@ -84,7 +84,7 @@ def read_stamp(url: str) -> str:
         raise DataError(f"{url}: no such video file. Check the path or URL.") from error
     except OSError as error:
         raise make_read_error(url, error) from error
-    return f"{status.st_size} {status.st_mtime_ns}"
+    return _format_stamp(status)
 
 
 def read_mask_stamps(folder: str) -> dict[str, str]:
@@ -100,13 +100,28 @@ def read_mask_stamps(folder: str) -> dict[str, str]:
 
 def _read_image_stamps(folder: str) -> dict[str, str]:
     """Return the stamp of each image in a folder, in natural order; none if that is missing."""
-    files: Mapping[str, remote.FileStatus | None]
     if "://" in folder:
         files = url_listing.list_folder(folder)
-    else:
-        files = {str(path): None for path in folders.list_entries(Path(folder)) if path.is_file()}
-    urls = sorted(filter(is_image_file, files), key=images.natural_key)
-    return {url: status.stamp if (status := files[url]) else read_stamp(url) for url in urls}
+        urls = sorted(filter(is_image_file, files), key=images.natural_key)
+        return {url: status.stamp if (status := files[url]) else read_stamp(url) for url in urls}
+    stamps = {}
+    paths = filter(is_image_file, map(str, folders.list_entries(Path(folder))))
+    for path in sorted(paths, key=images.natural_key):
+        try:
+            file_status = os.stat(path)
+        except FileNotFoundError as error:
+            raise DataError(
+                f"{path}: is a link to a missing file. Restore or delete it."
+            ) from error
+        except OSError as error:
+            raise make_read_error(path, error) from error
+        if stat.S_ISREG(file_status.st_mode):
+            stamps[path] = _format_stamp(file_status)
+    return stamps
+
+
+def _format_stamp(status: os.stat_result) -> str:
+    return f"{status.st_size} {status.st_mtime_ns}"
 
 
 def _scan_tree(folder: str) -> file_tree.Tree:

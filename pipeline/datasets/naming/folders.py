@@ -194,7 +194,8 @@ def is_store(path: Path) -> bool:
 
 def has_record(folder: Path) -> bool:
     """Return whether `folder` has the record of flow or saliency maps that vsodpipe has written."""
-    return any((folder / name).is_file() for name in (record_files.FLOW, record_files.MAPS))
+    names = (record_files.FLOW, record_files.MAPS)
+    return any(os.path.isfile(os.path.join(folder, name)) for name in names)
 
 
 def list_images(folder: Path) -> list[Path]:

@@ -73,6 +73,7 @@ class Scanner:
     ) -> list[ScannedVideo | BadVideo]:
         """Scan each video, and call `advance` after it. Without `skip_bad`, stop at a bad one."""
         results: list[ScannedVideo | BadVideo] = []
+        batch = [request._replace(source=_list_masks(request.source)) for request in batch]
         all_hashes = label_hashes.hash_videos([request.source for request in batch])
         for request, hashes in zip(batch, all_hashes, strict=True):
             try:
@@ -120,6 +121,14 @@ class Scanner:
         scanned_labels = mask_matching.scan_labels(source, frames, self.masks, stored, cached)
         scanned_labels = label_hashes.add_hashes(scanned_labels, hashes, stored)
         return ScannedVideo(source.url, source.name, stamp, frames, scanned_labels, source.pattern)
+
+
+def _list_masks(video: FoundVideo) -> FoundVideo:
+    """Return a video whose folder of masks is listed once, for hashing and for matching."""
+    with suppress(DataError):  # the scan of that video reports it
+        if video.masks and video.masks.folder and not video.masks.listing:
+            return replace(video, masks=video.masks.add_stamps(video.masks.read_stamps()))
+    return video
 
 
 def _is_renamed(old: Frames, new: Frames) -> bool:
