@@ -10,6 +10,7 @@ import pytest
 
 from sequences.numbered import (
     IMPORT,
+    PACK,
     ROADS,
     move,
     paint,
@@ -256,10 +257,9 @@ def test_the_files_of_an_only_video_stay_its_own_in_a_grown_list(command, source
         assert clips[1][key][0, 0, 4].sum() == 9 != clips[2][key][0, 0, 4].sum()
 
 
-@ROADS
-def test_a_folder_gets_a_second_video_beside_the_masks_of_its_only_one(command):
+def test_a_store_stops_once_the_masks_of_its_only_video_fit_none():
     record("a", 1)
-    succeed(command.replace("--masks masks", "--masks masks/a"))
+    succeed(PACK.replace("--masks masks", "--masks masks/a"))
     record("b", 2)
-    succeed("import --own lab" if command == IMPORT else "pack lab.zarr")
-    assert read_widths(command) == {1: [2] * 3, 2: [0] * 3}
+    assert "a folder of images for each video" in refuse("pack lab.zarr").error
+    assert read_widths(PACK) == {1: [2] * 3}

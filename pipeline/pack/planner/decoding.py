@@ -246,7 +246,7 @@ def _find_masks(
     masks = command.locate_masks(choice)
     if masks is None and command.frame_list is not None:  # its rows name the masks
         return discovery.videos
-    is_named = options.masks is not None and not command.turn.is_recalled
+    is_named = options.masks is not None
     return label_exports.find_lasting_masks(
         discovery,
         masks,
