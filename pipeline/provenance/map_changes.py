@@ -6,6 +6,7 @@ from pathlib import Path
 
 from vsodpipe.arrays import get_array
 from vsodpipe.datasets import given_flow, source_paths
+from vsodpipe.datasets.discovery.found import RecordedFolders
 from vsodpipe.datasets.discovery.map_folders import MapFolder
 from vsodpipe.datasets.user_maps import MapName
 from vsodpipe.errors import DataError
@@ -72,7 +73,7 @@ def _open_folders(
     for folder in stored_map.folders:
         if source_paths.has_match(path := locate(folder)):
             names = stored_maps.index_names(owners, places, folder, sources, removed)
-            form = stored_map.forms.get(folder, "")
+            form = RecordedFolders(stored_map.forms.get(folder, ""))
             owner = stored_maps.find_owner(owners, sources.get(folder, ()))
             folders.append(MapFolder(key, Path(path), names, list_frames, form, owner))
     return folders

@@ -12,10 +12,9 @@ from dataclasses import replace
 from pathlib import Path
 
 from vsodpipe.arrays import get_array
-from vsodpipe.datasets.discovery.found import FoundVideo, make_found_video
+from vsodpipe.datasets.discovery.found import FoundVideo, make_found_video, resolve_location
 from vsodpipe.datasets.discovery.locations import has_frames
-from vsodpipe.datasets.discovery.search import Discovery
-from vsodpipe.datasets.file_model import DatasetFolder
+from vsodpipe.datasets.discovery.search import NOTHING_LOCAL, Discovery
 from vsodpipe.datasets.found_labels import (
     drop_unread_labels,
     hash_found_labels,
@@ -46,6 +45,9 @@ from vsodpipe.runtime.progress import SilentReporter
 from vsodpipe.store.reader import Store
 from vsodpipe.updates.plan import UpdatePlan, plan_update
 from vsodpipe.updates.record import MASKS, VideoEntry
+
+type _Labels = dict[str, dict[str, str]]
+"""The URL of a video -> its `VideoEntry.labels`."""
 
 
 def plan_store(store: Store) -> UpdatePlan:
@@ -94,6 +96,10 @@ def _plan_videos(store: Store, videos: Sequence[ScannedVideo]) -> UpdatePlan:
     for name in search.unaffected.difference(plan.moved):
         if plan.changed.get(name) == (MASKS,):
             del plan.changed[name]
+    absent = set(plan.absent)
+    for video in videos:  # it was absent when the reading of its masks changed
+        if video.labels.convention and not video.labels.stamp and video.name not in absent:
+            plan.add_change(video.name, MASKS)
     return plan
 
 
@@ -128,8 +134,7 @@ class _SourceSearch:
         else:
             self._add_videos(source, discovery)
         if source.masks and "://" not in source.masks and (remote := self._list_remote(source)):
-            nothing_local = DatasetFolder("", Path(), ())
-            self._add_videos(source, Discovery(nothing_local, SilentReporter(), remote))
+            self._add_videos(source, Discovery(NOTHING_LOCAL, SilentReporter(), remote))
 
     def _list_remote(self, source: RecordedSource) -> list[FoundVideo]:
         """Return the video files that a source has at URLs, as they were when they were packed."""
@@ -144,40 +149,51 @@ class _SourceSearch:
 
     def _add_videos(self, source: RecordedSource, discovery: Discovery) -> None:
         entries = store_entries.describe_found(discovery.videos, self._recorded)
-        try:
-            labels = self._hash_labels(source, discovery)
-        except DataError, UsageError:
-            labels = [{}] * len(entries)
-            self.unreadable.append(source.masks or source.names[0])
-        for entry, hashes in zip(entries, labels, strict=True):
+        labels = self._read_labels(source, discovery)
+        for entry, video in zip(entries, discovery.videos, strict=True):
+            hashes = labels.get(video.url, {})
             is_read = entry.stamp and entry.path not in source.overruled
             if is_read and (entry.path not in self.found or hashes.get(MASKS)):
                 self.found[entry.path] = replace(entry, labels=hashes)
 
-    def _hash_labels(self, source: RecordedSource, discovery: Discovery) -> list[dict[str, str]]:
-        """Return `VideoEntry.labels` for each video of a `discovery`."""
+    def _read_labels(self, source: RecordedSource, discovery: Discovery) -> _Labels:
+        """Return the labels of all videos, or of those that have them if another is in the way."""
+        with suppress(DataError, UsageError):
+            return self._hash_labels(source, discovery)
+        masks = source.masks and resolve_location(source.masks)
+        conventions = ((video.url, video.labels.convention) for video in self._videos)
+        urls = {url for url, own in conventions if own and masks in (None, own.source)}
+        if stored := [video for video in discovery.videos if video.url in urls]:
+            with suppress(DataError, UsageError):
+                return self._hash_labels(source, discovery.select_videos(stored))
+        self.unreadable.append(source.masks or source.names[0])
+        return {}
+
+    def _hash_labels(self, source: RecordedSource, discovery: Discovery) -> _Labels:
         store, stored = self._store, self._videos
         listed = {video.url for video in discovery.videos}
         choices = mask_choices.read_choices(store.url, store.metadata)
         if not _needs_search(source, [video for video in stored if video.url in listed], choices):
-            return [{}] * len(discovery.videos)
+            return {}
 
         conventions = {v.url: v.labels.convention for v in stored if v.labels.convention}
         classes = next((c.reading.classes for c in choices[::-1] if c.masks == source.masks), ())
         if absent_paths := list({video.url for video in stored} - listed):
             discovery = replace(discovery, absent_paths=absent_paths)
-        all_labels = []
-        with discovery.peek_masks(source.masks, classes, set(conventions.values())) as videos:
+        all_labels = {}
+        examples = {convention: url for url, convention in conventions.items()}
+        with discovery.peek_masks(source.masks, classes, examples) as videos:
             read = list_mask_sources(videos)
             for video, labels in zip(videos, hash_found_labels(videos), strict=True):
                 if group := self.older_groups.get(video.url):
                     labels = dict(_compare_older_labels(store, group, video, labels))
                 elif convention := conventions.get(video.url):
-                    labels = drop_unread_labels(labels, {MASKS: convention.shared_source}, read)
+                    labels = drop_unread_labels(labels, {MASKS: convention.source}, read)
+                    labels |= {MASKS: ""} if convention.source in video.searched else {}
                 segments = self._segments.get(video.url)
                 if segments and labels.get(MASKS) != dict(segments[0].labels.hashes).get(MASKS):
                     self.unaffected.update(segment_masks.list_unaffected(store, segments, video))
-                all_labels.append(labels)
+                all_labels[video.url] = labels
         return all_labels
 
 

@@ -10,12 +10,10 @@ import pytest
 
 from sequences.numbered import (
     IMPORT,
-    PACK,
     ROADS,
     move,
     paint,
     read_clips,
-    read_widths,
     record,
     write_table,
 )
@@ -255,11 +253,3 @@ def test_the_files_of_an_only_video_stay_its_own_in_a_grown_list(command, source
     for key in ("gt", "edge"):
         clips = read_clips(command, key)
         assert clips[1][key][0, 0, 4].sum() == 9 != clips[2][key][0, 0, 4].sum()
-
-
-def test_a_store_stops_once_the_masks_of_its_only_video_fit_none():
-    record("a", 1)
-    succeed(PACK.replace("--masks masks", "--masks masks/a"))
-    record("b", 2)
-    assert "a folder of images for each video" in refuse("pack lab.zarr").error
-    assert read_widths(PACK) == {1: [2] * 3}

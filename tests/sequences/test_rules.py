@@ -212,16 +212,6 @@ def test_an_absent_video_leaves_its_masks_to_a_namesake_once_it_is_removed(comma
 
 
 @ROADS
-def test_the_only_video_keeps_its_loose_masks_when_another_comes(command):
-    record("a", 1)
-    Path("masks/a").rename("loose"), Path("masks").rmdir(), Path("loose").rename("masks")
-    succeed(command)
-    record("b", 2)
-    succeed(command)
-    assert read_widths(command) == {1: [2] * 3, 2: [4] * 3}
-
-
-@ROADS
 def test_a_folder_that_moves_and_loses_an_image_is_the_same_video(command):
     start(command, is_folder=True)
     Path("masks/a/00001.png").unlink()

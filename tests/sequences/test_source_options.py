@@ -20,6 +20,7 @@ from sequences.numbered import (
     write_table,
 )
 from sequences.shell import refuse, succeed
+from vsodpipe.errors import DataError
 
 
 def add_day(command, day, options=""):
@@ -176,3 +177,16 @@ def test_another_reading_stops_at_an_absent_video_of_a_store():
     os.rename("a.mp4", "clips/a.mp4")
     succeed("pack lab.zarr")
     assert read_widths() == {1: [46] * 3, 2: [44] * 3}
+
+
+@ROADS
+def test_a_video_that_returns_after_a_new_class_is_outdated(command):
+    start(command)
+    os.rename("clips/a.mp4", "a.mp4")
+    succeed(f"{make_bare(command)} --class 0 --confirm a")
+    assert read_widths(command) == {1: [2] * 3, 2: [44] * 3}
+    os.rename("a.mp4", "clips/a.mp4")
+    with pytest.raises(DataError, match=r"changed: a \(gt\)"):
+        read_widths(command)
+    succeed(make_bare(command))
+    assert read_widths(command) == {1: [46] * 3, 2: [44] * 3}

@@ -11,7 +11,12 @@ from pathlib import Path
 from typing import NamedTuple
 
 from vsodpipe.datasets.discovery import folder_videos, locations, roboflow
-from vsodpipe.datasets.discovery.found import FileSet, FoundVideo
+from vsodpipe.datasets.discovery.found import (
+    FileSet,
+    FoundVideo,
+    recall_folders,
+    resolve_location,
+)
 from vsodpipe.datasets.discovery.mask_source import MaskRequest, MaskSource
 from vsodpipe.datasets.discovery.video_names import VideoNames
 from vsodpipe.datasets.importing.annotations import annotation_masks, array_masks, yolo
@@ -158,6 +163,9 @@ def _read_source(
     is_only = len(names.aliases) == 1 and not (
         may_be_part and any(map(names.is_other_video, names.neighbours))
     )
+    holder = recall_folders(request.conventions, str(path)).holder
+    if holder not in ("", resolve_location(first.url)) and locations.has_frames(holder):
+        is_only = False
     masks = source.assign(first.url if is_private or is_only else "", is_private=is_private)
     return {url: replace(masks[url], is_among_videos=path == first.path.parent) for url in masks}
 

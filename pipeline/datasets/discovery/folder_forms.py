@@ -8,12 +8,13 @@ that share a folder have the form `{video}_*` or `{video}.*`, and those of the o
 
 import os
 from collections import Counter
-from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Container, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from functools import cached_property
 from typing import NamedTuple
 
 from vsodpipe.datasets.discovery import advice, locations, patterns
+from vsodpipe.datasets.discovery.found import RecordedFolders, resolve_location
 from vsodpipe.datasets.discovery.video_names import VideoNames
 from vsodpipe.datasets.naming import flat
 from vsodpipe.errors import DataError, few
@@ -57,16 +58,19 @@ class SourceTree:
     takes_any_folder: bool = False
     """Whether the `owner` also gets a folder with another name."""
 
-    def assign(self, recorded: str = "") -> tuple[str, dict[str, FileGroup]]:
+    def assign(self, recorded: RecordedFolders) -> tuple[str, dict[str, FileGroup]]:
         """Return the pattern of the folders, and the files of each video that has any.
 
         A `recorded` pattern replaces the inference, unless it serves only one video. Raises
-        DataError if two folders fit a video, or if a video has only files that do not fit.
+        DataError if two folders fit a video, if a video has only files that do not fit, or if the
+        files of an only video may now be those of another.
         """
         groups_of = self._sort_by_video()
+        if recorded.holder:
+            self._check_holder(recorded, groups_of)
         counts = Counter(group.form for groups in groups_of.values() for group in groups)
         best = min(counts, key=lambda form: (self._rank(form), -counts[form]), default="")
-        pattern = recorded if VIDEO in recorded else best
+        pattern = recorded.pattern if VIDEO in recorded.pattern else best
         rivals = {form for form in counts if self._rank(form) <= self._rank(pattern)}
         assigned = {}
         for key, groups in groups_of.items():
@@ -81,6 +85,27 @@ class SourceTree:
             if stray := next((group for group in groups if group.form not in other_forms), None):
                 raise self._make_stray_error(key, stray, pattern)
         return pattern, assigned
+
+    def _check_holder(self, recorded: RecordedFolders, served: Container[str]) -> None:
+        """Raise DataError if the files that a video has are still there, but no longer its own."""
+        keys = (k for k in self.videos.aliases if recorded.holder in (k, resolve_location(k)))
+        key = next(keys, None)
+        loose = (g for g in self._groups if not g.name and g.form == recorded.pattern)
+        if key is None or key in served or not any(loose):
+            return
+        name = self.videos.aliases[key][0]
+        source = redact(shorten_location(self.source))
+        folder, suffix = os.path.dirname(source), os.path.splitext(source)[1]
+        remedy = f"Move them into {source}/{name}."
+        if os.path.isfile(self.source):
+            pattern = advice.quote_pattern(os.path.join(folder, VIDEO + suffix))
+            remedy = f"Rename it to {name}{suffix}, and use {self.option}{pattern}"
+        elif self._stem == make_name_key(name):
+            remedy = f"Use {self.option}{advice.quote_pattern(folder or '.')}"
+        raise DataError(
+            f"{source}: the files of {name} do not name it, but it is no longer the only video. "
+            + remedy
+        )
 
     def list_files(self, group: FileGroup) -> list[str]:
         """Return the paths of a group below the root, also those in the folders of objects."""
@@ -98,14 +123,13 @@ class SourceTree:
 
     def _sort_by_video(self) -> dict[str, list[FileGroup]]:
         """Return the groups that may belong to each video."""
-        groups = list(dict.fromkeys(self._list_groups()))
         groups_of: dict[str, list[FileGroup]] = {}
-        for group in (group for group in groups if group.name in self.videos.index):
+        for group in (group for group in self._groups if group.name in self.videos.index):
             if key := self._find_video(group):
                 groups_of.setdefault(key, []).append(group)
         if groups_of or not self.owner:
             return groups_of
-        unnamed = [group for group in groups if not group.name and self._may_be_own(group)]
+        unnamed = [group for group in self._groups if not group.name and self._may_be_own(group)]
         return {self.owner: unnamed} if unnamed else {}
 
     def _may_be_own(self, group: FileGroup) -> bool:
@@ -188,6 +212,10 @@ class SourceTree:
         has_video = any(VIDEO in part for part in parts)
         start = next(n for n, piece in enumerate(pieces) if piece != "*" or not has_video)
         return "/".join(pieces[start:])
+
+    @cached_property
+    def _groups(self) -> list[FileGroup]:
+        return list(dict.fromkeys(self._list_groups()))
 
     @cached_property
     def _stem(self) -> str:

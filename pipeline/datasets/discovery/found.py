@@ -12,6 +12,7 @@ from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path, PurePath
+from typing import NamedTuple
 
 from vsodpipe.datasets.discovery import locations
 from vsodpipe.datasets.discovery.patterns import PatternFile
@@ -117,19 +118,41 @@ class Convention:
     """The pattern of its folders, such as `{video}/GT/*`; empty for a pattern or a layout."""
 
     @property
-    def shared_source(self) -> str:
-        """The `source`; empty if it had the files of only one video, which do not name it.
-
-        Such files belong to no video once there are several, and yet have not been deleted.
-        """
-        is_nameless = self.folders and "{video}" not in self.source + self.folders + self.names
-        return "" if is_nameless else self.source
+    def is_nameless(self) -> bool:
+        """Whether the source has the files of only one video, which do not name it."""
+        return bool(self.folders) and "{video}" not in self.source + self.folders + self.names
 
 
-def recall_folders(conventions: Iterable[Convention], source: str) -> str:
-    """Return the pattern of folders that is recorded for a path or URL; empty without one."""
-    source = redact(source) if "://" in source else os.path.realpath(source)
-    return next((c.folders for c in conventions if c.source == source and c.folders), "")
+type Conventions = Mapping[Convention, str]
+"""What a dataset or store has recorded, each with the path or URL of one video that has it."""
+
+
+class RecordedFolders(NamedTuple):
+    """How the folders of a source have been read."""
+
+    pattern: str = ""
+    holder: str = ""
+    """The video that has got its files, if these name no video: its key, or its resolved path."""
+
+
+def recall_folders(conventions: Conventions, source: str) -> RecordedFolders:
+    """Return what is recorded for the source at a path or URL."""
+    source = resolve_location(source)
+    for convention, video in conventions.items():
+        if convention.source == source and convention.folders:
+            holder = resolve_location(video) if video and convention.is_nameless else ""
+            return RecordedFolders(convention.folders, holder)
+    return RecordedFolders()
+
+
+def select_kept(conventions: Conventions, is_forced: bool) -> Conventions:
+    """Return those that a command has to keep. `--force` gives no files to another video."""
+    return {c: video for c, video in conventions.items() if c.is_nameless or not is_forced}
+
+
+def resolve_location(location: str) -> str:
+    """Return a path or URL as it is recorded: without links, and without a password."""
+    return redact(location) if "://" in location else os.path.realpath(location)
 
 
 @dataclass(frozen=True, slots=True)
@@ -153,6 +176,8 @@ class FoundVideo:
     """Whether the folder of its frames may also have frames of other videos."""
     convention: Convention = Convention()
     """How its masks are read, once `settling.settle_masks` has run."""
+    searched: tuple[str, ...] = ()
+    """If it has no `masks`: the `Convention.source` of each source that has only other files."""
 
     @property
     def path(self) -> Path:

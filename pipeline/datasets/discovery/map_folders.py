@@ -12,7 +12,7 @@ from vsodpipe.arrays import VECTOR_ARRAYS, Array
 from vsodpipe.datasets import array_files, given_flow
 from vsodpipe.datasets.discovery import advice, matching, patterns
 from vsodpipe.datasets.discovery.folder_forms import SourceTree
-from vsodpipe.datasets.discovery.found import FileSet
+from vsodpipe.datasets.discovery.found import FileSet, RecordedFolders
 from vsodpipe.datasets.discovery.video_names import VideoNames
 from vsodpipe.datasets.masks.mask_survey import SAMPLE_SIZE
 from vsodpipe.datasets.masks.source_encoding import FEW_MASKS
@@ -37,7 +37,7 @@ class MapFolder:
         source: A folder or a pattern.
         videos: The index of the videos.
         list_frames: Returns the frame names of a video, given its key.
-        recorded: The pattern of the `folders` that an earlier command has settled.
+        recorded: How an earlier command has read the `folders`.
         owner: The video that gets files which name none; by default, an only video.
     """
 
@@ -47,7 +47,7 @@ class MapFolder:
         source: Path,
         videos: VideoNames,
         list_frames: Callable[[str], Iterable[str]],
-        recorded: str = "",
+        recorded: RecordedFolders,
         owner: str = "",
     ) -> None:
         self.name = name
@@ -74,7 +74,7 @@ class MapFolder:
             self.files = self._read_pattern(self._pattern)
 
     def _read_folder(
-        self, root: Path, videos: VideoNames, owner: str, recorded: str = ""
+        self, root: Path, videos: VideoNames, owner: str, recorded: RecordedFolders
     ) -> tuple[str, dict[str, FileSet]]:
         """Return the pattern of the folders below `root`, and the files of each video."""
         key = self.name.key
@@ -117,7 +117,8 @@ class MapFolder:
                 files[video] = FileSet(placed=tuple(entries))
             elif os.path.isdir(entries[0].file):
                 own_names = VideoNames({video: self._videos.aliases[video]})
-                files |= self._read_folder(Path(entries[0].file), own_names, video)[1]
+                folder = Path(entries[0].file)
+                files |= self._read_folder(folder, own_names, video, RecordedFolders())[1]
             elif len(frames) == 1:
                 files[video] = FileSet(placed=(entries[0]._replace(frame=frames[0]),))
             else:

@@ -7,13 +7,13 @@ gives each video its files, by one pattern.
 import os
 import uuid
 from collections.abc import Callable, Collection, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from itertools import chain
 from pathlib import Path, PurePosixPath
 
 from vsodpipe.datasets.discovery import locations, roboflow
 from vsodpipe.datasets.discovery.folder_forms import FileGroup, SourceTree
-from vsodpipe.datasets.discovery.found import Convention, FileSet, FoundVideo, recall_folders
+from vsodpipe.datasets.discovery.found import Conventions, FileSet, FoundVideo, recall_folders
 from vsodpipe.datasets.discovery.patterns import PatternFile
 from vsodpipe.datasets.discovery.remote_masks import RemoteMasks
 from vsodpipe.datasets.discovery.video_names import VideoNames
@@ -39,8 +39,7 @@ class MaskRequest:
     """The classes that are foreground; all if there are none."""
     is_required: bool = True
     """Whether it is an error if `source` has no masks of the videos."""
-    conventions: Collection[Convention] = ()
-    """Those that the dataset or store has recorded."""
+    conventions: Conventions = field(default_factory=dict)
 
     def choose_work_folder(self) -> Path:
         """Return a new path below `work`."""

@@ -10,14 +10,15 @@
 import glob
 import hashlib
 import os
-from collections.abc import Callable, Collection, Iterator, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
-from functools import cached_property, partial
+from functools import cache, cached_property, partial
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
 from vsodpipe import record_files
+from vsodpipe.datasets import source_paths
 from vsodpipe.datasets.discovery import (
     advice,
     found,
@@ -28,7 +29,7 @@ from vsodpipe.datasets.discovery import (
     video_lists,
     video_patterns,
 )
-from vsodpipe.datasets.discovery.default_sources import read_default_sources
+from vsodpipe.datasets.discovery.default_sources import list_default_sources, read_default_sources
 from vsodpipe.datasets.discovery.found import Convention, FileSet, FoundVideo
 from vsodpipe.datasets.discovery.locations import is_video_file, to_path
 from vsodpipe.datasets.discovery.map_folders import MapFolder
@@ -43,6 +44,9 @@ from vsodpipe.io import archive, images
 from vsodpipe.io.remote import url_listing
 from vsodpipe.redaction import redact
 from vsodpipe.runtime.progress import Reporter
+
+NOTHING_LOCAL = DatasetFolder("", Path(), ())
+"""The `dataset` of a `Discovery` that has only listed videos."""
 
 
 @dataclass(frozen=True)
@@ -96,6 +100,10 @@ class Discovery:
     def _names(self) -> VideoNames:
         return VideoNames.from_videos(self.videos, self.absent_paths)
 
+    def select_videos(self, videos: Sequence[FoundVideo]) -> Discovery:
+        """Return some of the videos, as if the others did not exist."""
+        return Discovery(NOTHING_LOCAL, self.reporter, videos, may_be_part=False)
+
     def find_masks(self, request: MaskRequest) -> list[FoundVideo]:
         """Return the videos with their masks, and warn of frames that may be of other videos.
 
@@ -112,7 +120,7 @@ class Discovery:
         self,
         source: str | None,
         classes: Sequence[str] = (),
-        conventions: Collection[Convention] = (),
+        conventions: Mapping[Convention, str] = {},
     ) -> Iterator[list[FoundVideo]]:
         """Yield the videos with their masks as `find_masks` would, but print and keep nothing.
 
@@ -148,7 +156,26 @@ class Discovery:
             masks = self._read_named_source(source, request)
         if request.source is not None and request.is_required and not masks:
             raise mask_patterns.make_no_masks_error(self.videos, self._names, request)
-        return [replace(v, masks=masks[v.url]) if v.url in masks else v for v in self.videos]
+        searched = self._list_searched([v for v in self.videos if v.url not in masks], source)
+        return [
+            replace(video, masks=masks[video.url])
+            if video.url in masks
+            else replace(video, searched=searched.get(video.url, ()))
+            for video in self.videos
+        ]
+
+    @staticmethod
+    def _list_searched(
+        videos: Sequence[FoundVideo], source: str | None
+    ) -> dict[str, tuple[str, ...]]:
+        """Return `FoundVideo.searched` by the URLs of some `videos` without masks."""
+        videos = [video for video in videos if not video.has_masks]
+        local = [video.path for video in videos if "://" not in video.url]
+        near = {} if source else list_default_sources(local)
+        has_files = cache(lambda path: "://" not in path and source_paths.has_any_file(path))
+        resolve = cache(found.resolve_location)
+        paths = {v.url: [source] if source else map(str, near.get(v.path, ())) for v in videos}
+        return {url: tuple(map(resolve, filter(has_files, paths[url]))) for url in paths}
 
     def _read_named_source(self, path: str, request: MaskRequest) -> dict[str, FileSet]:
         source = MaskSource(path, self.videos, self._names, request, self.reporter)
@@ -159,7 +186,7 @@ class Discovery:
         self,
         name: MapName,
         source: Path,
-        conventions: Collection[Convention] = (),
+        conventions: Mapping[Convention, str] = {},
         *,
         is_required: bool = True,
     ) -> MapFolder:

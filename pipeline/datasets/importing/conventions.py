@@ -11,7 +11,7 @@ from pathlib import Path
 
 from vsodpipe import record_files
 from vsodpipe.datasets.discovery import settling, source_patterns
-from vsodpipe.datasets.discovery.found import Convention, FoundVideo
+from vsodpipe.datasets.discovery.found import Convention, Conventions, FoundVideo, select_kept
 from vsodpipe.datasets.discovery.map_folders import MapFolder
 from vsodpipe.datasets.discovery.matching import Matcher
 from vsodpipe.datasets.importing import import_record
@@ -24,15 +24,19 @@ from vsodpipe.io.fingerprints import compute_fingerprints
 from vsodpipe.runtime.background import map_in_threads
 from vsodpipe.runtime.cores import choose_threads
 from vsodpipe.runtime.progress import Reporter
+from vsodpipe.updates.record import VideoEntry
 
 MASKS = "gt"
 """The key of the masks among the conventions of a dataset; a map has its own key."""
 
 
-def list_recorded(dataset_dir: Path, key: str, is_forced: bool) -> set[Convention]:
+def list_recorded(
+    dataset_dir: Path, videos: Sequence[VideoEntry], key: str, is_forced: bool
+) -> Conventions:
     """Return the conventions of the masks or of one map that an import has to keep."""
-    by_video = {} if is_forced else import_record.read_conventions(dataset_dir).get(key, {})
-    return set(by_video.values())
+    by_name = import_record.read_conventions(dataset_dir).get(key, {})
+    paths = {video.name: video.path for video in videos}
+    return select_kept({c: paths.get(name, "") for name, c in by_name.items()}, is_forced)
 
 
 def settle_masks(

@@ -6,6 +6,7 @@ Both pass the record of the dataset and the files found to `updates.plan`.
 import os
 import tempfile
 from collections.abc import Iterator, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import cache
 from itertools import filterfalse, takewhile
@@ -16,6 +17,7 @@ from vsodpipe.datasets import source_paths
 from vsodpipe.datasets.attributes.matching import hash_rows, list_other_rows
 from vsodpipe.datasets.discovery import locations, patterns
 from vsodpipe.datasets.discovery.found import Convention, FoundVideo
+from vsodpipe.datasets.discovery.settling import choose_options
 from vsodpipe.datasets.found_labels import (
     drop_unread_labels,
     hash_found_labels,
@@ -34,6 +36,7 @@ from vsodpipe.datasets.importing.attribute_import import AttributeImport
 from vsodpipe.datasets.importing.findings import Finding
 from vsodpipe.datasets.importing.import_record import ImportCall
 from vsodpipe.datasets.importing.import_types import ImportCommand, ImportSettings
+from vsodpipe.datasets.masks.mask_options import MaskReading
 from vsodpipe.errors import DataError, UsageError
 from vsodpipe.io import archive, images
 from vsodpipe.runtime.option_fields import NONE
@@ -143,15 +146,22 @@ def _describe_finding(
     read = list_mask_sources(finding.videos)
     read.update(os.path.realpath(folder.root) for folder in finding.maps)
     has_files = cache(source_paths.has_any_file)
+    searched_maps = {
+        folder.name.key: [os.path.realpath(folder.root)]
+        for folder in finding.maps
+        if has_files(folder.source)
+    }
     for entry, video, hashes in zip(entries, videos, labels, strict=True):
         if (old := by_path.get(entry.path)) is not None:
             own = {key: c[old.name] for key, c in conventions.items() if old.name in c}
             if old.content and not has_same_frames(old, entry):
                 hashes = {key: "" for key in own if not has_files(own[key].source)} | hashes
             elif old.content and not old.is_unchecked:
-                sources = {key: convention.shared_source for key, convention in own.items()}
+                sources = {key: convention.source for key, convention in own.items()}
+                searched = {MASKS: video.searched, **searched_maps}
+                unserved = {key: "" for key in own if sources[key] in searched.get(key, ())}
                 new_hashes = {key: files for key, files in hashes.items() if key not in old.labels}
-                hashes = drop_unread_labels(hashes, sources, read) | new_hashes
+                hashes = unserved | drop_unread_labels(hashes, sources, read) | new_hashes
         yield FoundSource(replace(entry, labels=hashes), video, finding)
 
 
@@ -204,7 +214,20 @@ def plan_dataset(dataset: Path) -> UpdatePlan:
             plan = import_plan.compare_values(update.old, update.new)
         except DataError:
             files += edited_tables
+    for name in _list_with_old_reading(dataset, import_plan):
+        plan.add_change(name, MASKS)
     return replace(plan, files=files)
+
+
+def _list_with_old_reading(dataset: Path, import_plan: ImportPlan) -> Iterator[str]:
+    """Yield the videos that have returned since the reading of their masks changed."""
+    conventions = import_record.read_conventions(dataset).get(MASKS, {})
+    for entry in import_plan.plan.entries:
+        source = import_plan.found.get(entry.path)
+        if source and entry.name in conventions and source.entry.labels.get(MASKS):
+            options = choose_options(source.video, source.finding.command.settings) or MaskReading()
+            if not options.reads_like(conventions[entry.name].options or MaskReading()):
+                yield entry.name
 
 
 def _plan_recorded(
@@ -240,11 +263,32 @@ def _plan_recorded(
     if changed or not is_costly:
         for position, finding in enumerate(all_findings):
             try:
-                all_findings[position] = findings.find_labels(finding, dataset, recorded, work_dir)
+                all_findings[position] = _peek_labels(finding, dataset, recorded, work_dir)
             except DataError, UsageError:  # the import says what is wrong
                 uncompared += source_record.list_changed(dataset)
     import_plan = plan_import(dataset, recorded, all_findings, only_looks=True)
     return import_plan, list(dict.fromkeys(map(str, uncompared)))
+
+
+def _peek_labels(
+    finding: Finding, dataset: Path, recorded: Sequence[VideoEntry], work_dir: Path
+) -> Finding:
+    """Add the labels of all videos, or of those that have them if another is in the way."""
+    with suppress(DataError, UsageError):
+        return findings.find_labels(finding, dataset, recorded, work_dir)
+    masks = finding.command.settings.masks
+    served = {
+        name
+        for key, conventions in import_record.read_conventions(dataset).items()
+        for name, convention in conventions.items()
+        if key != MASKS or not masks or convention.source == os.path.realpath(masks)
+    }
+    paths = {video.path for video in recorded if video.name in served}
+    stored = [video for video in finding.videos if os.path.realpath(video.url) in paths]
+    added = [video for video in finding.videos if os.path.realpath(video.url) not in paths]
+    part = Finding(finding.command, finding.discovery.select_videos(stored), stored)
+    part = findings.find_labels(part, dataset, recorded, work_dir) if stored else part
+    return replace(part, videos=[*part.videos, *added])
 
 
 def _select_files(files: Sequence[Path], sources: Sequence[str]) -> list[Path]:

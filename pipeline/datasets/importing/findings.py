@@ -54,7 +54,7 @@ def find_labels(
     listed = {os.path.realpath(video.url) for video in finding.videos} if recorded else set()
     absent_paths = [entry.path for entry in recorded if entry.path and entry.path not in listed]
     discovery = replace(finding.discovery, absent_paths=absent_paths)
-    recall = partial(conventions.list_recorded, dataset, is_forced=settings.force)
+    recall = partial(conventions.list_recorded, dataset, recorded, is_forced=settings.force)
     if settings.masks == NONE:
         videos = list(map(drop_masks, discovery.videos))
     else:

@@ -203,7 +203,7 @@ def _drop_own_labels(folder: Path, call: ImportCall) -> ImportCall:
     def suits_any_video(key: str, source: str) -> bool:
         own = (conventions.get(key, {}).get(video) for video in call.videos or ())
         is_nameless = patterns.is_pattern(source) and "{video}" not in source
-        return not is_nameless and all(convention.shared_source for convention in own if convention)
+        return not (is_nameless or any(convention.is_nameless for convention in own if convention))
 
     maps = (t for t in call.maps if suits_any_video(user_maps.get_key(t), t.partition("=")[2]))
     masks = call.masks if suits_any_video(MASKS, call.masks or "") else None

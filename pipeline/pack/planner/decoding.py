@@ -143,7 +143,7 @@ def _open_source(
     if absent_paths and not has_tables:
         stored_choices = mask_sources.hand_over_choice(command, choice, stored_choices, load_stored)
         choice = command.choose_masks(target, stored_choices, conventions)
-    videos = _find_masks(command, discovery, choice, [] if options.force else conventions)
+    videos = _find_masks(command, discovery, choice, found.select_kept(conventions, options.force))
     outdated = mask_sources.check_new_reading(
         command, target.url, choice, stored_choices, load_stored
     )
@@ -204,10 +204,10 @@ def _list_gone_urls(unlisted: Sequence[str], names: Sequence[str]) -> set[str]:
     return {url for url in unlisted if any(mask_choices.contains(f, url) for f in folders)}
 
 
-def _list_conventions(entries: SourceList | None, target: Target) -> list[found.Convention]:
+def _list_conventions(entries: SourceList | None, target: Target) -> found.Conventions:
     """Return the convention that a store has recorded for each of its sources of masks."""
     videos = Relocator(target.url).locate_videos(entries.sample_conventions() if entries else [])
-    return [video.labels.convention for video in videos if video.labels.convention]
+    return {video.labels.convention: video.url for video in videos if video.labels.convention}
 
 
 def _find_attribute_file(command: PackCommand) -> str | None:
@@ -239,7 +239,7 @@ def _find_masks(
     command: PackCommand,
     discovery: Discovery,
     choice: mask_choices.MaskChoice,
-    conventions: list[found.Convention],
+    conventions: found.Conventions,
 ) -> list[found.FoundVideo]:
     options = command.options
     review.report_inherited_masks(command, choice)

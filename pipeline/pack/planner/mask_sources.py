@@ -114,7 +114,7 @@ def _find_own_masks(
                 command.root,
                 choice.reading.classes,
                 is_required=False,
-                conventions={video.labels.convention for video in own if video.labels.convention},
+                conventions={v.labels.convention: v.url for v in own if v.labels.convention},
             )
             masks |= {video.url: video.masks for video in found if video.masks}
     return masks

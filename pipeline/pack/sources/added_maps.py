@@ -16,7 +16,8 @@ from typing import Any
 from vsodpipe.arrays import VECTOR_ARRAYS, Array, get_array
 from vsodpipe.datasets import array_files, given_flow, source_paths, user_maps
 from vsodpipe.datasets.discovery import matching, settling, source_patterns
-from vsodpipe.datasets.discovery.found import FileSet
+from vsodpipe.datasets.discovery.folder_forms import VIDEO
+from vsodpipe.datasets.discovery.found import FileSet, RecordedFolders
 from vsodpipe.datasets.discovery.map_folders import MapFolder
 from vsodpipe.datasets.left_out import ArrayCount, report_losses
 from vsodpipe.datasets.masks.mask_decoding import WHITE_ON_BLACK
@@ -50,6 +51,7 @@ from vsodpipe.provenance.records.stored_maps import (
     fingerprint_folders,
     index_names,
     read_stored_maps,
+    select_videos,
 )
 from vsodpipe.provenance.source_checksums import list_paths
 from vsodpipe.runtime.progress import Reporter, SilentReporter
@@ -220,12 +222,23 @@ class MappedSource:
                 Path(path),
                 index_names(videos, places, path, sources, self._removed),
                 lambda v: videos[v].list_names(),
-                forms.get(path, ""),
+                RecordedFolders(forms.get(path, ""), self._find_holder(name.key, path, videos)),
                 find_owner(videos, sources.get(path, ())),
             )
             for path in self._maps.paths[name]
             if path in given_paths or source_paths.has_match(path)
         ]
+
+    def _find_holder(self, key: str, path: str, videos: Mapping[str, PackVideo]) -> str:
+        """Return the video that has the files of a map's folder, if these name no video."""
+        form = self._maps.recall(key, lambda entry: entry.forms).get(path, VIDEO)
+        if VIDEO in form:
+            return ""
+        maps = (entry for name, entry in self._stored_maps.items() if get_array(name).key == key)
+        having = {video for entry in maps for video in entry.videos}
+        named = select_videos(videos, self._maps.arguments[key].get(path, ()))
+        holders = [owner for owner in named if videos[owner].name in having]
+        return holders[0] if len(holders) == 1 and not _is_absent(videos[holders[0]]) else ""
 
     def _describe_map(
         self,

@@ -8,6 +8,7 @@ import pytest
 
 from helpers.layouts import IMPORT, PACK, list_labelled, write_masks, write_videos
 from vsodpipe.datasets.discovery.folder_forms import SourceTree
+from vsodpipe.datasets.discovery.found import RecordedFolders
 from vsodpipe.datasets.discovery.video_names import VideoNames
 from vsodpipe.datasets.naming.file_tree import build_tree
 from vsodpipe.errors import DataError
@@ -27,7 +28,7 @@ def assign(videos, files, recorded="", absent=""):
         "GT".__eq__,
         owner=videos if len(paths) == 1 else "",
     )
-    pattern, groups = tree.assign(recorded)
+    pattern, groups = tree.assign(RecordedFolders(recorded))
     stems = {v: [file.removesuffix(".png") for file in tree.list_files(groups[v])] for v in groups}
     return pattern, {video: " ".join(stems[video]) for video in stems}
 

@@ -55,7 +55,7 @@ def find_lasting_masks(
     classes: Sequence[str] = (),
     *,
     is_required: bool,
-    conventions: Collection[Convention] = (),
+    conventions: Mapping[Convention, str] = {},
 ) -> list[FoundVideo]:
     """Return the videos with their masks, as files that outlast this command.
 

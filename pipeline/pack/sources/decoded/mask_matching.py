@@ -354,6 +354,8 @@ def _choose_masks(source: FoundVideo, stored: ScannedVideo | None) -> FileSet:
     masks = source.masks or FileSet()
     if masks.is_named or stored is None or not _has_own_masks(stored.labels):
         return masks
+    if stored.labels.convention and stored.labels.convention.source == source.convention.source:
+        return masks
     folders = set(map(get_folder, index_stored_frames(stored)))
     folders |= set(map(get_folder, folders))  # objects may have folders of their own
     is_same_source = not stored.labels.pattern and masks.folder in (None, *folders)

@@ -155,12 +155,14 @@ def drop_left_labels(
     """
     sources = list_mask_sources(listed)
     has_masks = {video.url: bool(video.masks or video.has_masks) for video in listed}
+    searched = {video.url: video.searched for video in listed}
     reads_masks = any(has_masks.values())
 
     def has_left_masks(old: ScannedVideo, video: ScannedVideo) -> bool:
         if old.url != video.url or old.former_urls:
             return reads_masks or get_file_name(old.url) != get_file_name(video.url)
-        return old.labels.convention is not None and old.labels.convention.shared_source in sources
+        source = old.labels.convention.source if old.labels.convention else None
+        return source in sources or source in searched[video.url]
 
     videos = []
     for old, video in zip(stored, located, strict=True):
