@@ -173,7 +173,7 @@ def _open_source(
         reviews_store=command.turn.is_last,
         is_recalled=command.turn.is_recalled,
         awaiting_reading=outdated,
-        gone_urls=_list_gone_urls(absent_paths, options.names),
+        gone_urls={*_list_gone_urls(absent_paths, options.names), *command.turn.gone_urls},
         skip_bad=options.skip_bad,
         unreadable=command.screened.unreadable if options.is_dataset else {},
         default_url=target.url if options.out is None and not options.is_dataset else None,
@@ -246,7 +246,7 @@ def _find_masks(
     masks = command.locate_masks(choice)
     if masks is None and command.frame_list is not None:  # its rows name the masks
         return discovery.videos
-    is_named = options.masks is not None
+    is_named = options.masks is not None and not command.turn.is_recalled
     return label_exports.find_lasting_masks(
         discovery,
         masks,

@@ -1,11 +1,15 @@
 """`vsodpipe pack STORE`: the commands that read the recorded sources of a store again."""
 
 import os
-from collections.abc import Mapping
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import replace
+from itertools import compress
 from pathlib import Path
 
+from vsodpipe.datasets.discovery import locations
+from vsodpipe.datasets.discovery.patterns import is_pattern
 from vsodpipe.errors import DataError, use_slashes
+from vsodpipe.io import remote
 from vsodpipe.io.files import shorten_location, shorten_path
 from vsodpipe.pack.options import PackOptions
 from vsodpipe.pack.planner.command import ONLY_TURN, Turn, find_named_store
@@ -16,7 +20,9 @@ from vsodpipe.provenance.records.recorded_sources import (
     list_returning,
     list_sources,
 )
+from vsodpipe.provenance.records.store_entries import STAMP_THREADS
 from vsodpipe.provenance.store_plan import plan_store
+from vsodpipe.runtime.background import map_in_threads
 from vsodpipe.store.reader import Store
 from vsodpipe.store.settings import Container
 from vsodpipe.updates.confirmation import require_confirmation
@@ -49,10 +55,28 @@ def recall_commands(options: PackOptions) -> list[tuple[PackOptions, Turn]]:
         require_confirmation(store.url, plan.parted, options.confirm, lambda _: ())
         if plan.moves:
             first, *others = _name_sources(update, store, plan.moves)
+    gone = _list_deleted(name for command in (first, *others) for name in command.names)
+    first, *others = _drop_names([first, *others], gone) or [options]
     # One command rebuilds all videos.
     commands = [*returning, first, *(replace(other, force=False) for other in others)]
     is_recalled = options.masks is None
-    return [(command, Turn(is_recalled, is_last=command is commands[-1])) for command in commands]
+    return [(command, Turn(is_recalled, command is commands[-1], gone)) for command in commands]
+
+
+def _list_deleted(names: Iterable[str]) -> set[str]:
+    """Return the URLs of video files that are gone. The record omits such local files itself."""
+    urls = [name for name in names if "://" in name and locations.is_video_file(name)]
+    urls = [url for url in urls if "*" not in url and not is_pattern(url)]
+    with map_in_threads(remote.is_file, urls, STAMP_THREADS) as are_files:
+        return set(urls).difference(compress(urls, are_files))
+
+
+def _drop_names(commands: Sequence[PackOptions], gone: Collection[str]) -> list[PackOptions]:
+    return [
+        replace(command, name=names[0], more=names[1:])
+        for command in commands
+        if (names := tuple(name for name in command.names if name not in gone))
+    ]
 
 
 def _restore(options: PackOptions) -> list[PackOptions]:
