@@ -37,7 +37,7 @@ BLOCK_BYTES = 2**18
 """Bytes of a file that are read and hashed at once."""
 WAITING_FILES = 64
 """Files that wait for these threads; each takes more memory than a row of a manifest."""
-FILES_PER_BATCH = 10_000
+FILES_PER_BATCH = 2_000
 """Files looked up at once, to bound the memory, unless their folders have more."""
 
 

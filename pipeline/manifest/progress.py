@@ -3,7 +3,7 @@
 from dataclasses import replace
 from pathlib import Path
 
-from vsodpipe.datasets.hints import next_step
+from vsodpipe.datasets.hints import flow_hints
 from vsodpipe.datasets.hints.next_step import DatasetProgress
 from vsodpipe.io.files import shorten_location, shorten_path
 from vsodpipe.manifest.schema import Split
@@ -32,8 +32,6 @@ def inspect_dataset(source: Source, split: Split) -> DatasetProgress:
     if split.flow is not None:
         return progress
     # A manifest lists only flow images, but the folder may have flow vectors.
-    if progress.root is not None and progress.has_videos:
-        folder_progress = next_step.inspect_folder(progress.name, Path(source.root))
-        if folder_progress.flow == "vectors":
-            return replace(progress, flow="vectors")
-    return replace(progress, flow="none")
+    is_folder = progress.root is not None and progress.has_videos
+    has_vectors = is_folder and flow_hints.has_all_vectors(Path(source.root, split.original_name))
+    return replace(progress, flow="vectors" if has_vectors else "none")

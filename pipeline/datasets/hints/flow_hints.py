@@ -145,6 +145,14 @@ def format_settings(settings: Mapping[str, Any]) -> tuple[str, ...]:
     return tuple(words)
 
 
+def has_all_vectors(folder: Path) -> bool:
+    """Return whether each video of a dataset has flow vectors of one format. It lists no frame."""
+    places = list(_list_flow_locations(folder))
+    return bool(places) and any(
+        all(place.locate_beside(suffix).is_dir() for place in places) for suffix in VECTOR_FOLDERS
+    )
+
+
 def _read_records(folder: Path) -> Iterator[derived.Record]:
     """Yield the records of the flow that vsodpipe has computed for the dataset in `folder`."""
     for record in map(derived.read_record, _list_record_files(folder)):
@@ -156,11 +164,10 @@ def _read_records(folder: Path) -> Iterator[derived.Record]:
 
 def _list_record_files(folder: Path) -> Iterator[Path]:
     """Yield the paths at which the dataset in `folder` may have flow records."""
-    for base, subfolder, flat_video in _list_flow_locations(folder):
-        yield folders.locate_flow_record(base / subfolder, flat_video)
-        for suffix in (*VECTOR_FOLDERS, "_BACKWARD"):  # a folder for each video, also if it is flat
-            vector_folder = base.with_name(base.name + suffix) / (subfolder or flat_video)
-            yield folders.locate_flow_record(vector_folder, flat_video)
+    for place in _list_flow_locations(folder):
+        yield folders.locate_flow_record(place.base / place.subfolder, place.flat_video)
+        for suffix in (*VECTOR_FOLDERS, "_BACKWARD"):
+            yield folders.locate_flow_record(place.locate_beside(suffix), place.flat_video)
     yield folder / record_files.DELETED_FLOW
 
 
@@ -171,6 +178,10 @@ class _FlowLocation(NamedTuple):
     subfolder: str = ""
     flat_video: str = ""
     """The video's name, if all videos share the folder."""
+
+    def locate_beside(self, suffix: str) -> Path:
+        """Return the folder of another format, of which each video has its own."""
+        return self.base.with_name(self.base.name + suffix) / (self.subfolder or self.flat_video)
 
 
 def _list_flow_locations(folder: Path) -> Iterator[_FlowLocation]:
