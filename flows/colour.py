@@ -93,15 +93,12 @@ _INK_TO_NEXT = np.roll(_INK, -1, axis=1) - _INK
 
 
 def flow_to_picture(flow: Flow, radius: float | None = None, longest: float | None = None) -> Image:
-    """Return the flow image of `flow`, uint8 RGB (H, W, 3).
+    """Return the flow image of `flow` in the Middlebury colour wheel, uint8 RGB (H, W, 3).
 
     Args:
         flow: (H, W, 2) in pixels.
         radius: Magnitude in pixels at which colours saturate; by default the largest of `flow`.
         longest: The length of the longest vector in pixels, if you already have it.
-
-    Returns:
-        The flow image in the Middlebury colour wheel, where white means no motion.
 
     Examples:
         >>> import numpy as np

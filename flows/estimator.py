@@ -183,14 +183,6 @@ class FlowEstimator:
 
         Raises:
             UsageError: If the frames have another type, shape or range, or require a gradient.
-
-        Examples:
-            >>> import torch
-            >>> import vsodpipe as vp
-            >>> clips = torch.rand(2, 5, 3, 48, 64)
-            >>> forward, backward = vp.FlowEstimator("dis")(clips, direction="both")
-            >>> backward.shape
-            torch.Size([2, 4, 2, 48, 64])
         """
         estimate = self._estimate
         if torch.compiler.is_compiling():  # threads and generators cannot be traced

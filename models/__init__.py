@@ -166,9 +166,6 @@ class Tracker(Protocol):
 def names() -> tuple[str, ...]:
     """Return the sorted names of all networks, without importing them.
 
-    Returns:
-        The names that `create` and `vsodpipe train` take.
-
     Examples:
         >>> from vsodpipe import models
         >>> "dbsnet" in models.names()
@@ -314,10 +311,6 @@ def create_model(name: str, checkpoint_path: str | Path | None = None, **options
         checkpoint_path: A run folder, a checkpoint, or a file of published weights.
         **options: Options of the constructor. They go with a plain state dict of your own network,
             but not with other weights, which come with their own options.
-
-    Raises:
-        UsageError: If the name or an option is unknown.
-        WeightsError: If the weights do not fit the network.
 
     Examples:
         >>> import vsodpipe as vp

@@ -40,9 +40,6 @@ def load_published(
             `module.`.
         **options: Options of the network.
 
-    Raises:
-        WeightsError: If any tensor is missing, unexpected or has another shape.
-
     Examples:
         >>> from vsodpipe import models
         >>> from vsodpipe.models import checkpoint

@@ -42,8 +42,8 @@ KEEP_DATA_ROOT_LOCAL = "Name a local data root, and give the URL of a store in p
 class VsodpipeError(Exception):
     """Base class of the errors that this package defines.
 
-    The message is one line with the cause and a remedy. The subclasses in `vsodpipe.errors` tell
-    the causes apart: `UsageError`, `DataError`, `WeightsError` and `RemoteError`.
+    The message is one line with the cause and a remedy. The subclasses in `vsodpipe.errors` are
+    `UsageError`, `DataError`, `WeightsError` and `RemoteError`.
 
     Args:
         *args: The message.

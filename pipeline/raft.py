@@ -48,9 +48,14 @@ class RAFT(optical_flow.RAFT):
     parts of the network as modules. The engine does not fill `corr_block.corr_pyramid`.
 
     Examples:
-        >>> from vsodpipe.raft import RAFT, raft_small
-        >>> isinstance(raft_small(), RAFT)
-        True
+        >>> import torch
+        >>> from vsodpipe.raft import raft_small
+        >>> model = raft_small().eval()  # with random weights
+        >>> first, second = torch.rand(2, 1, 3, 128, 160) * 2 - 1
+        >>> with torch.no_grad():
+        ...     flows = model(first, second, num_flow_updates=3)
+        >>> len(flows), flows[-1].shape
+        (3, torch.Size([1, 2, 128, 160]))
     """
 
     def forward(self, image1: Tensor, image2: Tensor, num_flow_updates: int = 12) -> list[Tensor]:
@@ -66,16 +71,6 @@ class RAFT(optical_flow.RAFT):
 
         Raises:
             ValueError: If the sides of the frames differ, are below 128, or are not divisible by 8.
-
-        Examples:
-            >>> import torch
-            >>> from vsodpipe.raft import raft_small
-            >>> model = raft_small().eval()  # with random weights
-            >>> first, second = torch.rand(2, 1, 3, 128, 160) * 2 - 1
-            >>> with torch.no_grad():
-            ...     flows = model(first, second, num_flow_updates=3)
-            >>> len(flows), flows[-1].shape
-            (3, torch.Size([1, 2, 128, 160]))
         """
         if equivalence.can_use_engine(self, image1, image2, num_flow_updates):
             return adapter.compute_flows(self, image1, image2, num_flow_updates)
@@ -106,9 +101,6 @@ def raft_large(
         progress: Whether a download shows a progress bar.
         **kwargs: Further arguments of torchvision's function.
 
-    Raises:
-        WeightsError: If a file is missing, or has no weights of this network.
-
     Examples:
         >>> from vsodpipe.raft import raft_large
         >>> model = raft_large(weights="DEFAULT").eval()  # doctest: +SKIP
@@ -124,14 +116,9 @@ def raft_small(
     """Return RAFT-small in training mode, as torchvision's function of this name does.
 
     Args:
-        weights: Weights of torchvision, their name, or a checkpoint of torchvision or of RAFT's
-            authors, such as `raft-small.pth`. As in torchvision, None gives random weights.
-            A state dict needs the keys of torchvision.
+        weights: As for `raft_large`.
         progress: Whether a download shows a progress bar.
         **kwargs: Further arguments of torchvision's function.
-
-    Raises:
-        WeightsError: If a file is missing, or has no weights of this network.
 
     Examples:
         >>> from vsodpipe.raft import raft_small

@@ -44,12 +44,14 @@ USUAL_IMPORTS = re.compile(r">>> import (?:vsodpipe as vp|numpy as np|torch)\n")
 def format_page() -> str:
     """Return the page: an index, the names of each module, and the commands."""
     names = dict(PUBLIC["list_public_names"]())
-    main_names = {name: value for name, value in names.items() if name.count(".") == 1}
+    main_names = [name for name in names if name.count(".") == 1]
     modules = dict.fromkeys(name.rpartition(".")[0] for name in names if name not in main_names)
-    links = (f"[`{module}`](#{module.replace('.', '')})" for module in modules)
+    links = (
+        f"[`{module}`](#{module.replace('.', '')})" for module in (*modules, commands.__name__)
+    )
     blocks = [
         INTRODUCTION,
-        format_index({**main_names, "vsodpipe.commands": commands}),
+        f"The main names are {', '.join(map(format_link, main_names))}.",
         f"The further modules are {', '.join(links)}.",
     ]
     for module, members in groupby(names, lambda name: name.rpartition(".")[0]):
@@ -63,15 +65,10 @@ def format_page() -> str:
     return "\n\n".join([*blocks, *format_commands()]) + "\n"
 
 
-def format_index(names: dict[str, Any]) -> str:
-    """Return a table with a link and the first line of the docstring for each name."""
-    rows = ["| name in `vsodpipe` | purpose |", "| --- | --- |"]
-    for name, value in names.items():
-        short_name = name.removeprefix("vsodpipe.")
-        heading = name if inspect.ismodule(value) else short_name
-        summary = value.__doc__.partition("\n")[0]
-        rows.append(f"| [`{short_name}`](#{heading.lower().replace('.', '')}) | {summary} |")
-    return "\n".join(rows)
+def format_link(name: str) -> str:
+    """Return a link to the entry of a main name."""
+    short_name = name.removeprefix("vsodpipe.")
+    return f"[`{short_name}`](#{short_name.lower()})"
 
 
 def format_entry(name: str, value: Any) -> Iterator[str]:

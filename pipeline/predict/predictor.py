@@ -49,8 +49,7 @@ _DATA_KEYS: Final = (
 class Predictor(FramePredictor):
     """Predicts saliency maps for videos with a trained network.
 
-    The maps are the same as from `vsodpipe predict`, before rounding to 8 bits. Unlike those of
-    `vsodpipe test`, they are never stretched to 0..1.
+    The maps are the same as from `vsodpipe predict`, before rounding to 8 bits.
 
     Args:
         model: A run folder, a checkpoint, a file of published weights, or your own `nn.Module`; by

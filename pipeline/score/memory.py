@@ -177,19 +177,11 @@ class Scores:
         return dict(self._compute_averages()["total"])
 
     def per_video(self) -> dict[str, dict[str, Any]]:
-        """Return the metrics of each video.
-
-        Returns:
-            For the name of each video, a dict like that of `compute`.
-        """
+        """Return a dict like that of `compute` for each video, by its name."""
         return dict(self._compute_averages()["videos"])
 
     def per_object(self) -> dict[str, dict[str, Any]]:
-        """Return the metrics of each object.
-
-        Returns:
-            The metrics of each object, under the name VIDEO_ID.
-        """
+        """Return the metrics of each object, under the name VIDEO_ID."""
         if not self.protocol.is_by_object:
             raise UsageError(
                 f"scores: the protocol {self.protocol.name} has no objects. Use davis17."

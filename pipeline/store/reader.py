@@ -176,9 +176,6 @@ class Store(StoreTables):
         videos: The names of the videos.
         arrays: The names of the arrays, such as `img`, `gt` and `flow`.
 
-    Raises:
-        DataError: If `url` is not a store, or is damaged or incomplete.
-
     Examples:
         >>> import vsodpipe as vp
         >>> store = vp.Store("datasets/DEMO_train.zarr")
@@ -267,9 +264,8 @@ class Store(StoreTables):
             reversed at the end of a shot; `VideoDataset` corrects that.
 
         Raises:
-            UsageError: If the name of the video or of the array is unknown.
             IndexError: If there is no such position.
-            DataError: If the frame has no `key`, or if the store is damaged.
+            DataError: If the frame has no `key`.
         """
         if np.ndim(frame) or isinstance(frame, slice | str):
             raise UsageError(
@@ -279,21 +275,12 @@ class Store(StoreTables):
 
     @name_keywords(advises_command=True)
     def read_clip(self, video: int | str, frames: Sequence[int] | slice, key: str) -> NDArray[Any]:
-        """Return several frames of a video.
+        """Return several frames of a video, as `read` gives them, stacked along a new first axis.
 
         Args:
-            video: The name of the video, or its position in `videos`.
-            frames: The positions of the frames in the video, or a slice. Negative positions count
-                from the end.
-            key: The name of an array, or `time`.
-
-        Returns:
-            The frames as `read` returns them, stacked along a new first axis.
-
-        Raises:
-            UsageError: If the name of the video or of the array is unknown.
-            IndexError: If there is no such position.
-            DataError: If a frame has no `key`, or if the store is damaged.
+            video: As for `read`.
+            frames: Positions as for `read`, or a slice.
+            key: As for `read`.
         """
         key = self.maps[key].name if key in self.maps else key
         video = self._resolve_video(video)
@@ -403,14 +390,12 @@ class Store(StoreTables):
             out: An array with the type and the shape of so many frames.
 
         Raises:
-            IndexError: If there is no such frame.
-            ValueError: If `out` has another type or shape.
-            DataError: If the store is damaged, or if the frames have different sizes.
+            DataError: If the frames have different sizes.
 
         Examples:
             >>> import numpy as np
-            >>> from vsodpipe.store.reader import Store
-            >>> store = Store("datasets/DEMO_train.zarr")
+            >>> import vsodpipe as vp
+            >>> store = vp.Store("datasets/DEMO_train.zarr")
             >>> batch = np.empty((2, *store.read(0, 0, "img").shape), np.uint8)
             >>> store.read_into([0, 20], "img", batch)
         """

@@ -70,9 +70,8 @@ class VideoDataset(Dataset[Any]):
     A dataset of image files is read from the store beside it if the samples are exactly the same,
     as with `pack --size native`. If they are not, a warning says once how to read that store.
 
-    Tensors are channels-last in memory: use `reshape`, not `view`. Data is read in whole batches,
-    so it is fastest with a VideoLoader, or a DataLoader with `num_workers=0`. A subclass may
-    override `__getitem__`.
+    Data is read in whole batches, so it is fastest with a VideoLoader, or a DataLoader with
+    `num_workers=0`. A subclass may override `__getitem__`.
 
     Args:
         source: A manifest (.json, .txt or a URL), a store (a path, a URL, or open), a folder of
@@ -147,10 +146,6 @@ class VideoDataset(Dataset[Any]):
 
     Attributes:
         videos: The names of the videos, as DATASET/VIDEO.
-
-    Raises:
-        UsageError: If an argument is invalid.
-        DataError: If a file is invalid, or if the data is outdated.
 
     Note:
         A transform may add keys. Return a new key as `tv_tensors.Mask` or `tv_tensors.Image`, and
@@ -383,12 +378,6 @@ class VideoDataset(Dataset[Any]):
 
         Raises:
             UsageError: If the video or a frame does not exist, or if memory would not suffice.
-
-        Examples:
-            >>> import vsodpipe as vp
-            >>> dataset = vp.VideoDataset("DEMO_train", size=64)
-            >>> dataset.read(dataset.videos[0], [2, 0, 2])["img"].shape
-            torch.Size([3, 3, 64, 64])
         """
         if not isinstance(video, str):
             raise UsageError(f"video: expected a name, such as {self.videos[0]!r}, got {video!r}.")

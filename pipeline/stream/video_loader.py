@@ -64,7 +64,6 @@ class VideoLoader(EpochSampler):
             UsageError with what to use.
 
     Raises:
-        UsageError: If an argument is invalid.
         VsodpipeError: In a loop, if a worker dies, or if `/dev/shm` is too small for the workers.
 
     Note:

@@ -38,9 +38,6 @@ def warp[Images: (Tensor, NDArray[Any])](
     Returns:
         A tensor or an array, with the shape, dtype and device of `tensor`.
 
-    Raises:
-        UsageError: If `flow` is a flow image, or if the shapes or devices differ.
-
     Examples:
         >>> import torch
         >>> import vsodpipe as vp

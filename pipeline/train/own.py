@@ -79,8 +79,7 @@ def fit(
     """Train your own network on a manifest, store or VideoDataset; return the run folder.
 
     Call it again with the same `run` to continue an interrupted training. Data that is more than
-    one name or path is listed in `manifests/fit-HASH.json`, for `test` and `report`. Random
-    generators and thread counts are left as they were.
+    one name or path is listed in `manifests/fit-HASH.json`, for `test` and `report`.
 
     Args:
         network: The class (not an instance) or its file, `my_network.py`. The argument names of
@@ -105,10 +104,6 @@ def fit(
         settings: Other recipe keys, such as `{"augment.flip": 0.5}` or `["ema=0.99"]`.
         quiet: Print only warnings.
         allow_outdated: Train on the data as it is stored, even if its sources have changed.
-
-    Raises:
-        UsageError: If the network is unsuitable, or if no dataset has the given name.
-        DataError: If data of a dataset is missing or outdated.
 
     Examples:
         >>> import torch

@@ -15,19 +15,13 @@ from vsodpipe.predict.outputs import overlay
 
 
 def draw(img: Any, flow: Any = None, **masks: Any) -> Image.Image:
-    """Return an image of a frame, its flow and its masks side by side, with the masks' names.
+    """Return a PIL image of a frame, its flow and its named masks side by side.
 
     Args:
         img: An image, (H, W, 3) or a tensor (3, H, W), uint8 or floats in 0..1; or a sample, whose
             flow and mask are drawn too. The frames of a sample are drawn one below the other.
         flow: Vectors (H, W, 2) in pixels or a flow image, channels first or last.
         **masks: Saliency maps or masks (H, W) or (1, H, W): bool, floats in 0..1, or uint8 levels.
-
-    Returns:
-        A PIL image, which a notebook displays.
-
-    Raises:
-        DataError: If a mask holds logits, or if a mask or the flow differs in size from the frame.
 
     Examples:
         >>> import vsodpipe as vp

@@ -49,19 +49,12 @@ def find_regions(saliency: NDArray[np.uint8]) -> list[Region]:
 
 
 def detections(saliency: Any) -> Any:
-    """Return the objects in a saliency map as `supervision.Detections`: boxes, masks, confidence.
+    """Return the connected components of a saliency map as `supervision.Detections`.
 
-    This function needs the package supervision.
+    Each has a box, a mask and a confidence. This function needs the package supervision.
 
     Args:
         saliency: A saliency map (H, W), as floats in 0..1 or as uint8 levels.
-
-    Returns:
-        A detection for each connected component of the foreground.
-
-    Raises:
-        UsageError: If supervision is not installed.
-        DataError: If `saliency` is not a saliency map.
 
     Examples:
         >>> import numpy as np

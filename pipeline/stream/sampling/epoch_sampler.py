@@ -339,14 +339,6 @@ class EpochSampler:
 
         Returns:
             A dict with `epoch`, `step`, and everything else that decides the order.
-
-        Examples:
-            >>> import vsodpipe as vp
-            >>> loader = vp.VideoLoader(vp.VideoDataset("DEMO_train"), batch_size=8, shuffle=True)
-            >>> for step, batch in zip(range(2), loader):
-            ...     state = loader.state_dict()  # save it with your weights
-            >>> state["epoch"], state["step"]
-            (0, 2)
         """
         at_end = self._step >= len(self) > 0
         if at_end:

@@ -54,9 +54,6 @@ class Flow(AuxiliaryImage):
         data: A flow image or vectors, as a tensor or an array. Channels that come last, as
             `optical_flow` yields them, are moved first.
 
-    Raises:
-        UsageError: For int16, in which a store keeps fractions of a pixel.
-
     Examples:
         >>> import torch
         >>> from torchvision.transforms import v2
