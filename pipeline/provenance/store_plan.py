@@ -161,8 +161,9 @@ class _SourceSearch:
         with suppress(DataError, UsageError):
             return self._hash_labels(source, discovery)
         masks = source.masks and resolve_location(source.masks)
-        conventions = ((video.url, video.labels.convention) for video in self._videos)
-        urls = {url for url, own in conventions if own and masks in (None, own.source)}
+        sources = {video.url: mask_choices.get_mask_source(video) for video in self._videos}
+        labelled = (url for url, own in sources.items() if own != mask_choices.NO_MASKS)
+        urls = {url for url in labelled if masks is None or sources[url] in (None, masks)}
         if stored := [video for video in discovery.videos if video.url in urls]:
             with suppress(DataError, UsageError):
                 return self._hash_labels(source, discovery.select_videos(stored))

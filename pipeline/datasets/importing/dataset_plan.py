@@ -276,14 +276,12 @@ def _peek_labels(
     """Add the labels of all videos, or of those that have them if another is in the way."""
     with suppress(DataError, UsageError):
         return findings.find_labels(finding, dataset, recorded, work_dir)
-    masks = finding.command.settings.masks
-    served = {
-        name
-        for key, conventions in import_record.read_conventions(dataset).items()
-        for name, convention in conventions.items()
-        if key != MASKS or not masks or convention.source == os.path.realpath(masks)
-    }
-    paths = {video.path for video in recorded if video.name in served}
+    settings = finding.command.settings
+    others = set()
+    if settings.masks and not settings.maps:
+        conventions = import_record.read_conventions(dataset).get(MASKS, {})
+        others = {n for n, c in conventions.items() if c.source != os.path.realpath(settings.masks)}
+    paths = {v.path for v in recorded if any(v.labels.values()) and v.name not in others}
     stored = [video for video in finding.videos if os.path.realpath(video.url) in paths]
     added = [video for video in finding.videos if os.path.realpath(video.url) not in paths]
     part = Finding(finding.command, finding.discovery.select_videos(stored), stored)
