@@ -142,7 +142,7 @@ def test_the_videos_of_one_export_lose_their_masks_together(client, settings, re
     assert "no longer have masks" not in capsys.readouterr().err
 
 
-def test_masks_that_only_the_store_has_are_shown_and_can_be_removed(client, settings, remove):
+def test_the_loose_masks_of_an_only_video_stay_its_own_and_can_be_removed(client, settings, remove):
     add_videos(client, cat=4)
     with ZipFile(BytesIO(make_masks(""))) as archive:
         archive.extractall(SOURCES / "masks")  # without a folder, they serve a single video only
@@ -155,6 +155,15 @@ def test_masks_that_only_the_store_has_are_shown_and_can_be_removed(client, sett
     remove("cat", only_masks=True)
     prepare(client, settings)
     assert count_shown(client) == count_stored() == {"cat": (4, 0), "dog": (3, 1)}
+
+
+def test_an_export_that_names_no_video_stays_with_the_first_one(client, settings):
+    add_videos(client, cat=4)
+    send(client, "labels.json", format_coco("cat").replace("cat/", "").encode())
+    prepare(client, settings)
+    add_videos(client, dog=3)
+    prepare(client, settings)
+    assert count_shown(client) == count_stored() == {"cat": (4, 3), "dog": (3, 0)}
 
 
 @pytest.mark.parametrize("name", ["cat", "cub"])

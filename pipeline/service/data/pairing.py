@@ -76,6 +76,8 @@ class PackedUpload(NamedTuple):
     name: str
     masks: int
     files: list[Path]
+    has_loose_masks: bool
+    """Whether it has got its masks as the only video, without their naming it."""
 
 
 class Pairings:
@@ -152,6 +154,7 @@ def index_packed_uploads(dataset: str, settings: Settings) -> dict[str, PackedUp
             video.name,
             masks=sum(video.list_present("gt")) if "gt" in video.labels.arrays else 0,
             files=list(map(Path, stores.list_label_files(video.labels))),
+            has_loose_masks=bool(video.labels.convention and video.labels.convention.is_nameless),
         )
         for video in source_list.load_videos(str(path))
         if (upload := _name_upload(video.url, dataset))

@@ -43,6 +43,7 @@ from vsodpipe.runtime.progress import escape_unprintable
 from vsodpipe.service.data import copy_access, inputs, sorting
 from vsodpipe.service.data import sources as source_files
 from vsodpipe.service.data.inputs import InputBatch
+from vsodpipe.service.data.loose_masks import keep_loose_masks
 from vsodpipe.service.data.predicted_videos import keep_video
 from vsodpipe.service.input_files import ARCHIVE_SUFFIXES, compute_checksum
 from vsodpipe.service.jobs import ownership, processes, requests
@@ -315,10 +316,9 @@ class Uploads:
                     batch = InputBatch.model_validate(about["inputs"])
                     await run_in_threadpool(inputs.add_batch, whole, batch, self._settings)
                 else:
-                    target = self._settings.sources / about["sources"]
                     async with self._sorting:  # or two uploads could both find a name free
                         state["left_out"] = await run_in_threadpool(
-                            sorting.add_file, whole, target, may_replace=about.get("replace", False)
+                            _add_source, whole, about, self._settings
                         )
             except OSError as error:
                 raise HTTPException(507, f"cannot be written: {error.strerror}.") from None
@@ -415,6 +415,13 @@ def _check_import(dataset: str, about: UploadRequest, settings: Settings) -> Non
 
 def _is_video(name: str) -> bool:
     return Path(name).suffix.lower() in images.VIDEO_SUFFIXES
+
+
+def _add_source(file: Path, about: dict[str, Any], settings: Settings) -> list[str]:
+    """Sort a file into the uploads of its dataset, and return what is left out of it."""
+    with keep_loose_masks(about["sources"], settings):
+        folder = settings.sources / about["sources"]
+        return sorting.add_file(file, folder, may_replace=about.get("replace", False))
 
 
 def _check_content(file: Path, about: dict[str, Any], settings: Settings) -> None:
