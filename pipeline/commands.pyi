@@ -82,7 +82,6 @@ def flow(
     preset: Literal["ultrafast", "fast", "medium"] | None = None,
     precision: Literal["fp32", "tf32", "bf16", "fp16"] | None = None,
     batch: int | None = None,
-    compile: bool = False,
     memory: float | None = None,
     max_side: int | None = None,
     direction: Literal["forward", "backward", "both"] = "forward",
@@ -120,8 +119,6 @@ def flow(
             GPUs since Ampere, else fp32). bf16 may also be faster on a CPU with bf16 instructions;
             see vsodpipe doctor.
         batch: RAFT batch size in frame pairs (default: by device).
-        compile: Use torch.compile for RAFT, with CUDA graphs on a GPU. It compiles for each frame
-            size, so it pays for long jobs only.
         memory: Limit of RAFT's peak memory, RAM or VRAM (default: what is free).
         max_side: Compute flow on frames downscaled to this longest side in pixels; 0 turns it off.
         direction: forward: frame t to t+gap; backward: t to t-gap.
@@ -433,7 +430,6 @@ def pack(
     preset: Literal["ultrafast", "fast", "medium"] | None = None,
     precision: Literal["fp32", "tf32", "bf16", "fp16"] | None = None,
     batch: int | None = None,
-    compile: bool = False,
     memory: float | None = None,
     max_side: int | None = None,
     direction: Literal["forward", "both"] | None = None,
@@ -490,8 +486,6 @@ def pack(
             GPUs since Ampere, else fp32). bf16 may also be faster on a CPU with bf16 instructions;
             see vsodpipe doctor.
         batch: RAFT batch size in frame pairs (default: by device).
-        compile: Use torch.compile for RAFT, with CUDA graphs on a GPU. It compiles for each frame
-            size, so it pays for long jobs only.
         memory: Limit of RAFT's peak memory, RAM or VRAM (default: what is free).
         max_side: Compute flow on frames downscaled to this longest side in pixels; 0 turns it off.
         direction: both: also store backward flow, as vectors (default: forward).
@@ -584,7 +578,6 @@ def predict(
     preset: Literal["ultrafast", "fast", "medium"] | None = None,
     precision: Literal["fp32", "tf32", "bf16", "fp16"] | None = None,
     flow_batch: int | None = None,
-    compile: bool = False,
     memory: float | None = None,
     max_side: int | None = None,
     colour: str | Path | None = None,
@@ -623,8 +616,6 @@ def predict(
             GPUs since Ampere, else fp32). bf16 may also be faster on a CPU with bf16 instructions;
             see vsodpipe doctor.
         flow_batch: RAFT batch size in frame pairs (default: by device).
-        compile: Use torch.compile for RAFT, with CUDA graphs on a GPU. It compiles for each frame
-            size, so it pays for long jobs only.
         memory: Limit of RAFT's peak memory, RAM or VRAM (default: what is free).
         max_side: Compute flow on frames downscaled to this longest side in pixels; 0 turns it off.
         colour: Flow image normalisation: frame, video or radius:N (default: as in training).
@@ -657,7 +648,6 @@ def run(
     preset: Literal["ultrafast", "fast", "medium"] | None = None,
     precision: Literal["fp32", "tf32", "bf16", "fp16"] | None = None,
     flow_batch: int | None = None,
-    compile: bool = False,
     memory: float | None = None,
     max_side: int | None = None,
     out: str | Path | None = None,
@@ -695,8 +685,6 @@ def run(
             GPUs since Ampere, else fp32). bf16 may also be faster on a CPU with bf16 instructions;
             see vsodpipe doctor.
         flow_batch: RAFT batch size in frame pairs (default: by device).
-        compile: Use torch.compile for RAFT, with CUDA graphs on a GPU. It compiles for each frame
-            size, so it pays for long jobs only.
         memory: Limit of RAFT's peak memory, RAM or VRAM (default: what is free).
         max_side: Compute flow on frames downscaled to this longest side in pixels; 0 turns it off.
         out: Folder for runs, table and report (default: runs/NAME).

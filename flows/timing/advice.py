@@ -192,10 +192,6 @@ class _TrialRunner:
         """Try each precision, the tolerance, and both together. What the user has chosen stays."""
         raft = _get_raft(self.engine)
         reference = self.baseline
-        if raft.is_compiled:  # compiling every setting would take minutes
-            if not self._has_time(cost=2):
-                return
-            reference = trials.measure_engine(self._create_variant(), self.clips, self.work)
         speedup_by_precision = {}
         precisions = raft.list_fast_precisions() if raft.precision in (None, "fp32") else ()
         for precision in precisions:
@@ -223,7 +219,7 @@ class _TrialRunner:
     def _create_variant(
         self, precision: str | None = None, tolerance: float | None = None, max_side: int = 0
     ) -> Engine:
-        """Return the engine of the job with other settings, and not compiled."""
+        """Return the engine of the job with other settings."""
         raft = _get_raft(self.engine).vary(precision, tolerance)
         side = max_side or self.engine.fingerprint.get("max_side")
         return Resized(raft, side) if isinstance(side, int) else raft
@@ -285,7 +281,7 @@ class _TrialRunner:
         pairs = [pair for clip in self.clips for pair in zip(clip, clip[gap:], strict=False)]
         for index in map(int, np.flatnonzero(errors > trials.MAX_NOISE_EFFECT)):
             if index not in self.is_unstable_by_pair and self._has_time(cost=2 / len(pairs)):
-                engine = self._create_variant()  # not compiled, which one pair would repeat
+                engine = self._create_variant()
                 self.is_unstable_by_pair[index] = trials.is_unstable(
                     engine, pairs[index], self.baseline.flows[index], self.work.direction
                 )

@@ -72,12 +72,6 @@ def _list_flags(batch_flag: str) -> list[inspect.Parameter]:
             min=1,
         ),
         _declare_flag(
-            "compile",
-            bool,
-            "Use torch.compile for RAFT, with CUDA graphs on a GPU. It compiles for each frame "
-            "size, so it pays for long jobs only.",
-        ),
-        _declare_flag(
             "memory",
             float | None,
             "Limit of RAFT's peak memory, RAM or VRAM (default: what is free).",

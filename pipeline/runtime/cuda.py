@@ -41,6 +41,26 @@ def find_fault(index: int) -> str:
     return ""
 
 
+def find_triton_fault() -> str:
+    """Return why no GPU can run RAFT's Triton kernels beside cuDNN, or "". This uses no GPU."""
+    if torch.version.hip is not None:
+        return "they are for NVIDIA's GPUs"
+    if not torch.backends.cudnn.enabled:
+        return "cuDNN is turned off"
+    try:
+        import triton
+
+        triton.runtime.driver.active.get_current_device()  # compiles a module with a C compiler
+    except Exception as error:
+        return describe_triton_error(error)
+    return ""
+
+
+def describe_triton_error(error: Exception) -> str:
+    reason = str(error).strip().partition("\n")[0].rstrip(".")
+    return f"Triton fails with {type(error).__name__}: {reason}"
+
+
 def has_context() -> bool:
     """Return whether this process has a CUDA context on any GPU. Asking initialises nothing."""
     if not torch.cuda.is_initialized():

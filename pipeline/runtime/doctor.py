@@ -54,7 +54,10 @@ class DoctorCheck:
 
 def check_environment() -> list[DoctorCheck]:
     """Return all findings, ordered by group."""
-    return [*_check_versions(), _check_cpu(), _check_bf16(), _check_cuda(), *_check_extras()]
+    findings = [*_check_versions(), _check_cpu(), _check_bf16(), gpus := _check_cuda()]
+    if gpus.found.startswith("cuda:"):
+        findings.append(_check_triton())
+    return [*findings, *_check_extras()]
 
 
 def tabulate_findings(findings: list[DoctorCheck]) -> Table:
@@ -139,6 +142,16 @@ def _check_cuda() -> DoctorCheck:
         remedy = "Install a torch build that matches the driver."
         return DoctorCheck("devices", "CUDA", cause, fine=False, remedy=remedy)
     return DoctorCheck("devices", "CUDA", "; ".join(devices) or f"none: --device auto is {auto}")
+
+
+def _check_triton() -> DoctorCheck:
+    from vsodpipe.runtime import cuda
+
+    if fault := cuda.find_triton_fault():
+        found = f"RAFT runs without its own GPU kernels, because {fault}"
+        remedy = "They need Linux, a C compiler such as gcc, and the headers of Python."
+        return DoctorCheck("devices", "Triton", found, fine=False, remedy=remedy)
+    return DoctorCheck("devices", "Triton", "found with a C compiler, for RAFT's own GPU kernels")
 
 
 def _check_extras() -> Iterator[DoctorCheck]:

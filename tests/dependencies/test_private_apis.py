@@ -1,6 +1,5 @@
 """Each use of another library's internals has a test here that fails when the library changes."""
 
-import importlib
 import pickle
 import subprocess
 import sys
@@ -52,18 +51,10 @@ def test_the_restricted_unpickler_of_torch_reads_old_files_and_no_code(tmp_path)
 
 
 @pytest.mark.slow
-def test_dynamo_has_what_compiling_raft_needs():
-    importlib.import_module("vsodpipe.flows.engines.raft.compile")  # which imports its errors
-    assert callable(torch._dynamo.maybe_mark_dynamic)
-    with torch._dynamo.config.patch(recompile_limit=9):
-        assert torch._dynamo.config.recompile_limit == 9
-
-
-@pytest.mark.slow
 def test_raft_and_weights_work_without_the_modules_that_import_internals(tmp_path):
     program = """
 import sys, numpy as np, torch
-sys.modules["vsodpipe.flows.engines.raft.compile"] = sys.modules["vsodpipe.io.torch_legacy"] = None
+sys.modules["vsodpipe.io.torch_legacy"] = None
 from torchvision.models.optical_flow import raft_small
 from vsodpipe import flows
 torch.save(raft_small().state_dict(), "raft.pth")

@@ -64,7 +64,7 @@ def test_every_dependency_is_used_and_every_import_declared() -> None:
     optional = names([each for several in EXTRAS.values() for each in several])
     used = found | {package for package, other in lazy.items() if other in found}
     assert needed <= used, f"declared and not used: {needed - used}"
-    undeclared = found - needed - optional - set(lazy.values())
+    undeclared = found - needed - optional - set(lazy.values()) - {"triton"}  # comes with torch
     assert not undeclared, f"used and not declared: {undeclared}"
 
 

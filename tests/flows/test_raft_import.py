@@ -17,7 +17,10 @@ from torchvision.models import optical_flow
 from helpers.raft_clips import NAMES, made_clip
 from vsodpipe import raft
 from vsodpipe.errors import WeightsError
-from vsodpipe.flows.engines.raft import adapter, clip, equivalence, plan, stream, winograd
+from vsodpipe.flows.engines.raft import adapter, clip, equivalence, plan, stream
+from vsodpipe.flows.engines.raft.backend import Backend
+from vsodpipe.flows.engines.raft.cpu import winograd
+from vsodpipe.flows.engines.raft.cpu.backend import CpuBackend, _CentredNorm
 
 HAS_TORCHSCRIPT = hasattr(torch.jit, "script")
 
@@ -280,14 +283,14 @@ def test_weights_are_named_as_in_torchvision_or_by_a_file(model, tmp_path, monke
 @pytest.mark.slow
 def test_frames_need_no_memory_for_the_full_volume(model, monkeypatch):
     expected = infer(model)
-    create_volume = stream.create_volume
+    create_volume = CpuBackend.create_volume
 
-    def refuse_full(kind, *arguments):
+    def refuse_full(backend, kind, *arguments):
         if kind == "full":
             raise torch.OutOfMemoryError
-        return create_volume(kind, *arguments)
+        return create_volume(backend, kind, *arguments)
 
-    monkeypatch.setattr(stream, "create_volume", refuse_full)
+    monkeypatch.setattr(CpuBackend, "create_volume", refuse_full)
     torch.testing.assert_close(infer(model), expected, rtol=0, atol=1e-3)
     monkeypatch.setattr(plan, "get_memory_budget", lambda *_: 1)
     with pytest.raises(torch.OutOfMemoryError, match="136x128"):
@@ -319,15 +322,12 @@ def test_the_norm_is_exact_on_flat_areas_and_mixes_no_frames(count):
     images[..., :9, :9] = 1
     images[1:] *= 2
     expected = nn.functional.instance_norm(images.double()).float()
-    torch.testing.assert_close(stream._InstanceNorm(8)(images), expected, rtol=0, atol=5e-4)
+    torch.testing.assert_close(_CentredNorm(8)(images), expected, rtol=0, atol=5e-4)
 
 
 def test_a_gpu_upsamples_as_torchvision():
-    class OnGpu(torch.Tensor):
-        device = torch.device("cuda")
-
     torch.manual_seed(0)
     flow, mask = torch.randn(2, 2, 3, 4), torch.randn(2, 576, 3, 4)
-    found = stream._combine_neighbours((8 * flow).as_subclass(OnGpu), mask)
+    found = Backend("cuda").upsample_flow(flow, mask)
     expected = optical_flow.raft.upsample_flow(flow, mask)
-    torch.testing.assert_close(found.as_subclass(torch.Tensor), expected)
+    torch.testing.assert_close(found, expected)

@@ -160,6 +160,7 @@ def computing():
         "get_device_name": "a simulated GPU",
         "is_bf16_supported": True,
         "mem_get_info": (2**33, 2**33),
+        "get_per_process_memory_fraction": 1.0,
         "reset_peak_memory_stats": None,
         "current_stream": None,
     }
@@ -172,6 +173,7 @@ def computing():
         patch.setattr(torch, "empty", lambda *a, pin_memory=False, **k: empty(*a, **k))
         patch.setattr(torch.cuda, "Event", Event)
         patch.setattr(devices, "find_best_device", lambda: "cuda")
+        patch.setattr("vsodpipe.flows.engines.raft.stream.can_use_kernels", lambda *_: False)
         yield
 
 

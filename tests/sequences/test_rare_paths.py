@@ -24,7 +24,7 @@ from vsodpipe.datasets.naming import frame_names
 from vsodpipe.errors import DataError
 from vsodpipe.flows.colour import flow_to_picture
 from vsodpipe.flows.compute.pairs import FrameFlow
-from vsodpipe.flows.engines.raft import stream
+from vsodpipe.flows.engines.raft.backend import Backend
 from vsodpipe.flows.foreign import adoption
 from vsodpipe.manifest import schema
 from vsodpipe.pack.sources.decoded.decode import DecodedRows
@@ -55,7 +55,7 @@ def test_the_tolerance_of_occlusion_is_in_pixels_of_the_frame():
 
 
 def test_the_direct_convolution_of_raft_keeps_the_size():
-    convolve = stream._make_direct_convolution(torch.ones(1, 2, 1, 5), None)
+    convolve = Backend("cpu").make_convolution(torch.ones(1, 2, 1, 5), None)
     assert convolve(torch.ones(1, 2, 1, 4)).flatten().tolist() == [6, 8, 8, 6]
 
 

@@ -16,7 +16,7 @@ from vsodpipe.errors import VsodpipeError, counted
 from vsodpipe.flows.engines.raft import equivalence
 from vsodpipe.flows.engines.raft.clip import PairProcessor, process_clips
 from vsodpipe.flows.engines.raft.plan import MemoryPlanner, PlanRequest
-from vsodpipe.flows.engines.raft.stream import StreamingRaft
+from vsodpipe.flows.engines.raft.stream import StreamingRaft, choose_backend
 from vsodpipe.flows.engines.raft.transfer import TensorTransfer
 
 
@@ -29,11 +29,9 @@ class _Snapshot:
         network = deepcopy(equivalence.get_template(name)).to_empty(device=self.device)
         for own, weight in zip(equivalence.list_weights(network), weights, strict=True):
             own.copy_(weight)
-        is_cpu = self.device.type == "cpu"
-        self.network = StreamingRaft(network, torch.float32, winograd=is_cpu)
-        self.planner = MemoryPlanner(
-            name, str(self.device), batch=None, memory=None, item_bytes=4, prefers_threads=is_cpu
-        )
+        backend = choose_backend(str(self.device))
+        self.network = StreamingRaft(network, backend)
+        self.planner = MemoryPlanner(name, backend)
 
     def has_weights(self, weights: list[Tensor]) -> bool:
         """Return whether `weights` are those of the snapshot. This waits for their device."""

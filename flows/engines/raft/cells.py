@@ -17,16 +17,8 @@ from torch import Tensor
 
 from vsodpipe.runtime.devices import copy_to_device
 
-_CPU_CELL_SIDE = 4
-"""Pixels. Smaller cells waste fewer products, but more patches have to be copied."""
-_GPU_CELL_SIDE = 8
-"""Pixels. With smooth flow, a cell of the finest level then fills one group."""
-_MAX_GROUP_SIZE = 64
-"""Windows in one matrix product. A CPU takes fewer if few windows share a cell."""
-_CPU_BLOCK_BYTES = 2**21
-"""Patches that a CPU copies at once, so that they are still in its cache for the product."""
-GPU_BLOCK_BYTES = 2**28
-"""Patches that a GPU copies at once. Each block takes three kernel launches."""
+MAX_GROUP_SIZE = 64
+"""Windows in one matrix product."""
 
 
 def multiply_into(out: Tensor, left: Tensor, right: Tensor) -> None:
@@ -42,12 +34,16 @@ def multiply_into(out: Tensor, left: Tensor, right: Tensor) -> None:
 class CellGrid:
     """The cells of some pyramid levels of `sizes` (h, w), for windows of a `radius`."""
 
+    cell_side = 8
+    """Pixels. With smooth flow, a cell of the finest level then fills one group. Smaller cells
+    waste fewer products, but more patches have to be copied."""
+    block_bytes = 2**28
+    """Patches that are copied at once. Each block takes three kernel launches."""
+
     def __init__(self, sizes: Sequence[tuple[int, int]], radius: int, device: torch.device) -> None:
-        self._is_cpu = device.type == "cpu"
         self._radius = radius
         self._window_side = 2 * radius + 2
-        self._cell_side = _CPU_CELL_SIDE if self._is_cpu else _GPU_CELL_SIDE
-        self._patch_side = self._cell_side + self._window_side - 1
+        self._patch_side = self.cell_side + self._window_side - 1
         patches = []
         layouts = []
         first_pixel = first_cell = 0
@@ -101,7 +97,7 @@ class CellGrid:
 
         The cells reach far enough that the first and the last window are wholly outside.
         """
-        starts = torch.arange(-self._window_side, length + 1, self._cell_side, device=device)
+        starts = torch.arange(-self._window_side, length + 1, self.cell_side, device=device)
         return starts[:, None] + torch.arange(self._patch_side, device=device)
 
     def _locate_windows(self, pixels: Tensor) -> tuple[Tensor, Tensor]:
@@ -109,19 +105,15 @@ class CellGrid:
         # Windows further outside see the same zeros. NaN comes back in the interpolation.
         corners = (pixels.nan_to_num() - self._radius).minimum(self._limits)
         corners = (corners + self._window_side).clamp_(min=0).long()
-        column, row = (corners // self._cell_side).unbind(2)
-        x, y = (corners % self._cell_side).unbind(2)
+        column, row = (corners // self.cell_side).unbind(2)
+        x, y = (corners % self.cell_side).unbind(2)
         cells = self._first_cells + row * self._cells_per_row + column
         return cells.flatten(), (x * self._patch_side + y).flatten()
 
     def _size_groups(self, sorted_cells: Tensor) -> tuple[int, int]:
         """Return the size of a group, and how many groups hold all windows."""
-        if not self._is_cpu:  # enough for any flow, since counting would wait for the device
-            return _MAX_GROUP_SIZE, len(sorted_cells) // _MAX_GROUP_SIZE + len(self._patch_pixels)
-        _, counts = sorted_cells.unique_consecutive(return_counts=True)
-        mean_count = len(sorted_cells) // len(counts)
-        size = min(_MAX_GROUP_SIZE, mean_count // 4 * 4 + 4)
-        return size, int(((counts + size - 1) // size).sum())
+        # enough for any flow, since counting would wait for the device
+        return MAX_GROUP_SIZE, len(sorted_cells) // MAX_GROUP_SIZE + len(self._patch_pixels)
 
     def _multiply_groups(
         self, source: Tensor, target: Tensor, members: Tensor, cells: Tensor
@@ -130,7 +122,7 @@ class CellGrid:
         patch_pixels = self._patch_pixels.index_select(0, cells)
         products = source.new_empty(*members.shape, self._patch_side**2)
         patch_bytes = self._patch_side**2 * target.shape[1] * target.element_size()
-        block = max(1, (_CPU_BLOCK_BYTES if self._is_cpu else GPU_BLOCK_BYTES) // patch_bytes)
+        block = max(1, self.block_bytes // patch_bytes)
         for rows, columns, out in zip(
             members.split(block), patch_pixels.split(block), products.split(block), strict=True
         ):

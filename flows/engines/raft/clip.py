@@ -22,7 +22,7 @@ from vsodpipe.flows.engines.raft.plan import MemoryPlanner, PlanRequest
 from vsodpipe.flows.engines.raft.stream import EncodedFrame, StreamingRaft
 from vsodpipe.flows.engines.raft.transfer import Transfer
 from vsodpipe.flows.engines.raft.volume import CorrelationVolume
-from vsodpipe.runtime.devices import free_cache
+from vsodpipe.runtime.devices import free_cache, select_device
 from vsodpipe.runtime.torch_precision import convolution_precision
 from vsodpipe.runtime.torch_threads import torch_thread_pool
 
@@ -41,8 +41,6 @@ class PairProcessor:
     iterations: int
     tolerance: float | None = None
     direction: str = "forward"
-    tf32: bool | None = None
-    """Whether float32 convolutions on a GPU use TF32; None follows the setting of torch."""
     tally: IterationTally = field(default_factory=IterationTally)
     keeps_iterations: bool = False
     """Whether a pair gives a tuple with the flow of each iteration; not with a `tolerance`."""
@@ -55,8 +53,9 @@ class PairProcessor:
     @contextmanager
     def _computing(self) -> Iterator[None]:
         no_autocast = torch.autocast(torch.device(self.device).type, enabled=False)
-        precision = convolution_precision(self.device, self.tf32)
-        with torch.inference_mode(), no_autocast, detect_out_of_memory(), precision:
+        precision = convolution_precision(self.device, self.network.backend.tf32)
+        current = select_device(self.device)
+        with torch.inference_mode(), no_autocast, detect_out_of_memory(), precision, current:
             yield
 
     def encode(self, images: Sequence[Any]) -> list[EncodedFrame]:
@@ -89,7 +88,7 @@ class PairProcessor:
         for part in _split_batch(sources, self.encoder_batch):
             self.network.add_contexts(part)
         if self.keeps_iterations:
-            all_flows = self.network.compute_all_flows(sources, volume, self.iterations)
+            all_flows = self.network.compute_flows_after(sources, volume, (1,) * self.iterations)
             return list(zip(*map(self.transfer.deliver_flows, all_flows), strict=True))
         flows, counts = self.network.compute_flow(sources, volume, self.iterations, self.tolerance)
         self.tally.add(counts)
@@ -113,6 +112,7 @@ def process_clips(
         except OutOfMemoryError as error:
             failure = error.with_traceback(None)  # the traceback would keep tensors alive
         images = chain(unfinished, images)
+        processor.network.backend.drop_graphs()
         gc.collect()
         free_cache(processor.device)
         plan = planner.reduce_plan(request, plan, failure)
@@ -127,6 +127,8 @@ def _run_plan(
 ) -> Generator[Any]:
     encoder_batch = planner.choose_encoder_batch(request, plan.batch, plan.volume)
     processor = replace(processor, volume_kind=plan.volume, encoder_batch=encoder_batch)
+    if planner.has_room_for_graphs(request, plan):
+        processor = replace(processor, network=processor.network.with_graphs())
     threads = planner.count_threads(plan.batch)
     batch = planner.count_pairs_per_thread(request.size, plan.batch)
     if threads == 1:

@@ -22,9 +22,10 @@ from torch import Tensor
 
 from vsodpipe.errors import UsageError, check_whole, unknown
 from vsodpipe.flows import Image, IterationTally, MemoryPlan, check_clip, pad_frame
+from vsodpipe.flows.engines.raft.backend import PRECISIONS, SCALE
 from vsodpipe.flows.engines.raft.clip import Frames, PairProcessor, process_clips
 from vsodpipe.flows.engines.raft.plan import MemoryPlanner, PlanRequest
-from vsodpipe.flows.engines.raft.stream import SCALE, StreamingRaft
+from vsodpipe.flows.engines.raft.stream import StreamingRaft, choose_backend
 from vsodpipe.flows.engines.raft.transfer import ArrayTransfer, TensorTransfer, Transfer, Window
 from vsodpipe.flows.engines.raft.weights import RANDOM_SOURCE, Weights, build_network, load_weights
 from vsodpipe.flows.interface import locate_in_padding
@@ -45,13 +46,6 @@ MIN_SIDE = 128
 """Frames are padded to this side in pixels. With fewer than 16 feature pixels per side, the last
 level of the correlation pyramid would be a single pixel and give NaN."""
 
-PRECISIONS = {
-    "fp32": torch.float32,
-    "tf32": torch.float32,
-    "bf16": torch.bfloat16,
-    "fp16": torch.float16,
-}
-
 
 class Raft(StagedEngine):
     """raft_large or raft_small for whole clips.
@@ -68,8 +62,6 @@ class Raft(StagedEngine):
         precision: That of the convolutions: `fp32`, `tf32` (NVIDIA since Ampere), `bf16`, `fp16`.
             By default, torch's setting chooses between the first two.
         memory: Limit of the working memory in GiB; by default a share of the free memory.
-        compile: Use torch.compile for the iterations. It takes tens of seconds per frame size, so
-            it only pays for many frames.
         untrained: Use random weights instead of downloading any, for estimates of time and memory.
     """
 
@@ -87,7 +79,6 @@ class Raft(StagedEngine):
         batch: int | None = None,
         precision: str | None = None,
         memory: float | None = None,
-        compile: bool = False,
         untrained: bool = False,
     ) -> None:
         check_whole(f"{name} updates", updates, 1)
@@ -102,7 +93,7 @@ class Raft(StagedEngine):
         """The state dict, with the keys of torchvision."""
         self._build_network = partial(build_network, name, state, source)
         self._make_planner = partial(MemoryPlanner, name, batch=batch, memory=memory)
-        self._set_up_network(precision, compile)
+        self._set_up_network(precision)
         self._batch = batch
         self._is_live = False
         self._iterations = updates
@@ -119,31 +110,23 @@ class Raft(StagedEngine):
         if tolerance is not None:
             self.fingerprint["tolerance"] = self._tolerance
 
-    def _set_up_network(self, precision: str | None, compile: bool) -> None:
-        dtype = PRECISIONS[precision or "fp32"]
-        is_cpu = torch.device(self.device).type == "cpu"
-        # torch.compile cannot trace Winograd's convolutions
-        use_winograd = is_cpu and dtype == torch.float32 and not compile
+    def _set_up_network(self, precision: str | None) -> None:
         network = self._build_network()
         move_network(network, self.device)
-        self._network = StreamingRaft(network, dtype, use_winograd)
-        if compile:
-            self._network.compile()
-        self._planner = self._make_planner(
-            self.device, item_bytes=dtype.itemsize, prefers_threads=use_winograd
-        )
+        backend = choose_backend(self.device, precision)
+        self._network = StreamingRaft(network, backend)
+        self._planner = self._make_planner(backend)
         self.precision = precision
-        self.is_compiled = compile
 
     def _name_precision(self) -> str:
         """Return the precision that the convolutions have under torch's present settings."""
         return self.precision or ("tf32" if uses_tf32(torch.device(self.device)) else "fp32")
 
     def vary(self, precision: str | None = None, tolerance: float | None = None) -> Raft:
-        """Return an engine with the same weights that is not compiled; None keeps a setting."""
+        """Return an engine with the same weights; None keeps a setting."""
         other = copy(self)
         other.tally = IterationTally()
-        other._set_up_network(precision or self.precision, compile=False)
+        other._set_up_network(precision or self.precision)
         other.fingerprint = dict(self.fingerprint, precision=other._name_precision())
         if tolerance is not None:
             other.fingerprint["tolerance"] = other._tolerance = tolerance
@@ -154,7 +137,7 @@ class Raft(StagedEngine):
         _check_precision(self.precision, device)
         other = copy(self)
         other.device = device
-        other._set_up_network(self.precision, self.is_compiled)
+        other._set_up_network(self.precision)
         other.fingerprint = dict(self.fingerprint, precision=other._name_precision())
         return other
 
@@ -250,7 +233,6 @@ class Raft(StagedEngine):
             self._iterations,
             self._tolerance,
             direction,
-            tf32=self.precision == "tf32" if self.precision in ("fp32", "tf32") else None,
             tally=self.tally,
         )
         return process_clips(processor, self._planner, request, images)

@@ -18,8 +18,8 @@ from torch.autograd import forward_ad
 from torchvision.models.optical_flow import RAFT, raft
 from torchvision.tv_tensors import Image, Video
 
+from vsodpipe.flows.engines.raft.backend import SCALE
 from vsodpipe.flows.engines.raft.engine import MIN_SIDE
-from vsodpipe.flows.engines.raft.stream import SCALE
 from vsodpipe.flows.engines.raft.weights import NETWORKS
 from vsodpipe.runtime.devices import ACCELERATORS
 

@@ -11,8 +11,9 @@ from dataclasses import dataclass
 import torch
 
 from vsodpipe.errors import UsageError
-from vsodpipe.flows.engines.raft.cells import GPU_BLOCK_BYTES
-from vsodpipe.flows.engines.raft.free_memory import measure_free_bytes
+from vsodpipe.flows.engines.raft.backend import Backend
+from vsodpipe.flows.engines.raft.cells import CellGrid
+from vsodpipe.runtime.cores import measure_free_memory
 from vsodpipe.runtime.devices import is_out_of_memory
 
 GIB = 2**30
@@ -73,20 +74,20 @@ def estimate_peak_bytes(
     batch: int,
     volume: str,
     *,
+    backend: Backend,
     gap: int = 1,
-    device: str = "cpu",
-    item_bytes: int = 4,
     threads: int = 1,
     encoder_batch: int = 1,
     kept_flows: int = 0,
 ) -> int:
     """Return the peak working memory of RAFT in bytes.
 
-    `height` and `width` are those of the padded frame, `item_bytes` the size of a number in
-    convolutions. Each of the `threads` encodes `encoder_batch` frames at once, and each pair holds
-    `kept_flows` flow fields. Both directions share one volume.
+    `height` and `width` are those of the padded frame. Each of the `threads` encodes
+    `encoder_batch` frames at once, and each pair holds `kept_flows` flow fields. Both directions
+    share one volume.
     """
     sizes = _NETWORKS[name]
+    item_bytes = backend.dtype.itemsize
     pixels = height * width
     feature_pixels = pixels // 64
     # features and their three pooled levels, in float32; the context replaces the smaller image
@@ -94,26 +95,43 @@ def estimate_peak_bytes(
     # The last frame of the previous batch keeps the frames alive that were encoded with it.
     frames = (batch + gap + encoder_batch - 1) * frame_bytes
     flows = batch * kept_flows * pixels * 2 * 4
-    # On demand, the features of the last source stay while the next frame is encoded.
-    values_per_pixel = feature_pixels * 4 // 3 if volume == "full" else sizes.features
-    correlation = batch * feature_pixels * values_per_pixel * 4
+    if volume == "full":
+        correlation = batch * feature_pixels**2 * 4 // 3 * backend.choose_volume_dtype().itemsize
+    else:  # the features of the last source stay while the next frame is encoded
+        correlation = batch * feature_pixels * sizes.features * 4
     # A frame has no context while an encoder works on it.
     encoding = threads * pixels * sizes.encoder - feature_pixels * sizes.context * 4
     if encoder_batch > 1:  # instance norm copies a batch, which adds a fourth tensor to three
         encoding = encoder_batch * pixels * sizes.encoder * 4 // 3
     activations = max(encoding, batch * feature_pixels * sizes.update) * item_bytes // 4
-    if torch.device(device).type == "cpu":
+    if backend.keeps_windows:
         correlation += batch * feature_pixels * sizes.windows
     elif volume == "on demand":
-        activations = max(activations, feature_pixels * sizes.products + GPU_BLOCK_BYTES)
+        activations = max(activations, feature_pixels * sizes.products + CellGrid.block_bytes)
     overhead = min(threads * _ALLOCATOR_BYTES, 2 * activations)
     return frames + flows + correlation + activations + overhead
 
 
 def get_memory_budget(device: str, memory: float | None) -> int:
     """Return the usable bytes on `device`: a share of the free memory, at most `memory` GiB."""
-    limit = int(measure_free_bytes(torch.device(device)) * _USABLE_SHARE)
+    limit = int(_measure_free_bytes(torch.device(device)) * _USABLE_SHARE)
     return limit if memory is None else min(limit, int(memory * GIB))
+
+
+def _measure_free_bytes(device: torch.device) -> int:
+    """Return the free memory of `device`, including what torch has reserved but does not use.
+
+    For a CPU, and for Apple GPUs, which share its memory, that is the free memory of the machine,
+    or of this container or batch job if less.
+    """
+    if device.type not in ("cuda", "xpu"):
+        return measure_free_memory()
+    gpu = getattr(torch, device.type)
+    free, total = gpu.mem_get_info(device)
+    usable = free + gpu.memory_reserved(device)
+    if device.type == "cuda":  # the program may have limited itself
+        usable = min(usable, total * gpu.get_per_process_memory_fraction(device.index))
+    return int(usable - gpu.memory_allocated(device))
 
 
 def check_memory(memory: object) -> None:

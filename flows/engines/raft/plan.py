@@ -7,7 +7,7 @@ A CPU processes one pair per thread if there is enough memory, which is faster t
 convolutions, and of small frames several pairs per thread. Otherwise all threads work on one pair.
 """
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from dataclasses import dataclass
 from math import prod
 
@@ -15,6 +15,7 @@ import torch
 
 from vsodpipe.errors import VsodpipeError
 from vsodpipe.flows import MemoryPlan, silent
+from vsodpipe.flows.engines.raft.backend import Backend, Size
 from vsodpipe.flows.engines.raft.memory import (
     GIB,
     check_memory,
@@ -25,26 +26,13 @@ from vsodpipe.flows.engines.raft.memory import (
 from vsodpipe.runtime.devices import quote_ambiguous_error
 from vsodpipe.runtime.python_call import name_option, spell_options
 
-_GPU_BATCH_SIZES = (4, 6, 8, 12, 24)
-"""Pairs of a video that a GPU may process at once. They divide the pairs between checkpoints."""
-_GPU_VIDEO_PIXELS = 2**21
-"""Pixels of these pairs' first frames, at most, unless the smallest batch has more."""
-_GPU_BATCH_PIXELS = 2**22
-"""The same limit for pairs that are already in memory. An encoder takes both frames of as many."""
-_GPU_SINGLE_FRAME_PIXELS = 2**20
-"""Larger frames are encoded one by one, which leaves the memory to their correlation volume."""
-_DEFAULT_CPU_SHARE = 0.5
-"""Share of the usable memory that a CPU may take by default for one pair per thread."""
-_MAX_CPU_VOLUME_PIXELS = 300_000
-"""Pixels of a frame above which a CPU is faster with correlation on demand than in full."""
-_CPU_BATCH_SIZES = (1, 2, 4, 8)
-"""Pairs that one thread of a CPU may process at once. They divide the pairs between checkpoints."""
-_CPU_BATCH_PIXELS = 2**18
-"""Pixels of these pairs' first frames, at most. Fewer do not outweigh the fixed cost of an
-operation, and more leave the cache."""
-
-Size = tuple[int, int]
-"""Height and width of the padded frames."""
+_DEFAULT_THREADS_SHARE = 0.5
+"""Share of the usable memory that one pair per thread may take by default."""
+_GRAPH_MEMORY_FACTOR = 3
+"""Times that the memory of a plan must be free for graphs, which keep their own."""
+_MAX_GRAPH_PIXELS = 2**19
+"""Pixels of a batch of the caller's tensors that may have graphs. A larger batch is not limited by
+launches, and its graphs would keep too much memory from the caller."""
 
 
 @dataclass(frozen=True)
@@ -52,6 +40,7 @@ class PlanRequest:
     """The work that a plan is for."""
 
     size: Size
+    """That of the padded frames."""
     gap: int = 1
     pairs: int | None = None
     """The number of all pairs; None for a video, whose frames are read as needed."""
@@ -68,29 +57,20 @@ class PlanRequest:
 
 
 class MemoryPlanner:
-    """Memory plans of network `name` on `device` by frame size, which shrink when memory runs out.
+    """Memory plans of network `name` by frame size, which shrink when memory runs out.
 
-    `batch` is the requested batch size, `memory` the limit in GiB, and `item_bytes` the size of a
-    number in convolutions. `prefers_threads` says that one pair per thread is faster.
+    `batch` is the requested batch size, and `memory` the limit in GiB.
     """
 
     def __init__(
-        self,
-        name: str,
-        device: str,
-        batch: int | None,
-        memory: float | None,
-        item_bytes: int,
-        prefers_threads: bool,
+        self, name: str, backend: Backend, batch: int | None = None, memory: float | None = None
     ) -> None:
         check_memory(memory)
         self._name = name
-        self._device = device
-        self._item_bytes = item_bytes
-        self._is_gpu = torch.device(device).type != "cpu"
+        self._backend = backend
+        self._device = backend.device
         self._batch = batch
         self._memory = memory
-        self._prefers_threads = prefers_threads
         self._said: set[tuple[Size, str]] = set()
         # the steps left after others ran out of memory
         self._remaining: dict[PlanRequest, list[tuple[int, str]]] = {}
@@ -115,19 +95,26 @@ class MemoryPlanner:
     def count_threads(self, batch: int) -> int:
         """Return how many threads have pairs of their own; 1 if all threads share the batch."""
         threads = torch.get_num_threads()
-        return threads if self._prefers_threads and batch >= threads else 1
+        return threads if self._backend.prefers_threads and batch >= threads else 1
 
     def count_pairs_per_thread(self, size: Size, batch: int) -> int:
         """Return how many pairs each of the `count_threads` processes at once."""
         threads = self.count_threads(batch)
-        return batch if threads == 1 else min(batch // threads, _choose_cpu_batch_size(size))
+        fastest = self._backend.choose_batch_size(size, None)
+        return batch if threads == 1 else min(batch // threads, fastest)
 
     def choose_encoder_batch(self, request: PlanRequest, batch: int, volume: str) -> int:
-        """Return how many frames an encoder takes at once. A CPU's cache is best used by one."""
-        pixels = prod(request.size)
-        if not self._is_gpu or volume != "full" or pixels > _GPU_SINGLE_FRAME_PIXELS:
+        """Return how many frames an encoder takes at once."""
+        if volume != "full":
             return 1
-        return min(request.count_frames(batch), 2 * _GPU_BATCH_PIXELS // pixels)
+        return min(request.count_frames(batch), self._backend.choose_encoder_batch(request.size))
+
+    def has_room_for_graphs(self, request: PlanRequest, plan: MemoryPlan) -> bool:
+        """Return whether the backend may keep memory between batches; see `Backend.with_graphs`."""
+        is_large = request.pairs is not None and plan.batch * prod(request.size) > _MAX_GRAPH_PIXELS
+        if is_large or request in self._remaining:
+            return False
+        return _GRAPH_MEMORY_FACTOR * plan.bytes <= get_memory_budget(self._device, self._memory)
 
     def start_plan(self, request: PlanRequest) -> MemoryPlan:
         """Return the plan for a clip; print a message if it is smaller than requested.
@@ -176,7 +163,7 @@ class MemoryPlanner:
 
     def _list_steps(self, request: PlanRequest) -> list[tuple[int, str]]:
         """Return the settings (batch size, kind of volume), from the fastest to the smallest."""
-        is_full_faster = self._is_gpu or prod(request.size) <= _MAX_CPU_VOLUME_PIXELS
+        is_full_faster = prod(request.size) <= self._backend.max_full_volume_pixels
         volume = "full" if is_full_faster else "on demand"
         return list_fallbacks(self._choose_batch_size(request, volume), volume)
 
@@ -186,19 +173,16 @@ class MemoryPlanner:
             return self._batch
         if request.is_live:
             return 1
-        size = request.size
-        if self._is_gpu:
-            if request.pairs is None:
-                return _fit_batch_size(_GPU_BATCH_SIZES, size, _GPU_VIDEO_PIXELS)
-            return min(request.pairs, max(_GPU_BATCH_SIZES[0], _GPU_BATCH_PIXELS // prod(size)))
+        batch = self._backend.choose_batch_size(request.size, request.pairs)
+        if not self._backend.prefers_threads:
+            return batch
         threads = torch.get_num_threads()
-        would_idle = request.pairs is not None and 2 * request.pairs <= threads
-        if would_idle or not self._prefers_threads:
+        if request.pairs is not None and 2 * request.pairs <= threads:  # most would idle
             return 1
-        limit = _DEFAULT_CPU_SHARE * get_memory_budget(self._device, self._memory)
-        for batch in (threads * _choose_cpu_batch_size(size), threads):
-            if self._estimate_bytes(request, batch, volume) <= limit:
-                return batch
+        limit = _DEFAULT_THREADS_SHARE * get_memory_budget(self._device, self._memory)
+        for total in (threads * batch, threads):
+            if self._estimate_bytes(request, total, volume) <= limit:
+                return total
         return 1
 
     def _estimate_bytes(self, request: PlanRequest, batch: int, volume: str) -> int:
@@ -210,8 +194,7 @@ class MemoryPlanner:
             pairs,
             volume,
             gap=request.count_frames(pairs) - pairs,
-            device=self._device,
-            item_bytes=self._item_bytes,
+            backend=self._backend,
             threads=threads,
             encoder_batch=self.choose_encoder_batch(request, batch, volume),
             kept_flows=request.kept_flows,
@@ -231,16 +214,6 @@ class MemoryPlanner:
         if (size, message) not in self._said:
             self._said.add((size, message))
             self.say(f"{self._name}, {size[1]}x{size[0]}: {message}")
-
-
-def _choose_cpu_batch_size(size: Size) -> int:
-    """Return the fastest number of pairs for one thread."""
-    return _fit_batch_size(_CPU_BATCH_SIZES, size, _CPU_BATCH_PIXELS)
-
-
-def _fit_batch_size(choices: Sequence[int], size: Size, pixels: int) -> int:
-    """Return the largest of `choices` whose frames have at most `pixels`, or else the first."""
-    return max((batch for batch in choices if batch * prod(size) <= pixels), default=choices[0])
 
 
 def _describe_plan(plan: MemoryPlan) -> str:

@@ -18,10 +18,6 @@ from vsodpipe.flows.engines.raft.volume import CorrelationVolume
 
 MIN_ITERATIONS = 3
 """Iterations before a pair may stop: a large motion can begin with small steps."""
-CPU_POLL_INTERVAL = 1
-"""Iterations between two questions to a CPU, which cost nothing."""
-GPU_POLL_INTERVAL = 3
-"""Iterations between two questions to a GPU, each of which waits until its queue is empty."""
 
 Step = Callable[[Tensor, Tensor, Tensor, list[Tensor]], tuple[Tensor, Tensor]]
 """One iteration: flow, hidden state, correlation and context terms -> flow and hidden state."""
@@ -57,20 +53,19 @@ class Refinement:
     grid: Tensor
     """Each pixel's (x, y), (1, 2, h, w)."""
 
-    def run_fixed(self, batch: PairBatch, iterations: int) -> tuple[Tensor, Tensor, list[int]]:
-        """Return flow, hidden state and number of iterations of each pair, after `iterations`."""
+    def run_fixed(self, batch: PairBatch, iterations: int) -> None:
+        """Advance flow and hidden state of `batch` by so many `iterations`."""
         for _ in range(iterations):
             batch.flow, batch.hidden = self._run_iteration(batch)
-        return batch.flow, batch.hidden, [iterations] * len(batch.slots)
 
     def run_until_converged(
-        self, batch: PairBatch, iterations: int, tolerance: float
+        self, batch: PairBatch, iterations: int, tolerance: float, interval: int
     ) -> tuple[Tensor, Tensor, list[int]]:
-        """Do the same as `run_fixed`, with `iterations` as the maximum.
+        """Return flow, hidden state and number of iterations of each pair, at most `iterations`.
 
         A pair stops after the iteration that moves its flow by less than `tolerance` on average.
+        The host asks for such pairs every `interval` iterations.
         """
-        interval = CPU_POLL_INTERVAL if batch.flow.device.type == "cpu" else GPU_POLL_INTERVAL
         final_flow = torch.empty_like(batch.flow)
         final_hidden = torch.empty_like(batch.hidden)
         counts = [iterations] * len(batch.slots)

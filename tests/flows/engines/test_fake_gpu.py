@@ -12,23 +12,24 @@ from torchvision.models import optical_flow
 
 from helpers.fake_gpu import GPU, watched
 from vsodpipe.flows.engines.raft import refinement, stream
-from vsodpipe.flows.engines.raft.volume import create_volume
+from vsodpipe.flows.engines.raft.backend import Backend
 from vsodpipe.runtime.torch_precision import convolution_precision
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize(
-    ("name", "dtype", "kind"),
+    ("name", "precision", "kind"),
     [
-        ("raft_large", torch.float32, "full"),
-        ("raft_large", torch.bfloat16, "on demand"),
-        ("raft_small", torch.float32, "on demand"),
+        ("raft_large", "fp32", "full"),
+        ("raft_large", "bf16", "on demand"),
+        ("raft_small", "fp32", "on demand"),
     ],
 )
 def test_a_pair_has_one_device_and_no_waiting(
-    name: str, dtype: torch.dtype, kind: str, monkeypatch: pytest.MonkeyPatch
+    name: str, precision: str, kind: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    fake, direct = FakeTensorMode(), stream._make_direct_convolution
+    backend = Backend(str(GPU), precision)
+    fake, direct = FakeTensorMode(), backend.make_convolution
 
     def there(tensor: Tensor) -> Tensor:
         with fake:
@@ -39,9 +40,9 @@ def test_a_pair_has_one_device_and_no_waiting(
             return direct(there(weight), None if bias is None else there(bias))
 
     # create the engine with real weights, then move them to the GPU
-    monkeypatch.setattr(stream, "_make_direct_convolution", direct_there)
+    monkeypatch.setattr(backend, "make_convolution", direct_there)
     network = getattr(optical_flow, name)(weights=None).eval()
-    streaming = stream.StreamingRaft(network, dtype)
+    streaming = stream.StreamingRaft(network, backend)
     for module in network.modules():
         for key, value in module._parameters.items():
             if value is not None:
@@ -99,7 +100,7 @@ def test_reversing_a_volume_takes_a_gpu_one_product_per_level():
 
     sizes = [(60 >> level) * (107 >> level) for level in range(4)]  # of 480p
     frame = SimpleNamespace(levels=[torch.empty(n, 256, device="meta") for n in sizes])
-    volume = create_volume("full", 4, (60, 107), 4, 4, frame.levels[0])
+    volume = Backend("meta").create_volume("full", 4, (60, 107), 4, 4, frame.levels[0])
     with Count() as count:
         volume.reverse([(frame, frame)] * 4)
     assert count.operations == 1 + 4 + 4, "the stacked sources and targets, and their products"

@@ -1,6 +1,5 @@
 """Memory use of RAFT: kinds of correlation, the plan, and running out of memory."""
 
-import shutil
 import threading
 from collections.abc import Callable, Iterator
 from functools import partial
@@ -16,10 +15,12 @@ from helpers.raft_clips import assert_same_flow, made_clip, network
 from helpers.slow import slow_except
 from vsodpipe import flows
 from vsodpipe.errors import UsageError, VsodpipeError
-from vsodpipe.flows.engines.raft import compile as raft_compile
 from vsodpipe.flows.engines.raft import memory as raft_memory
 from vsodpipe.flows.engines.raft import plan as raft_plan
-from vsodpipe.flows.engines.raft import refinement, stream
+from vsodpipe.flows.engines.raft import stream
+from vsodpipe.flows.engines.raft.backend import Backend
+from vsodpipe.flows.engines.raft.cpu import backend as cpu_backend
+from vsodpipe.flows.engines.raft.cpu.backend import CpuBackend
 
 GIB = 2**30
 State = dict[str, torch.Tensor]
@@ -67,7 +68,7 @@ def test_kinds_of_correlation_agree(name, options, atol, monkeypatch, device) ->
 
 @pytest.mark.slow
 @pytest.mark.parametrize(
-    ("unit", "least", "times"), [("PIXELS", 2**30, 0), ("PIXELS", 1, 9), ("VALUES", 64**3, 65)]
+    ("unit", "least", "times"), [("PIXELS", 2**30, 0), ("PIXELS", 1, 9), ("VALUES", 64**3, 80)]
 )
 def test_large_frames_return_free_memory(
     unit: str, least: int, times: int, monkeypatch: pytest.MonkeyPatch
@@ -77,13 +78,15 @@ def test_large_frames_return_free_memory(
         "raft_large", weights=network("raft_large").state_dict(), updates=1, batch=1
     )
     calls: list[None] = []
-    monkeypatch.setattr(stream, f"_MIN_{unit}_TO_RELEASE", least)
-    monkeypatch.setattr(stream, "release_freed_memory", lambda: calls.append(None))
+    monkeypatch.setattr(cpu_backend, f"_MIN_{unit}_TO_RELEASE", least)
+    monkeypatch.setattr(cpu_backend, "_find_malloc_trim", lambda: calls.append)
     list(engine.clip(made_clip(1, 3, 16, 16)))
     assert len(calls) == times
 
 
 # The plan
+
+BACKENDS = {"cpu": CpuBackend("cpu"), "cuda": Backend("cuda")}
 
 
 @pytest.mark.parametrize(
@@ -110,7 +113,7 @@ def test_large_frames_return_free_memory(
 def test_plan_follows_device_size_and_memory(device, size, gib, expected, note, monkeypatch):
     monkeypatch.setattr(raft_plan, "get_memory_budget", lambda *_: gib * GIB)
     monkeypatch.setattr(torch, "get_num_threads", lambda: 2)
-    planner = raft_plan.MemoryPlanner("raft_large", device, None, None, 4, device == "cpu")
+    planner = raft_plan.MemoryPlanner("raft_large", BACKENDS[device])
     said: list[str] = []
     planner.say = said.append
     plan = planner.start_plan(raft_plan.PlanRequest(size))
@@ -127,7 +130,7 @@ def test_a_gpu_plans_for_the_pairs_of_a_call_and_their_encoders(
 ):
     """`counted_mib` is the peak of torch's CUDA allocator."""
     monkeypatch.setattr(raft_plan, "get_memory_budget", lambda *_: 30 * GIB)
-    planner = raft_plan.MemoryPlanner("raft_large", "cuda", None, None, 4, False)
+    planner = raft_plan.MemoryPlanner("raft_large", BACKENDS["cuda"])
     request = raft_plan.PlanRequest(size, pairs=pairs, clips=pairs)
     plan = planner.choose_plan(request)
     assert plan.batch == batch and 1 < plan.bytes / 2**20 / counted_mib < 2.1
@@ -138,7 +141,9 @@ def test_a_gpu_plans_for_the_pairs_of_a_call_and_their_encoders(
 @pytest.mark.parametrize("device", ["cpu", "cuda"])
 @pytest.mark.parametrize("name", ["raft_large", "raft_small"])
 def test_memory_on_demand_grows_with_the_pixels(name: str, device: str) -> None:
-    estimate = partial(raft_memory.estimate_peak_bytes, name, volume="on demand", device=device)
+    estimate = partial(
+        raft_memory.estimate_peak_bytes, name, volume="on demand", backend=BACKENDS[device]
+    )
     assert 2 < estimate(2160, 3840, 1) / estimate(1080, 1920, 1) <= 4
     assert GIB < estimate(2160, 3840, 1) < estimate(2160, 3840, 2, gap=3)
 
@@ -335,71 +340,3 @@ def test_memory_errors_of_the_frame_source_are_passed_on(
 
     with pytest.raises(MemoryError, match="of the decoder"):
         list(make().clip(frames()))
-
-
-# Compilation
-
-
-@pytest.mark.slow
-def test_compiled_updates_give_the_same_flow(make: Callable[..., Any], monkeypatch) -> None:
-    if shutil.which("c++") is None and shutil.which("g++") is None:
-        pytest.skip("no C++ compiler")
-    clip = made_clip(6, 4, 16, 24)
-    expected = list(make(updates=2).clip(clip))
-    engine = make(updates=2, batch=2, compile=True)
-    assert_same_flow(list(engine.clip(clip)), expected)
-    assert engine.fingerprint == make(updates=2).fingerprint
-    plan_only(monkeypatch, [(2, "on demand")])
-    assert_same_flow(list(engine.clip(clip)), expected)
-
-
-@pytest.mark.slow
-def test_a_frame_size_is_compiled_for_one_pair_and_for_all_batches(make, monkeypatch):
-    graphs = []
-    real = torch.compile
-
-    def count(graph, _):
-        graphs.append(graph)
-        return graph.forward
-
-    monkeypatch.setattr(torch, "compile", lambda *a, mode=None, **k: real(*a, backend=count, **k))
-    torch._dynamo.reset()
-    engine = make(updates=2, batch=4, compile=True)
-    for frames in (6, 3, 4):  # batches of 4 and 1, of 2, of 3
-        clip = made_clip(6, frames, 16, 24)
-        assert_same_flow(list(engine.clip(clip)), list(make(updates=2).clip(clip)))
-    assert len(graphs) == 2
-    answers = iter([[0, 0, 0, 0], [0, 3, 0, 0], [3, 0, 0], [0, 3], [3]])
-    monkeypatch.setattr(refinement, "_poll_stops", lambda _: next(answers))
-    list(make(updates=5, batch=4, tolerance=0.1, compile=True).clip(made_clip(6, 5, 16, 24)))
-    assert len(graphs) <= 4, "nor when pairs leave a batch one by one"
-
-
-@pytest.mark.slow
-def test_cuda_graphs_are_used_in_the_main_thread_only(monkeypatch):
-    modes = []
-
-    def compile_(function, mode=None, **_):
-        return lambda *_: modes.append(mode) or ()
-
-    class OnGpu(list):
-        is_cuda = True
-
-    monkeypatch.setattr(torch, "compile", compile_)
-    step = raft_compile.compile_strictly(None)
-    step(OnGpu())
-    thread = threading.Thread(target=step, args=(OnGpu(),))
-    thread.start()
-    thread.join()
-    assert modes == ["reduce-overhead", None]
-
-
-@pytest.mark.slow
-def test_failed_compilation_is_reported(make: Callable[..., Any]) -> None:
-    torch._dynamo.reset()
-    # `monkeypatch` would delete the setting afterwards, and so break every later compilation.
-    settings = {"cpp.cxx": ("no-such-compiler",), "force_disable_caches": True}
-    with torch._inductor.config.patch(settings):
-        with pytest.raises(VsodpipeError, match="compile.*--compile") as caught:
-            list(make(updates=1, compile=True).clip(made_clip(6, 2, 16, 24)))
-    assert "\n" not in str(caught.value)

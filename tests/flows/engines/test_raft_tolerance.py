@@ -14,6 +14,8 @@ from vsodpipe import flows
 from vsodpipe.errors import UsageError
 from vsodpipe.flows import job as flow_job
 from vsodpipe.flows.engines.raft import refinement
+from vsodpipe.flows.engines.raft.backend import Backend
+from vsodpipe.flows.engines.raft.cpu.backend import CpuBackend
 from vsodpipe.flows.engines.raft.refinement import PairBatch, Refinement
 from vsodpipe.flows.engines.raft.stream import StreamingRaft
 from vsodpipe.flows.timing import advice, trials
@@ -29,7 +31,7 @@ def state():
 def polls(request, monkeypatch):
     """The batch size at each question to the device, which is asked as often as a CPU or a GPU."""
     if request.param == "gpu":
-        monkeypatch.setattr(refinement, "CPU_POLL_INTERVAL", refinement.GPU_POLL_INTERVAL)
+        monkeypatch.setattr(CpuBackend, "poll_interval", Backend.poll_interval)
     sizes = []
     poll = refinement._poll_stops
     monkeypatch.setattr(refinement, "_poll_stops", lambda x: sizes.append(len(x)) or poll(x))
@@ -58,7 +60,7 @@ def test_each_pair_stops_by_itself_and_leaves_the_batch(polls):
     gains = torch.arange(1.0, 6.0).view(5, 1, 1, 1)
     batch = PairBatch(list(range(5)), torch.zeros(5, 2, 3, 4), torch.zeros(5, 1, 1, 1), [gains])
     refine = Refinement(halve, volume, torch.zeros(1, 2, 3, 4))
-    flow, hidden, counts = refine.run_until_converged(batch, 10, 1.0)
+    flow, hidden, counts = refine.run_until_converged(batch, 10, 1.0, CpuBackend.poll_interval)
     assert counts == [5, 3, 10, 4, 7]
     iterations = torch.tensor(counts).view(5, 1, 1, 1)
     torch.testing.assert_close(flow, volume.targets * (1 - 0.5**iterations))
@@ -95,7 +97,7 @@ def test_flow_is_that_of_as_many_fixed_iterations_in_any_batch(state, polls):
     fixed = flows.create("raft_small", weights=state, updates=3)
     assert_same_flow(*fixed.clip(clip[:2]), expected[0])
     batched = flows.create("raft_small", **options, batch=3)
-    batched._planner._prefers_threads = False
+    batched._network.backend.prefers_threads = False
     assert_same_flow([forward for forward, _ in batched.clip(clip, "both")], expected)
 
 

@@ -1,7 +1,6 @@
 """Each kind of correlation volume, compared with torchvision's."""
 
 from functools import partial
-from unittest import mock
 
 import pytest
 import torch
@@ -10,25 +9,21 @@ from torchvision.models.optical_flow.raft import CorrBlock
 
 from vsodpipe.flows.engines.raft import cells
 from vsodpipe.flows.engines.raft import volume as volumes
+from vsodpipe.flows.engines.raft.backend import Backend
+from vsodpipe.flows.engines.raft.cpu import volume as cpu_volumes
+from vsodpipe.flows.engines.raft.cpu.backend import CpuBackend
 from vsodpipe.flows.engines.raft.stream import EncodedFrame
 
 SIZE = (9, 14)
 CHANNELS = 5
 LEVELS = 3
 RADIUS = 4
-KINDS = {kind: partial(volumes.create_volume, kind) for kind in ("full", "on demand")}
-KINDS["full on a GPU"] = volumes.FullVolume
-
-
-def create_as_on_gpu(pairs, *arguments):
-    """Return the on-demand volume with a GPU's cells and groups, but tensors on the CPU."""
-    with mock.patch.object(cells, "_CPU_CELL_SIDE", cells._GPU_CELL_SIDE):
-        volume = volumes.OnDemandVolume(*arguments)
-    volume._grid._is_cpu = False
-    return volume
-
-
-KINDS["on demand on a GPU"] = create_as_on_gpu
+BACKENDS = {"": CpuBackend("cpu"), " on a GPU": Backend("cpu")}
+KINDS = {
+    kind + place: partial(backend.create_volume, kind)
+    for kind in ("full", "on demand")
+    for place, backend in BACKENDS.items()
+}
 
 
 def encode(features):
@@ -41,9 +36,9 @@ def encode(features):
 @pytest.mark.parametrize("kind", KINDS)
 def test_lookups_equal_those_of_torchvision(kind, has_blocks, monkeypatch):
     if has_blocks:  # as for large frames
-        monkeypatch.setattr(volumes, "_CPU_BLOCK_WINDOWS", 100)
-        monkeypatch.setattr(cells, "_CPU_BLOCK_BYTES", 20_000)
-        monkeypatch.setattr(cells, "GPU_BLOCK_BYTES", 30_000)
+        monkeypatch.setattr(cpu_volumes, "_BLOCK_WINDOWS", 100)
+        monkeypatch.setattr(cpu_volumes._CountingCellGrid, "block_bytes", 20_000)
+        monkeypatch.setattr(cells.CellGrid, "block_bytes", 30_000)
         monkeypatch.setattr(volumes, "_MAX_GRID_SAMPLE_BATCH", 200)
     features = torch.randn(4, CHANNELS, *SIZE)
     frames = [encode(frame) for frame in features]
@@ -99,7 +94,7 @@ def test_lookups_on_demand_equal_the_full_volume_for_any_flow(kind, size, radius
 def test_transpose_in_place(side):
     square = torch.arange(side * side, dtype=torch.float32).view(side, side)
     expected = square.t().clone()
-    volumes._transpose_in_place(square, block=4)
+    cpu_volumes._transpose_in_place(square, block=4)
     assert torch.equal(square, expected)
 
 

@@ -5,7 +5,7 @@ import torch
 import torch.nn.functional as F
 from torch import nn
 
-from vsodpipe.flows.engines.raft import winograd
+from vsodpipe.flows.engines.raft.cpu import winograd
 
 
 @pytest.mark.parametrize("kernel", [(1, 5), (5, 1), (3, 3)])

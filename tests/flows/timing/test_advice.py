@@ -12,8 +12,8 @@ from helpers.raft_clips import network
 from helpers.videos import render_shot, write_file
 from vsodpipe import commands, flows
 from vsodpipe.errors import VsodpipeError
+from vsodpipe.flows.engines.raft import backend as raft_backend
 from vsodpipe.flows.engines.raft import engine as raft_engine
-from vsodpipe.flows.engines.raft import plan as raft_plan
 from vsodpipe.flows.engines.raft.engine import Raft
 from vsodpipe.flows.timing import advice, trials
 from vsodpipe.store.reader import Store
@@ -62,10 +62,10 @@ def machine(monkeypatch):
     monkeypatch.setattr(trials, "time", clock)
     monkeypatch.setattr(Raft, "clip", lambda *given: machine.clip(*given))
     monkeypatch.setattr(raft_engine, "build_network", lambda *_: torch.nn.Identity())
-    monkeypatch.setattr(raft_engine, "StreamingRaft", lambda *_: SimpleNamespace(compile=dict))
+    monkeypatch.setattr(raft_engine, "StreamingRaft", lambda *_: None)
     monkeypatch.setattr(torch.cuda, "empty_cache", lambda: None)
     monkeypatch.setattr(torch.backends.cudnn, "allow_tf32", False)
-    monkeypatch.setattr(raft_plan, "_GPU_VIDEO_PIXELS", 0)  # the batches of full-size frames
+    monkeypatch.setattr(raft_backend, "_VIDEO_PIXELS", 0)  # the batches of full-size frames
     with fake_gpu.computing():
         yield machine
 
@@ -173,10 +173,6 @@ def test_tf32_is_not_tried_as_the_default_and_replaces_no_flow(machine, monkeypa
 
 def test_a_chosen_precision_stays(machine):
     assert list(list_trials(create(precision="tf32"))) == ["--tolerance 0.1"]
-
-
-def test_a_compiled_engine_is_compared_without_compiling(machine):
-    assert list_trials(create(compile=True))["--precision tf32"].factor == pytest.approx(2)
 
 
 def test_a_setting_that_fails_is_shown_as_such(machine):
