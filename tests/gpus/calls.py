@@ -1,4 +1,4 @@
-"""Calls of functions and commands in a process of their own, on the simulated GPUs.
+"""Calls of functions and commands in a process of their own, on real or simulated GPUs.
 
 Each process begins without a CUDA context, and a fault of the runtime ends only that process.
 """
@@ -6,34 +6,44 @@ Each process begins without a CUDA context, and a fault of the runtime ends only
 import importlib
 import os
 import pickle
+import sys
 from pathlib import Path
 from unittest import mock
 
 import pytest
+import torch
 
 from gpus import simulate
 from helpers.zygote import Zygote
 from vsodpipe.cli.main import app
 
 DEVICES = ("cuda:0", "cuda:1")
+IS_REAL = torch.cuda.device_count() > 0 and str(simulate.SIMULATION) not in sys.path
+"""Whether this process sees a real card."""
+GPU = DEVICES[torch.cuda.device_count() != 1]
+"""The device of most tests: the second one if there is one, so that they can watch the first."""
+needs_two_gpus = pytest.mark.skipif(GPU != DEVICES[1], reason="this machine has only one GPU")
+needs_real_gpu = pytest.mark.skipif(not IS_REAL, reason="the simulation has no graphs or Triton")
 
 
 class Crashed(AssertionError):
     """A process has ended with an error or a signal; the message is what it has printed."""
 
 
-def start_zygote(folder, environment):
-    """Return a zygote with the simulated GPUs and `environment`, or skip the test."""
-    if obstacle := simulate.find_obstacle():
-        pytest.skip(obstacle)
-    simulated = simulate.make_environment()
-    changes = {name: value for name, value in simulated.items() if os.environ.get(name) != value}
+def start_zygote(folder, environment, simulates=not IS_REAL):
+    """Return a zygote with `environment`, and the simulated GPUs if asked; or skip the test."""
+    changes = {}
+    if simulates:
+        if obstacle := simulate.find_obstacle():
+            pytest.skip(obstacle)
+        added = simulate.make_environment()
+        changes = {name: value for name, value in added.items() if os.environ.get(name) != value}
     with mock.patch.dict(os.environ, environment | changes, clear=True):
         return Zygote(folder, imports=("pytest", "timm"))
 
 
 class Gpus:
-    """Starts processes in `folder`. They abort at a context on a GPU that they are not `given`.
+    """Starts processes in `folder`. They abort at a context on a simulated GPU that is not `given`.
 
     `given` lists devices as `--device` does. `settings` are the variables of simulate.py, without
     their prefix.
@@ -74,6 +84,8 @@ def _make_variables(given, settings):
 
 def answer_call(file):
     """Replace the call in `file` by its result."""
+    if IS_REAL:  # results are compared with those of a CPU
+        torch.backends.cudnn.allow_tf32 = False
     module, name, arguments = pickle.loads(Path(file).read_bytes())
     result = getattr(importlib.import_module(module), name)(*arguments)
     Path(file).write_bytes(pickle.dumps(result))

@@ -1,13 +1,15 @@
-"""The simulated GPUs, and the files on which their tests work."""
+"""The GPUs, and the files on which their tests work."""
 
 import os
 import shutil
+from contextlib import ExitStack
+from functools import cache
 
 import pytest
 
 
 @pytest.fixture(scope="session")
-def gpu_zygote(tmp_path_factory):
+def get_zygote(tmp_path_factory):
     from gpus.calls import start_zygote
 
     environment = os.environ | {
@@ -15,24 +17,41 @@ def gpu_zygote(tmp_path_factory):
         "HF_HOME": str(tmp_path_factory.mktemp("hub")),
         "TORCH_HOME": str(tmp_path_factory.mktemp("torch")),
     }
-    with start_zygote(tmp_path_factory.mktemp("gpus"), environment) as zygote:
-        yield zygote
+    with ExitStack() as zygotes:
+        yield cache(
+            lambda simulates: zygotes.enter_context(
+                start_zygote(tmp_path_factory.mktemp("gpus"), environment, simulates)
+            )
+        )
 
 
 @pytest.fixture(scope="session")
-def project_once(gpu_zygote, tmp_path_factory):
-    from gpus.calls import Gpus
+def project_once(get_zygote, tmp_path_factory):
+    from gpus.calls import IS_REAL, Gpus
     from gpus.project import create_project
 
     folder = tmp_path_factory.mktemp("project")
-    Gpus(gpu_zygote, folder).call(create_project, given="cpu")
+    Gpus(get_zygote(not IS_REAL), folder).call(create_project, given="cpu")
     return folder
 
 
 @pytest.fixture
-def gpus(gpu_zygote, project_once, tmp_path):
-    """Runs functions and commands in `tmp_path`, which has the files of `create_project`."""
+def project(project_once, tmp_path):
+    """`tmp_path`, with the files of `create_project`."""
+    return shutil.copytree(project_once, tmp_path, symlinks=True, dirs_exist_ok=True)
+
+
+@pytest.fixture
+def gpus(get_zygote, project):
+    """Runs functions and commands in `project`, on a real card if there is one."""
+    from gpus.calls import IS_REAL, Gpus
+
+    return Gpus(get_zygote(not IS_REAL), project)
+
+
+@pytest.fixture
+def simulator(get_zygote, project):
+    """The same, always on the simulated GPUs: for faults, limits and counts that only they have."""
     from gpus.calls import Gpus
 
-    shutil.copytree(project_once, tmp_path, symlinks=True, dirs_exist_ok=True)
-    return Gpus(gpu_zygote, tmp_path)
+    return Gpus(get_zygote(True), project)

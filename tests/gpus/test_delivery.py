@@ -8,6 +8,7 @@ import pytest
 import torch
 
 import vsodpipe as vp
+from gpus.calls import GPU
 from gpus.project import RAFT, PixelNet, assert_same_arrays, make_frames
 from vsodpipe.errors import DataError
 from vsodpipe.runtime import devices
@@ -39,7 +40,7 @@ def count_frames_before_first_map(device, options):
 def test_a_camera_waits_for_no_batch(gpus):
     one_by_one = {"batch_size": 1, "batch": 1}
     least = gpus.call(count_frames_before_first_map, "cpu", one_by_one, given="cpu")
-    for device in ("cpu", "cuda:1"):
+    for device in ("cpu", GPU):
         assert gpus.call(count_frames_before_first_map, device, {}, given=device) == least
     assert gpus.call(count_frames_before_first_map, device, {"max_side": 96}, given=device) == least
     assert gpus.call(count_frames_before_first_map, device, {"batch_size": 9}, given=device) > least
@@ -59,7 +60,7 @@ def count_frames_before_each_result(device, result):
 def test_each_live_result_comes_as_early_as_on_a_cpu(gpus, result):
     found, expected = (
         gpus.call(count_frames_before_each_result, device, result, given=device)
-        for device in ("cuda:1", "cpu")
+        for device in (GPU, "cpu")
     )
     assert found == expected and expected[0] < 14
 
@@ -84,7 +85,7 @@ def deliver_until_error(device, result):
 @pytest.mark.parametrize(("result", "least"), [("flow", 18), ("maps", 10), ("live", 10)])
 def test_a_gpu_delivers_as_much_as_a_cpu_before_a_corrupt_frame(gpus, result, least):
     expected = gpus.call(deliver_until_error, "cpu", result, given="cpu")
-    found = gpus.call(deliver_until_error, "cuda:1", result, given="cuda:1")
+    found = gpus.call(deliver_until_error, GPU, result, given=GPU)
     assert len(expected) >= least
     assert_same_arrays(found, expected, 2e-3)
 
@@ -96,8 +97,8 @@ def download_before_later_work():
     return float(wait_for_copy()), later_work.query()
 
 
-def test_a_download_does_not_wait_for_later_work(gpus):
-    assert gpus.call(download_before_later_work, given="cuda:1") == (0.5, False)
+def test_a_download_does_not_wait_for_later_work(simulator):
+    assert simulator.call(download_before_later_work, given="cuda:1") == (0.5, False)
 
 
 def count_copies_of_flow():
@@ -109,8 +110,8 @@ def count_copies_of_flow():
     return {name: count - before[name] for name, count in simulated_gpus.read_counts().items()}
 
 
-def test_flow_copies_asynchronously_and_never_waits_for_a_whole_stream(gpus):
-    counts = gpus.call(count_copies_of_flow, given="cuda:1")
+def test_flow_copies_asynchronously_and_never_waits_for_a_whole_stream(simulator):
+    counts = simulator.call(count_copies_of_flow, given="cuda:1")
     assert counts["uploads"] >= 7 and (counts["downloads"], counts["stream_waits"]) == (3, 0)
 
 
@@ -129,6 +130,6 @@ def predict_overlapping_clips(device):
 
 
 def test_maps_of_overlapping_clips_wait_for_the_queued_batch(gpus):
-    found, expected = (gpus.call(predict_overlapping_clips, d, given=d) for d in ("cuda:1", "cpu"))
+    found, expected = (gpus.call(predict_overlapping_clips, d, given=d) for d in (GPU, "cpu"))
     assert len(expected) == 8
     assert_same_arrays(found, expected, 1e-4)

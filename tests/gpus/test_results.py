@@ -1,4 +1,4 @@
-"""Each job gives the CPU's result on cuda:1, and leaves cuda:0 alone; planted faults do not.
+"""Each job gives the CPU's result on one GPU, and leaves the other alone; planted faults do not.
 
 A job takes a device and a name for its outputs, and returns arrays.
 """
@@ -15,7 +15,7 @@ import pytest
 import torch
 
 import vsodpipe as vp
-from gpus.calls import Crashed, run_command
+from gpus.calls import GPU, Crashed, needs_two_gpus, run_command
 from gpus.project import (
     MANIFEST,
     RAFT,
@@ -64,6 +64,7 @@ def compute_flow_in_python(device, name):
 
 def write_flow_files(device, name, *more_options):
     options = ("--device", device, "--batch", 2, "--direction", "both", "--format", "flo")
+    options += ("--precision", "fp32")  # also on a worker
     run_command("flow", "clip.mp4", "--out", name, *options, *RAFT_OPTIONS, *more_options)
     return [np.fromfile(file, np.float32)[3:] for file in sorted(Path(name).rglob("*.flo"))]
 
@@ -125,7 +126,7 @@ def train_without_enough_memory(device, name):
 
     def allocate_activations(module, inputs):
         if inputs[0].is_cuda and len(inputs[0]) > 2:
-            torch.empty(2**34, device=device)
+            torch.empty(2**40, device=device)
 
     with torch.nn.modules.module.register_module_forward_pre_hook(allocate_activations):
         weights = train_network(device, name) + predict_dataset(device, f"{name}_maps")
@@ -175,7 +176,7 @@ def run_out_of_memory(device, name):
 
     def compute_greedily(*arguments):
         if next(calls) == 1 and device != "cpu":
-            torch.empty(2**34, device=device)
+            torch.empty(2**40, device=device)
         return compute_flow(*arguments)
 
     options = {"device": device, "batch": 4, **RAFT}
@@ -211,14 +212,14 @@ COPYING_JOBS = (write_flow_files, load_batches, train_network, predict_dataset)
 @pytest.mark.parametrize("job", TOLERANCES)
 def test_a_gpu_gives_the_result_of_the_cpu(gpus, job):
     expected = gpus.call(job, "cpu", "on_cpu", given="cpu")
-    found = gpus.call(job, "cuda:1", "on_gpu", given="cuda:1")
+    found = gpus.call(job, GPU, "on_gpu", given=GPU)
     assert_same_arrays(found, expected, TOLERANCES[job])
     assert "cannot pin" not in gpus.printed
 
 
 def test_a_worker_of_a_cluster_uses_only_its_gpu(gpus):
     expected = gpus.call(write_flow_files, "cpu", "on_cpu", given="cpu")
-    found = gpus.call(write_flow_files, "cuda:1", "on_gpu", "--cluster", "local:1", given="cuda:1")
+    found = gpus.call(write_flow_files, GPU, "on_gpu", "--cluster", "local:1", given=GPU)
     assert_same_arrays(found, expected, EXACT)
 
 
@@ -230,11 +231,12 @@ def compute_flow_in_precision(device, precision):
 @pytest.mark.parametrize("precision", ["bf16", "fp16"])
 def test_flow_in_half_precision_is_close_to_that_in_fp32(gpus, precision):
     expected = gpus.call(compute_flow_in_precision, "cpu", "fp32", given="cpu")
-    found = gpus.call(compute_flow_in_precision, "cuda:1", precision, given="cuda:1")
+    found = gpus.call(compute_flow_in_precision, GPU, precision, given=GPU)
     assert found.dtype == np.float32
     assert 1e-5 < np.abs(found - expected).mean() / np.abs(expected).mean() < 0.05
 
 
+@needs_two_gpus
 def test_two_gpus_share_the_videos_of_a_dataset(gpus):
     expected = gpus.call(predict_dataset, "cpu", "on_cpu", given="cpu")
     found = gpus.call(predict_dataset, "cuda:0,cuda:1", "on_gpus", given="cuda:0,cuda:1")
@@ -243,11 +245,11 @@ def test_two_gpus_share_the_videos_of_a_dataset(gpus):
 
 @pytest.mark.parametrize("pinned_bytes", [SCALAR_BYTES, 2**17])
 @pytest.mark.parametrize("job", COPYING_JOBS)
-def test_a_job_goes_on_without_pinned_memory_and_says_so_once(gpus, job, pinned_bytes):
-    expected = gpus.call(job, "cpu", "on_cpu", given="cpu")
-    found = gpus.call(job, "cuda:1", "on_gpu", given="cuda:1", pinned_bytes=pinned_bytes)
+def test_a_job_goes_on_without_pinned_memory_and_says_so_once(simulator, job, pinned_bytes):
+    expected = simulator.call(job, "cpu", "on_cpu", given="cpu")
+    found = simulator.call(job, "cuda:1", "on_gpu", given="cuda:1", pinned_bytes=pinned_bytes)
     assert_same_arrays(found, expected, TOLERANCES[job])
-    assert gpus.printed.count("Continuing without pinned memory") == 1
+    assert simulator.printed.count("Continuing without pinned memory") == 1
 
 
 def start_faulty_download(tensor, fault):
@@ -296,30 +298,30 @@ def run_with_fault(job_name, fault):
         (predict_dataset, "no_wait", "Segmentation fault"),
     ],
 )
-def test_a_planted_fault_is_found(gpus, job, fault, message):
+def test_a_planted_fault_is_found(simulator, job, fault, message):
     with pytest.raises(Crashed, match=message):
-        gpus.call(run_with_fault, job.__name__, fault, given="cuda:1")
+        simulator.call(run_with_fault, job.__name__, fault, given="cuda:1")
 
 
-def test_a_download_without_a_fault_passes_that_test(gpus, tmp_path):
-    gpus.call(run_with_fault, "write_flow_files", "none", given="cuda:1")
+def test_a_download_without_a_fault_passes_that_test(simulator, tmp_path):
+    simulator.call(run_with_fault, "write_flow_files", "none", given="cuda:1")
     assert len(list((tmp_path / "on_gpu").rglob("*.flo"))) == 16
 
 
 def observe_tf32(precision):
     observed, cudnn = set(), torch.backends.cudnn
-    convolve = torch.nn.Conv2d._conv_forward
+    convolve = torch.nn.functional.conv2d
 
-    def observe(*arguments):
+    def observe(*arguments, **keywords):
         observed.add(cudnn.conv.fp32_precision == "tf32")
-        return convolve(*arguments)
+        return convolve(*arguments, **keywords)
 
-    options = {"device": "cuda:1", "precision": precision, **RAFT}
-    with mock.patch.object(torch.nn.Conv2d, "_conv_forward", observe):
+    options = {"device": GPU, "precision": precision, **RAFT}
+    with mock.patch.object(torch.nn.functional, "conv2d", observe):
         list(vp.optical_flow(make_frames(0, 2), "raft_small", **options))
     return observed
 
 
 @pytest.mark.parametrize("precision", ["fp32", "tf32"])
 def test_the_precision_of_raft_sets_the_switch_of_tf32(gpus, precision):
-    assert gpus.call(observe_tf32, precision, given="cuda:1") == {precision == "tf32"}
+    assert gpus.call(observe_tf32, precision, given=GPU) == {precision == "tf32"}

@@ -5,6 +5,7 @@ import pytest
 import torch
 
 import vsodpipe as vp
+from gpus.calls import GPU, needs_two_gpus
 from gpus.project import MANIFEST, RAFT, RAFT_OPTIONS, PixelNet, fit_network, make_frames
 from vsodpipe.runtime import pinned_memory
 from vsodpipe.stream.batching.buffers import view_as_tensor
@@ -16,14 +17,14 @@ TRAIN = ("train", "net.py:Cached", "--manifest", MANIFEST, "--run", "new", *SHOR
 
 
 @pytest.mark.parametrize("device", ["cuda:1", "cpu"])
-def test_both_remedies_for_a_full_gpu_work(gpus, tmp_path, device):
+def test_both_remedies_for_a_full_gpu_work(simulator, tmp_path, device):
     with pytest.raises(AssertionError, match="choose another GPU.*use --device cpu"):
-        gpus.run(*TRAIN, given="cuda:0", full=0)
-    gpus.run(*TRAIN, "--device", device, given="cuda:0,cuda:1", full=0)
+        simulator.run(*TRAIN, given="cuda:0", full=0)
+    simulator.run(*TRAIN, "--device", device, given="cuda:0,cuda:1", full=0)
     assert (tmp_path / "new/checkpoints/last.pt").exists()
 
 
-@pytest.mark.parametrize("device", ["cuda:1", "cpu"])
+@pytest.mark.parametrize("device", [GPU, "cpu"])
 @pytest.mark.parametrize(
     ("words", "output"),
     [
@@ -43,15 +44,16 @@ def test_a_command_uses_only_its_device(gpus, words, output, device):
     ("words", "output"),
     [
         (("doctor",), "cuda:1 simulated GPU"),
+        (("doctor",), "because cuDNN is turned off"),
         (("inspect", "run", "--network", "net.py:Net"), "Net"),
         (("flow", "clip.mp4", "--engine", "dis"), "dis"),
         (("stats", "data.zarr"), "v1"),
     ],
-    ids=["doctor", "inspect", "dis", "stats"],
+    ids=["doctor", "triton", "inspect", "dis", "stats"],
 )
-def test_a_command_without_a_network_uses_no_gpu(gpus, words, output):
-    gpus.run(*words, given="cpu")
-    assert output in gpus.printed
+def test_a_command_without_a_network_uses_no_gpu(simulator, words, output):
+    simulator.run(*words, given="cpu")
+    assert output in simulator.printed
 
 
 def call_in_turn(device):
@@ -72,7 +74,7 @@ def call_in_turn(device):
 
 
 def test_calls_from_python_leave_the_current_device_without_a_context_there(gpus):
-    assert gpus.call(call_in_turn, "cuda:1", given="cuda:1") == [0] * 5
+    assert gpus.call(call_in_turn, GPU, given=GPU) == [0] * 5
 
 
 def call_on_current_device():
@@ -80,6 +82,7 @@ def call_on_current_device():
     return call_in_turn("cuda")
 
 
+@needs_two_gpus
 def test_plain_cuda_is_the_current_device_of_the_caller(gpus):
     assert gpus.call(call_on_current_device, given="cuda:1") == [1] * 5
 
@@ -99,8 +102,8 @@ def load_before_any_context():
     return sum(len(batch["img"]) for batch in vp.VideoLoader(dataset, 4))
 
 
-def test_a_loader_creates_no_context(gpus):
-    assert gpus.call(load_before_any_context, given="cpu") == 22
+def test_a_loader_creates_no_context(simulator):
+    assert simulator.call(load_before_any_context, given="cpu") == 22
 
 
 class CachingDataset(vp.VideoDataset):
@@ -129,13 +132,13 @@ def load_with_and_without_pinning(workers, transform):
 
 @pytest.mark.parametrize("transform", [None, dict])
 @pytest.mark.parametrize("workers", [0, 1])
-def test_only_the_batches_of_a_loader_that_may_pin_are_pinned(gpus, workers, transform):
-    result = gpus.call(load_with_and_without_pinning, workers, transform, given="cuda:1")
+def test_only_the_batches_of_a_loader_that_may_pin_are_pinned(simulator, workers, transform):
+    result = simulator.call(load_with_and_without_pinning, workers, transform, given="cuda:1")
     assert result == (0, {True})
 
 
 def keep_samples_in_a_transform():
-    torch.ones(1, device="cuda:1")
+    torch.ones(1, device=GPU)
     kept = []
     dataset = vp.VideoDataset("data.zarr", transform=lambda s: kept.extend(s.values()) or s)
     batches = list(vp.VideoLoader(dataset, 4))
@@ -143,7 +146,7 @@ def keep_samples_in_a_transform():
 
 
 def test_samples_that_a_transform_keeps_hold_no_pinned_memory(gpus):
-    assert gpus.call(keep_samples_in_a_transform, given="cuda:1") == ({False}, {True})
+    assert gpus.call(keep_samples_in_a_transform, given=GPU) == ({False}, {True})
 
 
 class RedChannel(torch.nn.Module):
@@ -152,22 +155,22 @@ class RedChannel(torch.nn.Module):
 
 
 def predict_without_weights():
-    predictor = vp.Predictor(RedChannel(), device="cuda:1", size=(32, 32))
+    predictor = vp.Predictor(RedChannel(), device=GPU, size=(32, 32))
     return len(list(predictor(make_frames(0, 3))))
 
 
 def test_a_network_without_weights_uses_only_its_device(gpus):
-    assert gpus.call(predict_without_weights, given="cuda:1") == 3
+    assert gpus.call(predict_without_weights, given=GPU) == 3
 
 
 def predict_on_the_device_of_a_module():
-    module = PixelNet().to("cuda:1")
+    module = PixelNet().to(GPU)
     maps = list(vp.Predictor(module, size=(32, 32))(make_frames(0, 3)))
     return len(maps), str(module.head.weight.device)
 
 
 def test_a_predictor_leaves_a_module_on_its_gpu(gpus):
-    assert gpus.call(predict_on_the_device_of_a_module, given="cuda:1") == (3, "cuda:1")
+    assert gpus.call(predict_on_the_device_of_a_module, given=GPU) == (3, GPU)
 
 
 def read_a_number_after_pinning(size):
@@ -176,13 +179,15 @@ def read_a_number_after_pinning(size):
     return number.item(), blocks[0].is_pinned(), blocks[2].is_pinned()
 
 
-def test_torch_can_read_a_number_when_pinned_memory_is_used_up(gpus):
-    result = gpus.call(read_a_number_after_pinning, 4096, given="cuda:1", pinned_bytes=2 * 4096)
+def test_torch_can_read_a_number_when_pinned_memory_is_used_up(simulator):
+    result = simulator.call(
+        read_a_number_after_pinning, 4096, given="cuda:1", pinned_bytes=2 * 4096
+    )
     assert result == (0.5, True, False)
 
 
 def keep_results():
-    options = {"engine": "raft_small", "device": "cuda:1", **RAFT}
+    options = {"engine": "raft_small", "device": GPU, **RAFT}
     frames = make_frames(0, 3)
     unpadded = [cv2.resize(frame, (128, 128)) for frame in frames]
     arrays = [*vp.optical_flow(frames, **options), *vp.optical_flow(unpadded, **options)]
@@ -191,11 +196,11 @@ def keep_results():
 
 
 def test_flow_and_saliency_maps_hold_no_pinned_memory(gpus):
-    assert gpus.call(keep_results, given="cuda:1") == [False] * 7
+    assert gpus.call(keep_results, given=GPU) == [False] * 7
 
 
 def view_a_pinned_slice():
-    torch.zeros(1, device="cuda:1")
+    torch.zeros(1, device=GPU)
     array = pinned_memory.allocate_tensor([6], torch.int32).numpy()
     array[:] = range(6)
     tensor = view_as_tensor(array[4:])
@@ -203,19 +208,19 @@ def view_a_pinned_slice():
 
 
 def test_a_slice_of_a_pinned_batch_has_its_own_values(gpus):
-    assert gpus.call(view_a_pinned_slice, given="cuda:1") == ([4, 5], True)
+    assert gpus.call(view_a_pinned_slice, given=GPU) == ([4, 5], True)
 
 
 def keeps_random_state():
-    torch.zeros(1, device="cuda:1")
+    torch.zeros(1, device=GPU)
     torch.cuda.manual_seed_all(123)
     before = torch.cuda.get_rng_state(1)
-    fit_network("Net", "new", "cuda:1")
+    fit_network("Net", "new", GPU)
     return before.equal(torch.cuda.get_rng_state(1))
 
 
 def test_a_training_leaves_the_generator_of_the_gpu_as_it_was(gpus):
-    assert gpus.call(keeps_random_state, given="cuda:1")
+    assert gpus.call(keeps_random_state, given=GPU)
 
 
 def list_errors_of_a_full_gpu():
@@ -230,6 +235,6 @@ def list_errors_of_a_full_gpu():
     return errors
 
 
-def test_calls_from_python_name_the_remedy_for_a_full_gpu(gpus):
-    errors = gpus.call(list_errors_of_a_full_gpu, given="cuda:0", full=0)
+def test_calls_from_python_name_the_remedy_for_a_full_gpu(simulator):
+    errors = simulator.call(list_errors_of_a_full_gpu, given="cuda:0", full=0)
     assert all(error.endswith("or device='cpu'.") for error in errors)

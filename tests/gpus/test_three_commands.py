@@ -22,7 +22,7 @@ from vsodpipe.models.networks import dbsnet
 pytestmark = pytest.mark.cuda
 
 MOBILEVIT = "timm/mobilevit_s.cvnets_in1k"
-USED_GPU = "results came from the GPU"
+USED_GPU = "the GPU has been used"
 VIDEOS = {"train": {"bear": 5, "bus": 4}, "val": {"dog": 4}}
 
 
@@ -55,9 +55,7 @@ def write_weights(folder):
 
 
 def report_use_of_gpu():
-    import simulated_gpus
-
-    if simulated_gpus.read_counts()["downloads"]:
+    if torch.cuda.is_initialized() and torch.cuda.max_memory_allocated():
         print(USED_GPU, flush=True)
 
 

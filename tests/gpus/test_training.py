@@ -11,7 +11,7 @@ from unittest import mock
 import pytest
 import torch
 
-from gpus.calls import run_command
+from gpus.calls import GPU, run_command
 from gpus.project import MANIFEST, assert_same_arrays, fit_network, read_weights
 from vsodpipe import models
 from vsodpipe.train.state import TrainState
@@ -61,26 +61,26 @@ def assert_has_trained(observed, steps):
 @pytest.mark.parametrize("network", NETWORKS)
 def test_a_network_trains_in_the_precision_of_its_recipe(gpus, network):
     precision = models.stages(network)[models.load(network).CHAIN[-1]].precision
-    observed = gpus.call(train_briefly, network, "cuda:1", precision, 2, given="cuda:1")
+    observed = gpus.call(train_briefly, network, GPU, precision, 2, given=GPU)
     assert_has_trained(observed, 2)
-    assert f"cuda:1, {'bf16' if network == 'dbsnet' else 'tf32'}" in gpus.printed
+    assert f"{GPU}, {'bf16' if network == 'dbsnet' else 'tf32'}" in gpus.printed
     assert set(observed["scales"]) == {1}
 
 
 @pytest.mark.parametrize("network", NETWORKS)
 def test_loss_and_gradients_in_fp32_are_those_of_the_cpu(gpus, network):
     expected = gpus.call(train_briefly, network, "cpu", "fp32", 1, given="cpu")
-    found = gpus.call(train_briefly, network, "cuda:1", "fp32", 1, given="cuda:1")
+    found = gpus.call(train_briefly, network, GPU, "fp32", 1, given=GPU)
     assert found["losses"] == pytest.approx(expected["losses"], rel=1e-4)
     error = (found["gradients"][0] - expected["gradients"][0]).norm()
     assert error < 1e-2 * expected["gradients"][0].norm()
 
 
-def test_a_card_without_bf16_trains_with_loss_scaling(gpus):
+def test_a_card_without_bf16_trains_with_loss_scaling(simulator):
     arguments = ("ianet", "cuda:1", "auto", 2)
-    observed = gpus.call(train_briefly, *arguments, given="cuda:1", capability=WITHOUT_BF16)
+    observed = simulator.call(train_briefly, *arguments, given="cuda:1", capability=WITHOUT_BF16)
     assert_has_trained(observed, 2)
-    assert "cuda:1, fp16" in gpus.printed and "continuing in fp32" not in gpus.printed
+    assert "cuda:1, fp16" in simulator.printed and "continuing in fp32" not in simulator.printed
     assert min(observed["scales"]) > 1
 
 
@@ -111,22 +111,23 @@ def finish_training(device, precision):
     ("precision", "capability", "tolerance"), [("fp32", 86, 1e-4), ("auto", WITHOUT_BF16, 1e-2)]
 )
 def test_a_run_resumes_on_the_cpu_and_back(gpus, tmp_path, precision, capability, tolerance):
-    on_gpu = {"given": "cuda:1", "capability": capability}
-    assert gpus.call(train_until_signal, "cuda:1", precision, 2, **on_gpu) == 2
+    """A real card keeps its own capability."""
+    on_gpu = {"given": GPU, "capability": capability}
+    assert gpus.call(train_until_signal, GPU, precision, 2, **on_gpu) == 2
     assert gpus.call(train_until_signal, "cpu", precision, 2, given="cpu") == 4
-    losses, weights = gpus.call(finish_training, "cuda:1", precision, **on_gpu)
+    losses, weights = gpus.call(finish_training, GPU, precision, **on_gpu)
     assert losses == pytest.approx(read_losses(tmp_path / "run"), abs=tolerance)
     assert_same_arrays(weights, gpus.call(read_weights, "Net", "run", given="cpu"), tolerance)
 
 
 @pytest.mark.parametrize("precision", ["fp16", "tf32"])
 def test_a_run_resumes_on_a_device_without_its_precision(gpus, precision):
-    gpus.call(train_until_signal, "cuda:1", precision, 2, given="cuda:1")
+    gpus.call(train_until_signal, GPU, precision, 2, given=GPU)
     assert gpus.call(train_until_signal, "cpu", precision, 2, given="cpu") == 4
     assert f"cpu has no {precision}, so the run continues in fp32" in gpus.printed
     assert "cpu, fp32" in gpus.printed
-    losses, _ = gpus.call(finish_training, "cuda:1", precision, given="cuda:1")
-    assert len(losses) == 6 and f"cuda:1, {precision}" in gpus.printed
+    losses, _ = gpus.call(finish_training, GPU, precision, given=GPU)
+    assert len(losses) == 6 and f"{GPU}, {precision}" in gpus.printed
 
 
 def list_scales_around_a_resume():
@@ -144,6 +145,8 @@ def list_scales_around_a_resume():
     return scales
 
 
-def test_a_resumed_run_keeps_its_loss_scale(gpus):
-    first, second = gpus.call(list_scales_around_a_resume, given="cuda:1", capability=WITHOUT_BF16)
+def test_a_resumed_run_keeps_its_loss_scale(simulator):
+    first, second = simulator.call(
+        list_scales_around_a_resume, given="cuda:1", capability=WITHOUT_BF16
+    )
     assert first != second == 8
