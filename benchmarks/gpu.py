@@ -1,389 +1,447 @@
-"""What a GPU makes of flow, inference, training and streaming, as Markdown tables.
+"""What a GPU makes of flow, inference and training, beside its peers, as Markdown tables.
 
-    python benchmarks/gpu.py [--device cuda] > gpu.md
-    python benchmarks/gpu.py --device cpu --small        the same code on tiny sizes
+    python benchmarks/gpu.py > gpu.md
+    python benchmarks/gpu.py flow jobs --baseline PYTHON   two tables, also with that vsodpipe
+    python benchmarks/gpu.py precision --weights raft-small.pth --videos DAVIS/JPEGImages/480p
+    python benchmarks/gpu.py --device cpu --small          the same code on tiny sizes
 
-Flow, masks and logits are compared with those of the CPU first, with flow in fp32; if they differ,
-their row says so and the exit code is 1. "Idle" is the share of the time in which the device
-computed nothing, by torch's profiler. The clips are synthetic. Inference uses the weights that come
-with vsodpipe and the downloads of `objects`; all other weights are random.
+It needs no network. Clips are synthetic and weights are random, except in the table `precision`,
+which needs its two options, and for the network `motion`. Rows with localcorr need that package.
 
-The engine is measured in each precision that the GPU has. torchvision's loop always runs under
-PyTorch's defaults, which since Ampere compute convolutions in TF32. So do all variants in the table
-of batches, whose frames and flow stay on the device.
-
-The table of jobs runs whole commands on a video file. It has the CPU time of the thread that
-launches the kernels, beside its floor: that of `FlowEstimator` on frames that are on the device.
+A row that fails or gives a wrong result says so, and the others go on; the exit code is then 1.
+"Idle" is the share of the time in which the device computed nothing, by torch's profiler.
 """
 
 import argparse
-import json
+import gc
 import math
 import platform
+import shlex
 import statistics
+import subprocess
 import sys
 import tempfile
 import time
 from collections import deque
-from collections.abc import Callable
-from contextlib import chdir
-from dataclasses import replace
-from functools import partial
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import chdir, contextmanager
+from functools import cache, partial
+from importlib.util import find_spec
 from itertools import product
 from pathlib import Path
 
+import av
+import cv2
 import numpy as np
+import psutil
 import torch
-from feeding import write_video
-from flow import build_untrained_raft, compute_reference_flow, is_same_flow, make_frames
+import torch.nn.functional as F
+from flow import build_untrained_raft
+from gpu_peers import prepare_torchvision, prepare_tuned_script
+from torch import Tensor
 
-from timing import measure_variants
-from vsodpipe import FlowEstimator, commands, flows, models, optical_flow, raft, synthetic
-from vsodpipe.datasets import catalogue
-from vsodpipe.flows import job as flow_job
-from vsodpipe.flows.engines.raft.engine import ENGINES
+from vsodpipe import FlowEstimator, Predictor, commands, flows, optical_flow, raft, synthetic
 from vsodpipe.io import images
 from vsodpipe.io.files import write_bytes
-from vsodpipe.manifest.source import Source, read_manifest
-from vsodpipe.models import outputs, recipe
-from vsodpipe.models.recipe import Stage
-from vsodpipe.pack import job as pack_job
-from vsodpipe.predict.predictor import Predictor
-from vsodpipe.resolve.dataset import Dataset
-from vsodpipe.runtime import cores, devices, torch_precision
-from vsodpipe.runtime.progress import Reporter
-from vsodpipe.store.settings import PackSettings
-from vsodpipe.stream.loader import loader
-from vsodpipe.train import job as train_job
-from vsodpipe.train import stage_data as train_data
-from vsodpipe.train.packing import pack_missing_stores
-from vsodpipe.train.settings import Job
-from vsodpipe.train.step import move_to_device
+from vsodpipe.runtime import cores, devices
+from vsodpipe.runtime.torch_precision import convolution_precision
 
-QUIET = Reporter(quiet=True)
-SPLIT = "MADE_train"
-PREDICTORS = (("objects", "dis"), ("motion", "dis"), ("motion", "raft_small"))
-"""Networks and their flow engines; RAFT shares the device with the network."""
+LARGE = "raft_large"
+PEER_PIXELS = 2**22
+"""Pixels in a batch of a peer: 10 pairs of 480p, or 2 of 1080p."""
+MAX_ERROR = 0.02
+"""Mean difference from torchvision's flow in fp32, as a share of its mean magnitude."""
 LEAST_IOU = 0.98
 """Of the masks of a device with those of the CPU."""
-MAX_TF32_ERROR = 0.02
-"""Mean difference from torchvision's flow on the same device, as a share of its mean magnitude."""
-unequal: list[str] = []
-"""Networks that give other results than on the CPU."""
+JOB_CORES = 8
+GIB = 2**30
+Options = argparse.Namespace
+failed_rows: list[str] = []
 
 
 def main() -> None:
     parser = argparse.ArgumentParser(
         description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
     )
+    parser.add_argument("tables", nargs="*", choices=list(TABLES), help="default: all")
     parser.add_argument("--device", default="auto")
     parser.add_argument("--small", action="store_true", help="tiny sizes: does all of it run?")
-    chosen = parser.parse_args()
-    device = devices.resolve_device(chosen.device)
-    if device == "cpu" and not chosen.small:
+    parser.add_argument("--no-peers", action="store_true", help="measure only vsodpipe")
+    parser.add_argument("--baseline", metavar="PYTHON", help="also measure its vsodpipe")
+    parser.add_argument("--weights", type=Path, help="the trained raft-small.pth")
+    parser.add_argument("--videos", type=Path, help="a folder with a folder of frames for each")
+    options = parser.parse_args()
+    device = options.device = devices.resolve_device(options.device)
+    if device == "cpu" and not options.small:
         sys.exit("there is no GPU here. Use --device cpu --small to try the benchmark itself.")
+    options.updates = 1 if options.small else 20
     name = torch.cuda.get_device_name(device) if device.startswith("cuda") else device
-    print(f"{name}, {platform.machine()}, {cores.count_cores()} cores, torch {torch.__version__}\n")
-    print_flow_table(device, chosen.small)
-    print_batch_table(device, chosen.small)
-    with tempfile.TemporaryDirectory() as folder:
-        print_job_table(Path(folder), device, chosen.small)
-    print_inference_table(device, chosen.small)
-    with tempfile.TemporaryDirectory() as folder:
-        source = write_dataset(Path(folder), chosen.small)
-        print_training_table(source, Path(folder), device, chosen.small)
-        print_streaming_table(source, device, chosen.small)
-    if unequal:
-        sys.exit(f"{device} and the CPU differ for {', '.join(unequal)}")
+    print(f"{name}, {platform.machine()}, {cores.count_cores()} cores, torch {torch.__version__}")
+    for table in options.tables or TABLES:
+        start = time.perf_counter()
+        TABLES[table](options)
+        print(f"{table}: {time.perf_counter() - start:.0f} s", file=sys.stderr, flush=True)
+    if options.baseline:
+        print("\nThe baseline:\n", flush=True)
+        command = [*shlex.split(options.baseline), *sys.argv, "--no-peers", "--baseline="]
+        if subprocess.run(command).returncode:
+            failed_rows.append("the baseline")
+    if failed_rows:
+        sys.exit(f"failed: {'; '.join(failed_rows)}")
+
+
+def print_header(*titles: str) -> None:
+    print(f"\n| {' | '.join(titles)} |\n| --- |{' ---: |' * (len(titles) - 1)}", flush=True)
+
+
+@contextmanager
+def print_row(title: str, device: str) -> Iterator[list[str]]:
+    """Yield a list for the cells of a row, and print it afterwards, or else the block's error."""
+    cells: list[str] = []
+    try:
+        yield cells
+    except Exception as error:
+        failed_rows.append(title)
+        cells.append(f"failed: {type(error).__name__}: {' '.join(str(error).split())[:300]}")
+    print(f"| {' | '.join([title, *cells])} |", flush=True)
+    gc.collect()
+    devices.free_cache(device)
+
+
+def measure_call(run: Callable[[], object], device: str) -> float:
+    """Return the seconds until the device has finished `run`."""
+    start = time.perf_counter()
+    run()
+    if device != "cpu":
+        torch.accelerator.synchronize()
+    return time.perf_counter() - start
+
+
+def measure_median(run: Callable[[], object], options: Options) -> float:
+    """Return the median seconds of three or more calls, which fill half a second."""
+    seconds = [measure_call(run, options.device)]
+    while not options.small and (len(seconds) < 3 or sum(seconds) < 0.5):
+        seconds.append(measure_call(run, options.device))
+    return statistics.median(seconds)
 
 
 def measure_idle_share(run: Callable[[], object], device: str) -> str:
     """Return the share of the time of `run` in which the GPU computed nothing."""
-    kind = torch.device(device).type
-    activity = getattr(torch.profiler.ProfilerActivity, kind.upper(), None)
-    if kind == "cpu" or activity is None:  # the profiler does not know Apple's GPUs
+    if not device.startswith("cuda"):
         return "unknown"
-    with torch.profiler.profile(activities=[activity]) as profile:
-        start = time.perf_counter()
-        run()
-        synchronize_device(device)
-        seconds = time.perf_counter() - start
-    spans = sorted(
-        (event.time_range.start, event.time_range.end)
-        for event in profile.events()
-        if event.device_type.name == kind.upper()
-    )
-    busy = 0.0
-    last = -math.inf
+    with torch.profiler.profile(activities=[torch.profiler.ProfilerActivity.CUDA]) as profile:
+        seconds = measure_call(run, device)
+    events = profile.profiler.kineto_results.events()  # `profile.events` would take minutes
+    spans = sorted((e.start_ns(), e.end_ns()) for e in events if e.device_type().name == "CUDA")
+    busy = last = 0
     for start, end in spans:  # several may overlap
-        busy += max(0.0, end - max(start, last))
+        busy += max(0, end - max(start, last))
         last = max(last, end)
-    return f"{max(0.0, 1 - busy / 1e6 / seconds):.0%}"
+    return f"{max(0.0, 1 - busy / 1e9 / seconds):.0%}"
 
 
-def synchronize_device(device: str) -> None:
-    """Return when the device has done all that it was given."""
-    if device != "cpu":
-        torch.accelerator.synchronize()
+def make_clip(count: int, size: tuple[int, int], device: str) -> Tensor:
+    """Return uint8 frames (T, 3, H, W) of a smooth texture that moves by 2 px in each."""
+    height, width = size
+    noise = torch.rand(1, 3, height // 8 + 1, width // 8 + count, generator=torch.manual_seed(0))
+    texture = F.interpolate(noise.to(device), scale_factor=8, mode="bicubic")[0].clamp(0, 1)
+    texture = texture.mul(255).byte()
+    return torch.stack([texture[:, :height, 2 * t : 2 * t + width] for t in range(count)])
 
 
-def print_flow_table(device: str, small: bool) -> None:
-    sizes = {"tiny": (128, 136)} if small else {"480p": (480, 856), "1080p": (1080, 1920)}
-    updates, rounds = (2, 1) if small else (20, 5)
-    print("| flow | engine, frames/s | idle | torchvision's loop, by default, frames/s | x |")
-    print("| --- | ---: | ---: | ---: | ---: |")
-    for name in ENGINES:
-        network = build_untrained_raft(name)
-        options = {"weights": network.state_dict(), "updates": updates, "device": device}
-        clip = make_frames(3, 128, 136)
-        exact = flows.create(name, **options, precision="fp32")
-        if not is_same_flow(
-            np.stack(list(exact.clip(clip))),
-            compute_reference_flow(network, clip, updates),
-            sys.stderr,
-        ):
-            unequal.append(name)
-            print(f"| {name} | differs from the CPU's flow | | | |", flush=True)
-            continue
-        network.to(device)
-        precisions = ("fp32", *exact.list_fast_precisions())
-        for precision, (title, size) in product(precisions, sizes.items()):
-            engine = flows.create(name, **options, precision=precision)
-            clip = make_frames(2 if small else 17, *size)
-            variants = {
-                "engine": lambda clip=clip, engine=engine: list(engine.clip(clip)),
-                "plain": lambda clip=clip, network=network: compute_reference_flow(
-                    network, clip, updates
-                ),
-            }
-            row = f"| {name}, {title}, {precision} |"
-            try:
-                seconds = measure_variants(variants, rounds)
-                waited = measure_idle_share(variants["engine"], device)
-            except RuntimeError as error:
-                if not devices.is_out_of_memory(error):
-                    raise
+def to_arrays(clip: Tensor) -> list[np.ndarray]:
+    return list(clip.movedim(1, 3).contiguous().cpu().numpy())
+
+
+@cache
+def get_network(device: str) -> raft.RAFT:
+    return build_untrained_raft(LARGE).to(device).requires_grad_(False)
+
+
+def get_engine_options(options: Options, **others: object) -> dict:
+    weights = get_network("cpu").state_dict()
+    return {"weights": weights, "updates": options.updates, "device": options.device, **others}
+
+
+def list_precisions(device: str) -> list[str]:
+    """Return the default precision of `device`, and fp16 if it is a GPU."""
+    if device == "cpu":
+        return ["fp32"]
+    return [
+        "tf32" if device.startswith("cuda") and torch.cuda.is_tf32_supported() else "fp32",
+        "fp16",
+    ]
+
+
+def check_flow(found: Tensor, expected: Tensor) -> None:
+    error = (found.float() - expected).abs().mean() / expected.abs().mean()
+    if not error <= MAX_ERROR:
+        raise ValueError(f"differs from torchvision's flow by {error:.1%}")
+
+
+def list_peers(options: Options) -> dict[str, Callable]:
+    if options.no_peers:
+        return {}
+    peers: dict[str, Callable] = {"torchvision in batches": prepare_torchvision}
+    has_localcorr = options.device != "cpu" and find_spec("localcorr") is not None
+    for compiles, is_local in product(range(2 - options.small), range(1 + has_localcorr)):
+        title = "tuned script" + ", compiled" * compiles + ", localcorr" * is_local
+        peers[title] = partial(prepare_tuned_script, compiles=compiles, is_local=is_local)
+    return peers
+
+
+@torch.no_grad()
+def print_flow_table(options: Options) -> None:
+    """Frames and flow stay on the device, except in the rows of `Engine.clip`, which has arrays."""
+    device = options.device
+    network = get_network(device)
+    sizes = {"tiny": (128, 136)} if options.small else {"480p": (480, 856), "1080p": (1080, 1920)}
+    print_header("RAFT-large on a video", "pairs/s", "vsodpipe, x this", "first call, s")
+    for (name, size), precision in product(sizes.items(), list_precisions(device)):
+        batch = 1 if options.small else PEER_PIXELS // math.prod(size)
+        clip = make_clip(1 + (1 if options.small else 8 * batch), size, device)
+        scaled = clip[: batch + 1] / 127.5 - 1
+        with convolution_precision(device, tf32=False):
+            expected = network(scaled[:1], scaled[1:2], options.updates)[-1][0]
+        settings = get_engine_options(options, precision=precision)
+        variants = {
+            "vsodpipe": (partial(prepare_estimator, clip, settings), len(clip) - 1),
+            "vsodpipe, Engine.clip": (partial(prepare_engine, clip, settings), len(clip) - 1),
+        }
+        for title, prepare in list_peers(options).items():
+            variants[title] = (partial(prepare, network, scaled, options.updates, precision), batch)
+        rates = {}
+        torch.compiler.reset()  # or further sizes would exceed its limit
+        for title, (prepare, pairs) in variants.items():
+            with print_row(f"{name}, {precision}, {title}", device) as cells:
+                start = time.perf_counter()
+                run = prepare()
+                check_flow(run()[0].to(device), expected)
+                first = time.perf_counter() - start
+                rate = rates[title] = pairs / measure_median(run, options)
+                cells += [f"{rate:.3g}", f"{rates.get('vsodpipe', 0) / rate:.2f}", f"{first:.1f}"]
+                del run
+            network.corr_block.corr_pyramid = []
+
+
+def prepare_estimator(clip: Tensor, settings: dict) -> Callable[[], Tensor]:
+    return partial(FlowEstimator(LARGE, **settings), clip)
+
+
+def prepare_engine(clip: Tensor, settings: dict) -> Callable[[], Sequence[Tensor]]:
+    engine = flows.create(LARGE, **settings)
+    frames = to_arrays(clip)
+
+    def compute_flows() -> list[Tensor]:
+        results = engine.clip(frames)
+        first = torch.from_numpy(next(results)).movedim(2, 0)
+        deque(results, 0)
+        return [first]
+
+    return compute_flows
+
+
+@torch.no_grad()
+def print_pairs_table(options: Options) -> None:
+    """Independent pairs on the device, at the default precision. Each call waits for its flow."""
+    device = options.device
+    network = get_network(device)
+    replacement = raft.raft_large(weights=network.state_dict()).eval().to(device)
+    estimate = FlowEstimator(LARGE, value_range=(-1, 1), **get_engine_options(options))
+    shapes = [(1, 256, 256), (1, 368, 496), (16, 256, 256), (4, 480, 856)]
+    print_header("RAFT-large on pairs", "torchvision, ms", "vsodpipe.raft, x", "FlowEstimator, x")
+    for count, height, width in [(2, 128, 136)] if options.small else shapes:
+        with print_row(f"{count} of {width}x{height}", device) as cells:
+            clip = make_clip(count + 1, (height, width), device) / 127.5 - 1
+            pairs = (clip[:-1], clip[1:])
+            expected = network(*pairs, options.updates)[-1]
+            check_flow(replacement(*pairs, options.updates)[-1], expected)
+            check_flow(estimate(*pairs), expected)
+            runs = [partial(model, *pairs, options.updates) for model in (network, replacement)]
+            runs.append(partial(estimate, *pairs))
+            theirs, *ours = (measure_median(run, options) for run in runs)
+            cells += [f"{1000 * theirs:.3g}", *(f"{theirs / seconds:.2f}" for seconds in ours)]
+
+
+@torch.no_grad()
+def print_precision_table(options: Options) -> None:
+    """End-point difference from torchvision in fp32, for the first two pairs of each video."""
+    if not (options.weights and options.videos):
+        print("\nThe table `precision` needs --weights and --videos.")
+        return
+    device = options.device
+    clips = []
+    for video in sorted(options.videos.iterdir()):
+        frames = np.stack([images.read_image(file) for file in sorted(video.iterdir())[:3]])
+        height, width = (side // 8 * 8 for side in frames.shape[1:3])
+        clips.append(torch.from_numpy(frames[:, :height, :width]).movedim(3, 1).to(device))
+    network = raft.raft_small(weights=options.weights).eval().to(device)
+
+    def compute_with_torchvision(precision: str, clip: Tensor) -> Tensor:
+        scaled = (clip / 127.5 - 1).contiguous()
+        half = {"fp16": torch.float16, "bf16": torch.bfloat16}.get(precision)
+        autocast = torch.autocast(clip.device.type, half, enabled=half is not None)
+        with convolution_precision(device, tf32=precision != "fp32"), autocast:
+            forward = super(raft.RAFT, network).forward
+            return forward(scaled[:-1], scaled[1:], options.updates)[-1]
+
+    expected = [compute_with_torchvision("fp32", clip) for clip in clips]
+    title = f"trained RAFT-small, {sum(map(len, expected))} pairs"
+    print_header(title, "mean, px", "median pair, px", "worst pair, px", "worst pixel, px")
+    for precision in dict.fromkeys(["fp32", *list_precisions(device), "bf16"]):
+        settings = get_engine_options(options, weights=options.weights, precision=precision)
+        variants = {"vsodpipe": FlowEstimator("raft_small", **settings)}
+        if precision != "fp32" and not options.no_peers:
+            variants["torchvision"] = partial(compute_with_torchvision, precision)
+        for name, compute in variants.items():
+            with print_row(f"{precision}, {name}", device) as cells:
+                by_clip = zip(map(compute, clips), expected, strict=True)
+                errors = [pair for a, b in by_clip for pair in (a - b).norm(dim=1)]
+                means = torch.stack([pair.mean() for pair in errors])
+                figures = (means.mean(), means.median(), means.max(), max(map(torch.max, errors)))
+                cells += [f"{figure:.2g}" for figure in figures]
+
+
+def print_memory_table(options: Options) -> None:
+    """The estimate of a plan beside the peaks of torch's allocator, without graphs and with them."""
+    device = options.device
+    if not device.startswith("cuda"):
+        return
+    default, half = list_precisions(device)
+    cases = [(LARGE, 480, 854, precision, None) for precision in ("fp32", default, half)]
+    cases += [(LARGE, 1080, 1920, default, limit) for limit in (None, 2.5)]
+    cases += [("raft_small", 480, 854, default, None), (LARGE, 2160, 3840, default, 7)]
+    print_header("memory, GiB", "plan", "estimated", "allocated", "reserved", "with graphs")
+    for name, height, width, precision, limit in cases:
+        title = f"{name}, {height}p, {precision}" + (f", limit of {limit}" if limit else "")
+        with print_row(title, device) as cells:
+            weights = build_untrained_raft(name).state_dict()
+            settings = {"weights": weights, "updates": 2, "precision": precision, "device": device}
+            plan = flows.create(name, **settings, memory=limit).plan(height, width)
+            cells += [f"{plan.batch}, {plan.volume}", f"{plan.bytes / GIB:.2f}"]
+            frames = to_arrays(make_clip(5 * plan.batch + 1, (height, width), device))
+            for memory in (plan.bytes / GIB + 0.01, limit):  # without and with graphs
+                engine = flows.create(name, **settings, memory=memory)
                 devices.free_cache(device)
-                print(f"{row} out of memory | | | |")
-                continue
-            ours, theirs = ((len(clip) - 1) / seconds[key] for key in ("engine", "plain"))
-            print(f"{row} {ours:.3g} | {waited} | {theirs:.3g} | {ours / theirs:.2f} |", flush=True)
+                allocated = torch.cuda.memory_allocated(device)
+                reserved = torch.cuda.memory_reserved(device)
+                torch.cuda.reset_peak_memory_stats(device)
+                deque(engine.clip(frames), 0)
+                peaks = [torch.cuda.max_memory_reserved(device) - reserved]
+                if memory != limit:
+                    peaks.insert(0, torch.cuda.max_memory_allocated(device) - allocated)
+                cells += [f"{peak / GIB:.2f}" for peak in peaks]
+                del engine
+                gc.collect()
 
 
-def print_batch_table(device: str, small: bool) -> None:
-    shapes = [(2, 128, 136)] if small else [(1, 256, 256), (16, 256, 256), (4, 480, 856)]
-    updates, rounds = (2, 1) if small else (12, 20)
-    print("\n| batches of pairs | torchvision, pairs/s | FlowEstimator, x | vsodpipe.raft, x |")
-    print("| --- | ---: | ---: | ---: |")
-    for name, (count, height, width) in product(ENGINES, shapes):
-        frames = torch.from_numpy(np.stack(make_frames(count + 1, height, width)))
-        frames = frames.to(device).movedim(-1, 1).contiguous() / 127.5 - 1
-        row = f"| {name}, {count} x {height}x{width} |"
-        variants = build_batch_variants(name, frames[:-1], frames[1:], updates)
-        expected, *found = (run() for run in variants.values())
-        limit = MAX_TF32_ERROR * expected.abs().mean()
-        if not all((flow - expected).abs().mean() <= limit for flow in found):
-            unequal.append(f"batches of {name}")
-            print(f"{row} differs from torchvision's flow | | |", flush=True)
-            continue
-        theirs, *ours = measure_variants(variants, rounds).values()
-        ratios = " | ".join(f"{theirs / seconds:.2f}" for seconds in ours)
-        print(f"{row} {count / theirs:.3g} | {ratios} |", flush=True)
+def write_video(path: str | Path, frames: Sequence[np.ndarray], size: tuple[int, int]) -> None:
+    """Write RGB `frames` as H.264 of this width and height."""
+    with av.open(str(path), "w") as container:
+        settings = {"crf": "21", "preset": "veryfast"}
+        stream = container.add_stream("libx264", 30, settings, width=size[0], height=size[1])
+        for frame in frames:
+            large = cv2.resize(frame, size, interpolation=cv2.INTER_CUBIC)
+            container.mux(stream.encode(av.VideoFrame.from_ndarray(large, "rgb24")))
+        container.mux(stream.encode())
 
 
-def build_batch_variants(
-    name: str, first: torch.Tensor, second: torch.Tensor, updates: int
-) -> dict[str, Callable[[], torch.Tensor]]:
-    """Return functions that compute the flow of frames in -1..1, and wait for their device."""
-    network = build_untrained_raft(name).to(first.device)
-    state = network.state_dict()
-    estimate = FlowEstimator(name, value_range=(-1, 1), weights=state, updates=updates)
-    replacement = getattr(raft, name)().to(first.device).eval()
-    replacement.load_state_dict(state)
-
-    @torch.no_grad()
-    def run(model: Callable) -> torch.Tensor:
-        flow = estimate(first, second) if model is estimate else model(first, second, updates)[-1]
-        synchronize_device(first.device.type)
-        return flow
-
-    by_title = {"torchvision": network, "FlowEstimator": estimate, "vsodpipe.raft": replacement}
-    return {title: partial(run, model) for title, model in by_title.items()}
-
-
-def print_job_table(folder: Path, device: str, small: bool) -> None:
-    """Run RAFT as users do, with decoding and writing, and see whether the device has to wait."""
-    name, updates = ("raft_small", 1) if small else ("raft_large", 20)
-    length, max_side, rounds = (3, 136, 1) if small else (240, 960, 3)
-    video = folder / "video.mp4"
-    frames = synthetic.make_clip(0, length, size=(64, 68) if small else (270, 480)).img
-    width, height = (272, 256) if small else (1920, 1080)
-    write_video(video, frames, (width, height))
-    torch.save(build_untrained_raft(name).state_dict(), folder / "raft.pth")
-    engine = {"engine": name, "weights": folder / "raft.pth", "updates": updates, "device": device}
-
-    def run_command(command: Callable, out: str) -> None:
-        with tempfile.TemporaryDirectory(dir=folder) as new_folder, chdir(new_folder):
-            command(video, out=out, max_side=max_side, quiet=True, **engine)
-
-    estimate = FlowEstimator(**engine)
-    clip = torch.zeros(min(length, 33), 3, height // 2, width // 2, dtype=torch.uint8).to(device)
-    launch_only = {"floor": partial(estimate, clip)}
-    floor = measure_variants(launch_only, rounds, clock=time.thread_time)["floor"] / (len(clip) - 1)
-    jobs = {
-        "flow": partial(run_command, commands.flow, "flow"),
-        "pack": partial(run_command, commands.pack, "clips.zarr"),
-        "optical_flow": lambda: deque(optical_flow(video, max_side=max_side, **engine), 0),
+def write_job_inputs(folder: Path, small: bool) -> dict[str, tuple[Path, int, tuple[int, int]]]:
+    """Return the source, its number of frames, and the size that RAFT sees, for each input."""
+    drawn = list(synthetic.make_clip(0, 3 if small else 20, size=(135, 240)).img)
+    length, count, hd_length = (3, 2, 3) if small else (70, 12, 600)
+    frames = (drawn + drawn[::-1]) * 20
+    size, hd_size = ((136, 128), (272, 256)) if small else ((854, 480), (1920, 1080))
+    for t, frame in enumerate(frames[:length]):
+        jpeg = images.encode_jpeg(cv2.resize(frame, size, interpolation=cv2.INTER_CUBIC))
+        for video in range(count):  # which differ in their first frame
+            write_bytes(folder / f"frames/video{video}/{(t + video) % length:05d}.jpg", jpeg)
+    write_video(folder / "video.mp4", frames[:hd_length], hd_size)
+    return {
+        "folders of 480p": (folder / "frames", count * length, size[::-1]),
+        "1080p at 960 px": (folder / "video.mp4", hd_length, (hd_size[1] // 2, hd_size[0] // 2)),
     }
-    print(f"\n| {name}, {height}p at {max_side} px | pairs/s | idle | launching thread, x floor |")
-    print("| --- | ---: | ---: | ---: |")
-    for title, job in jobs.items():
-        start = time.thread_time()
-        seconds = measure_variants({title: job}, rounds)[title]
-        launching = (time.thread_time() - start) / (rounds + 1) / length
-        idle = measure_idle_share(job, device)
-        print(
-            f"| {title} | {length / seconds:.3g} | {idle} | {launching / floor:.1f} |", flush=True
-        )
 
 
-def print_inference_table(device: str, small: bool) -> None:
-    """Run what `vsodpipe predict` runs: from frames to maps, with the flow on the way."""
-    print("\n| predict, flow included | IoU with the CPU's masks | frames/s |")
-    print("| --- | ---: | ---: |")
-    clip = synthetic.make_clip(0, 3 if small else 64, size=(64, 96) if small else (480, 854))
-    frames = list(clip.img)
-    for name, engine in PREDICTORS:
-        options = {"engine": engine, "size": (64, 96) if small else None}
-        if engine != "dis":
-            options["precision"] = "fp32"
-            options["weights"] = build_untrained_raft(engine).state_dict()
-        on_cpu, on_device = (Predictor(name, device=where, **options) for where in ("cpu", device))
-        expected, masks = (np.stack(list(run(frames[:9]))) > 0.5 for run in (on_cpu, on_device))
-        iou = ((masks & expected).sum() + 1) / ((masks | expected).sum() + 1)
-        row = f"| {name}, {engine} | {iou:.4f} |"
-        if iou < LEAST_IOU:
-            unequal.append(f"{name} with {engine}")
-            print(f"{row} differs from the CPU |", flush=True)
-            continue
-        seconds = measure_variants(
-            {name: lambda run=on_device: list(run(frames))}, 1 if small else 3
-        )[name]
-        print(f"{row} {len(frames) / seconds:.3g} |", flush=True)
+def print_jobs_table(options: Options) -> None:
+    """Whole calls, from loading the weights to synced files, beside RAFT alone on the device."""
+    device = options.device
+    print_header(f"RAFT-large, {JOB_CORES} cores", "pairs/s", "share of the engine's rate", "idle")
+    with tempfile.TemporaryDirectory() as name:
+        folder = Path(name)
+        inputs = write_job_inputs(folder, options.small)
+        torch.save(get_network("cpu").state_dict(), folder / "raft.pth")
+        settings = get_engine_options(options, weights=folder / "raft.pth")
+
+        def run_command(command: Callable, source: Path, out: str, **others: object) -> None:
+            with tempfile.TemporaryDirectory(dir=folder) as new_folder, chdir(new_folder):
+                command(source, out=out, engine=LARGE, quiet=True, **settings, **others)
+
+        def read_flow(source: Path, **others: object) -> None:
+            deque(optical_flow(source, LARGE, **settings, **others), 0)
+
+        for title, (source, pairs, size) in inputs.items():
+            clip = make_clip(2 if options.small else 41, size, device)
+            run_engine = prepare_estimator(clip, settings)
+            run_engine()
+            engine_rate = (len(clip) - 1) / measure_median(run_engine, options)
+            jobs = {
+                "flow": partial(run_command, commands.flow, source, "flow"),
+                "pack": partial(run_command, commands.pack, source, "clips.zarr"),
+            }
+            if source.is_file():
+                jobs["optical_flow"] = partial(read_flow, source)
+            for job_name, job in jobs.items():
+                with print_row(f"{job_name}, {title}", device) as cells, limit_cores(JOB_CORES):
+                    idle = measure_idle_share(run := partial(job, max_side=max(size)), device)
+                    rate = pairs / measure_call(run, device)
+                    cells += [f"{rate:.3g}", f"{rate / engine_rate:.2f}", idle]
 
 
-def write_dataset(folder: Path, small: bool) -> Source:
-    """Write made clips with flow, a manifest and a store; return the manifest."""
-    root = folder / "datasets"
-    size = (48, 64) if small else (480, 854)
-    for number in range(2 if small else 8):
-        clip = synthetic.make_clip(number, 5 if small else 24, size=size)
-        for t, (frame, mask) in enumerate(zip(clip.img, clip.gt, strict=True)):
-            video = root / SPLIT / f"clip{number}"
-            write_bytes(video / "RGB" / f"{t:05d}.jpg", images.encode_jpeg(frame))
-            write_bytes(video / "GT" / f"{t:05d}.png", images.encode_png(mask.astype("u1") * 255))
-    engine = flows.create("dis", preset="ultrafast")
-    both = flow_job.FlowOptions(formats=("jpg", "raw"))
-    flow_job.compute_dataset_flow(catalogue.find(SPLIT, root), engine, both, QUIET)
-    commands.manifest(data=root, out=folder, quiet=True)
-    source = read_manifest(folder / "made.json")
-    options = PackSettings((32, 32) if small else (384, 384), flow="both")
-    pack_job.pack(Dataset.from_name(source, SPLIT), root / f"{SPLIT}.zarr", options, QUIET)
-    return source
+@contextmanager
+def limit_cores(count: int) -> Iterator[None]:
+    """Let this thread, and those that it starts, use only so many cores."""
+    process = psutil.Process()
+    allowed = process.cpu_affinity()
+    process.cpu_affinity(allowed[:count])
+    try:
+        with cores.use_cores(min(count, len(allowed))):
+            yield
+    finally:
+        process.cpu_affinity(allowed)
 
 
-def choose_stage(name: str, small: bool) -> Stage:
-    """Return the first published stage of a network, or its small one, on the made clips."""
-    model = models.load(name)
-    stages = models.stages(name)
-    stage = stages[model.CHAIN[0]]
-    if small:
-        small_data = replace(stage.data, size=(64, 96))
-        stage = stages.get("debug") or replace(stage, data=small_data, batch=2, steps_per_epoch=40)
-    network = recipe.without_backbone_weights(stage.network)
-    data = replace(stage.data, datasets=(SPLIT,), anchor_stride={}, frame_steps={})
-    validate = replace(stage.validate, split="none")
-    return replace(stage, network=network, data=data, validate=validate, epochs=1)
+def print_inference_table(options: Options) -> None:
+    """What `vsodpipe predict` runs: from frames of 480p to maps, with the flow on the way."""
+    print_header("predict, flow included", "IoU with the CPU's masks", "frames/s")
+    drawn = synthetic.make_clip(0, 3 if options.small else 16, size=(64, 96)).img
+    size = (96, 64) if options.small else (854, 480)
+    frames = [cv2.resize(frame, size, interpolation=cv2.INTER_CUBIC) for frame in drawn]
+    video = frames if options.small else (frames + frames[::-1]) * 4
+    for engine in ("dis", "raft_small"):
+        with print_row(f"motion, {engine}", options.device) as cells:
+            settings = {"engine": engine, "size": (64, 96) if options.small else None}
+            if engine != "dis":
+                settings["weights"] = build_untrained_raft(engine).state_dict()
+            on_cpu, predict = (
+                Predictor("motion", device=d, **settings) for d in ("cpu", options.device)
+            )
+            expected, masks = (np.stack(list(run(frames[:3]))) > 0.5 for run in (on_cpu, predict))
+            iou = ((masks & expected).sum() + 1) / ((masks | expected).sum() + 1)
+            if iou < LEAST_IOU:
+                raise ValueError(f"its masks have an IoU of {iou:.3f} with those of the CPU")
+            seconds = measure_median(lambda run=predict: list(run(video)), options)
+            cells += [f"{iou:.4f}", f"{len(video) / seconds:.3g}"]
 
 
-def has_same_logits(name: str, source: Source, device: str) -> bool:
-    """Return whether a network gives the same logits on the device as on the CPU."""
-    stage = choose_stage(name, small=True)
-    torch.manual_seed(0)
-    network = models.load(name).build(stage.network).eval()
-    found = train_data.select_data(stage, source)
-    there = Job(name, source, (stage,), Path(), device, 0)
-    clips = train_data.open_clips(there, found, pack_missing_stores(there, found, QUIET))
-    batch = next(iter(loader(clips, 0, 0, 0)))
-    maps = []
-    for where in ("cpu", device):
-        sample = move_to_device(batch, torch.device(where), name, stage.data)
-        inputs = (sample[key] for key in stage.data.inputs)
-        with torch.no_grad(), torch_precision.convolution_precision(where):
-            logits = network.to(where)(*inputs)
-        maps.append(outputs.extract_logits(logits, sample["valid"].numel()).cpu())
-    difference = float((maps[0] - maps[1]).abs().max())
-    print(f"{name}: largest difference of logits {difference:.2g}", file=sys.stderr)
-    return difference <= 1e-3 * max(1.0, float(maps[0].abs().max()))
-
-
-def print_training_table(source: Source, folder: Path, device: str, small: bool) -> None:
-    print("\n| training, first stage | batch | steps/s | waiting for data |")
-    print("| --- | ---: | ---: | ---: |")
-    for name in models.names():
-        stage = choose_stage(name, small)
-        if not has_same_logits(name, source, device):
-            unequal.append(name)
-            print(f"| {name}, {stage.name} | {stage.batch} | differs from the CPU | |", flush=True)
-            continue
-        stage = replace(stage, steps_per_epoch=3 if small else 40, epochs=1 if small else 5)
-        workers = cores.choose_loader_threads(device)
-        job = Job(name, source, (stage,), folder / "runs" / name, device, workers)
-        try:
-            train_job.train(job, QUIET)
-        except RuntimeError as error:
-            if not devices.is_out_of_memory(error):
-                raise
-            devices.free_cache(device)
-            print(f"| {name}, {stage.name} | {stage.batch} | out of memory | |")
-            continue
-        rows = [json.loads(row) for row in job.events.read_text().splitlines()]
-        # an epoch begins with an empty queue, a run with slow steps
-        rows = [row for row in rows if "loss" in row and row["step"]]
-        rows = rows[len(rows) // 4 :]
-        step = statistics.mean(row["seconds"] for row in rows)
-        waited = statistics.mean(row["data_wait"] for row in rows)
-        print(
-            f"| {name}, {stage.name} | {stage.batch} | {1 / step:.3g} | {waited / step:.0%} |",
-            flush=True,
-        )
-
-
-def print_streaming_table(source: Source, device: str, small: bool) -> None:
-    print("\n| streaming to the device, frame, flow and mask | frames/s |")
-    print("| --- | ---: |")
-    for kind in ("store", "files"):
-        stage = choose_stage("ianet", small)
-        size = (32, 32) if small else (384, 384)
-        stage = replace(stage, batch=4 if small else 16, data=replace(stage.data, source=kind))
-        stage = replace(stage, data=replace(stage.data, size=size))
-        there = Job("ianet", source, (stage,), Path(), device, 0)
-        found = train_data.select_data(stage, source)
-        clips = train_data.open_clips(there, found, pack_missing_stores(there, found, QUIET))
-
-        def epochs(clips=clips, stage=stage) -> int:
-            frames = 0
-            for epoch in range(1 if small else 10):
-                for batch in loader(clips, epoch, 0, max(1, cores.choose_loader_threads(device))):
-                    move_to_device(batch, torch.device(device), "ianet", stage.data)
-                    frames += len(batch["key"])
-            synchronize_device(device)
-            return frames
-
-        frames = epochs()
-        seconds = measure_variants({kind: epochs}, 1 if small else 5)[kind]
-        print(f"| {kind}, {size[0]} px | {frames / seconds:.4g} |")
-
+TABLES: dict[str, Callable[[Options], None]] = {
+    "flow": print_flow_table,
+    "pairs": print_pairs_table,
+    "precision": print_precision_table,
+    "memory": print_memory_table,
+    "jobs": print_jobs_table,
+    "inference": print_inference_table,
+}
 
 if __name__ == "__main__":
     main()
