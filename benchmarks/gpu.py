@@ -303,7 +303,7 @@ def print_precision_table(options: Options) -> None:
 
 
 def print_memory_table(options: Options) -> None:
-    """The estimate of a plan beside the peaks of torch's allocator, without graphs and with them."""
+    """The estimate of a plan beside the peaks of torch's allocator, without and with graphs."""
     device = options.device
     if not device.startswith("cuda"):
         return

@@ -2,59 +2,56 @@
 
 import importlib
 import sys
-from pathlib import Path
-from types import ModuleType
 
 import pytest
+import torch
 
 from helpers import ROOT
-from vsodpipe import models
-from vsodpipe.runtime import torch_precision
-from vsodpipe.train import stage_data as train_data
+from helpers.raft_clips import network
+
+pytestmark = pytest.mark.slow
 
 
 @pytest.fixture
-def benchmark(monkeypatch: pytest.MonkeyPatch) -> ModuleType:
+def benchmark(monkeypatch):
     monkeypatch.syspath_prepend(ROOT / "benchmarks")
     module = importlib.import_module("gpu")
-    monkeypatch.setattr(module, "ENGINES", ("raft_small",))
-    monkeypatch.setattr(module, "PREDICTORS", (("motion", "dis"),))
-    monkeypatch.setattr(module, "unequal", [])
+    monkeypatch.setattr(module, "failed_rows", [])
     return module
 
 
-@pytest.mark.slow
-def test_it_fills_its_tables(
-    benchmark: ModuleType, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
-) -> None:
-    """With one engine and one network: all of them take half a minute."""
-    monkeypatch.setattr(models, "names", lambda: ["motion"])
-    monkeypatch.setattr(sys, "argv", ["gpu.py", "--device", "cpu", "--small"])
+def run_tables(benchmark, monkeypatch, *words):
+    monkeypatch.setattr(sys, "argv", ["gpu.py", *map(str, words), "--device", "cpu", "--small"])
     benchmark.main()
-    title, *tables = capsys.readouterr().out.strip().split("\n\n")
+
+
+@pytest.mark.parametrize(
+    ("table", "rows", "columns"),
+    [("flow", 4, 4), ("pairs", 1, 4), ("jobs", 5, 4), ("inference", 2, 3)],
+)
+def test_a_table_is_filled_alone(benchmark, monkeypatch, capsys, table, rows, columns):
+    run_tables(benchmark, monkeypatch, table)
+    title, printed = capsys.readouterr().out.strip().split("\n\n")
     assert title.startswith("cpu, ")
-    sizes = [(len(rows), {row.count("|") for row in rows}) for rows in map(str.splitlines, tables)]
-    flow_rows = 4 if torch_precision.has_cpu_bf16() else 3  # a header, and each precision
-    assert sizes == [(flow_rows, {6}), (3, {5}), (5, {5}), (3, {4}), (3, {5}), (4, {3})]
-    assert "| motion, dis | 1.0000 |" in tables[3]
-    assert "| raft_small, 2 x 128x136 |" in tables[1]
-    assert "| motion, debug | 2 |" in tables[4]
+    assert [row.count("|") for row in printed.splitlines()] == [columns + 1] * (2 + rows)
 
 
-@pytest.mark.slow
-def test_every_network_can_train_on_its_clips(benchmark: ModuleType, tmp_path: Path) -> None:
-    source = benchmark.write_dataset(tmp_path, small=True)
-    for name in models.names():
-        for small in (True, False):
-            found = train_data.select_data(benchmark.choose_stage(name, small), source)
-            assert found.datasets == (benchmark.SPLIT,)
+def test_the_precisions_are_compared_on_given_frames(benchmark, monkeypatch, capsys, tmp_path):
+    (tmp_path / "videos/clip").mkdir(parents=True)
+    frames = benchmark.to_arrays(benchmark.make_clip(2, (130, 140), "cpu"))
+    for number, frame in enumerate(frames):
+        (tmp_path / f"videos/clip/{number}.png").write_bytes(benchmark.images.encode_png(frame))
+    torch.save(network("raft_small").state_dict(), tmp_path / "raft.pth")
+    inputs = ("--weights", tmp_path / "raft.pth", "--videos", tmp_path / "videos")
+    run_tables(benchmark, monkeypatch, "precision", *inputs)
+    rows = [row.split(" | ") for row in capsys.readouterr().out.splitlines()[4:]]
+    errors = {row[0].removeprefix("| "): float(row[1]) for row in rows}
+    assert errors["fp32, vsodpipe"] < 1e-5 < errors["bf16, vsodpipe"] < 0.1
 
 
-@pytest.mark.slow
-def test_other_results_than_on_the_cpu_are_said(
-    benchmark: ModuleType, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
-) -> None:
-    monkeypatch.setattr(benchmark, "is_same_flow", lambda *_: False)
-    benchmark.print_flow_table("cpu", small=True)
-    assert "| raft_small | differs from the CPU's flow |" in capsys.readouterr().out
-    assert benchmark.unequal == ["raft_small"]
+def test_a_wrong_row_is_named_and_stops_no_other(benchmark, monkeypatch, capsys):
+    monkeypatch.setattr(benchmark, "prepare_estimator", lambda *_: lambda: [torch.zeros(1)])
+    with pytest.raises(SystemExit, match="^failed: tiny, fp32, vsodpipe$"):
+        run_tables(benchmark, monkeypatch, "flow")
+    rows = capsys.readouterr().out.splitlines()[4:]
+    assert ["differs from torchvision" in row for row in rows] == [True, False, False, False]
