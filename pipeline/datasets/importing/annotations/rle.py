@@ -8,10 +8,8 @@ from contextlib import contextmanager
 import numpy as np
 from numpy.typing import NDArray
 from PIL.PngImagePlugin import PngImageFile
-from pycocotools import mask as coco_mask
 
-_COMPRESSED_RUNS = re.compile("(?:[P-o]{0,5}[0-O])++")
-"""Whole numbers of up to 30 bits. pycocotools reads past the end of a truncated one."""
+_COMPRESSED_NUMBER = re.compile("[P-o]{0,6}[0-O]")
 
 
 def decode_rle(
@@ -26,21 +24,26 @@ def decode_rle(
 
 def decode_coco_rle(counts: str | Sequence[int], height: int, width: int) -> NDArray[np.bool_]:
     """Return the mask (H, W) of a COCO RLE, whose `counts` may be a compressed string."""
-    if not isinstance(counts, str):
-        return decode_rle(counts, height, width, by_column=True)
-    # pycocotools refuses runs that are too long, but leaves pixels unset after short ones.
-    if not _COMPRESSED_RUNS.fullmatch(counts) or _fit_into(counts, height * width - 1):
-        raise ValueError(f"runs that do not fill {width}x{height} pixels")
-    return coco_mask.decode({"size": [height, width], "counts": counts}).view(np.bool_)
+    runs = _expand_runs(counts) if isinstance(counts, str) else counts
+    return decode_rle(runs, height, width, by_column=True)
 
 
-def _fit_into(counts: str, pixel_count: int) -> bool:
-    """Return whether compressed runs have at most this many pixels."""
-    try:
-        coco_mask.decode({"size": [1, pixel_count], "counts": counts})
-    except ValueError:
-        return False
-    return True
+def _expand_runs(counts: str) -> list[int]:
+    """Return the runs in COCO's string. pycocotools cannot check them without leaking memory.
+
+    A character has five bits of a signed number, the lowest first. From the fourth run on, that
+    number is the difference to the run before the last.
+    """
+    numbers = _COMPRESSED_NUMBER.findall(counts)
+    if "".join(numbers) != counts:
+        raise ValueError("runs that are cut off or damaged")
+    runs: list[int] = []
+    for number in numbers:
+        value = (ord(number[-1]) - ord("0") ^ 16) - 16
+        for character in number[-2::-1]:
+            value = value << 5 | ord(character) - ord("P")
+        runs.append(value + runs[-2] if len(runs) > 2 else value)
+    return runs
 
 
 def decode_brush_rle(code: Sequence[int], height: int, width: int) -> NDArray[np.bool_]:

@@ -6,6 +6,7 @@ from xml.etree import ElementTree
 
 import numpy as np
 import pytest
+from pycocotools import mask as coco_mask
 
 from vsodpipe.datasets.importing.annotations import cvat, export_shapes, label_studio, polygons, rle
 from vsodpipe.datasets.importing.annotations.label_review import LabelReview
@@ -186,8 +187,15 @@ def test_a_brush_has_runs_and_literal_values_of_which_alpha_counts():
 
 @pytest.mark.parametrize("counts", ["", "12", "1210", "1212", "121o", "12\0", "1O", "oooooo?"])
 def test_compressed_runs_have_to_fill_their_frame(counts):
-    with pytest.raises(ValueError, match="do not fill 7x1|Invalid RLE"):
+    with pytest.raises(ValueError, match="do not fill 7x1|cut off"):
         rle.decode_coco_rle(counts, 1, 7)
+
+
+@pytest.mark.parametrize("share", [0, 0.0002, 0.03, 0.5, 1])
+def test_compressed_runs_are_read_as_pycocotools_writes_them(share):
+    mask = np.random.default_rng(0).random((200, 300)) < share
+    counts = coco_mask.encode(np.asfortranarray(mask, np.uint8))["counts"].decode()
+    assert np.array_equal(rle.decode_coco_rle(counts, 200, 300), mask)
 
 
 def test_compressed_runs_and_faint_bitmaps():
