@@ -20,7 +20,6 @@ from collections.abc import Callable
 from functools import cache
 from importlib import import_module
 from importlib.metadata import EntryPoint
-from inspect import signature
 from pathlib import Path
 from typing import Any, NamedTuple
 
@@ -37,6 +36,7 @@ from vsodpipe.flows.interface import check_clip as check_clip
 from vsodpipe.flows.interface import crop_flow as crop_flow
 from vsodpipe.flows.interface import pad_frame as pad_frame
 from vsodpipe.runtime import own_code, plugins
+from vsodpipe.runtime.own_code import read_signature
 
 __all__ = ["MemoryPlan", "create", "pairwise", "silent"]
 
@@ -84,7 +84,7 @@ def uses_device(name: str) -> bool:
 
 def options(name: str | Callable[..., Any]) -> tuple[str, ...]:
     """Return the option names of flow engine `name`."""
-    parameters = signature(_find_factory(name)).parameters
+    parameters = read_signature(_find_factory(name)).parameters
     # A factory's first parameter, `name` or `_`, receives the engine's name and is no option.
     factory_options = [option for option in parameters if option not in ("name", "_")]
     return (*factory_options, "max_side")  # `create` implements max_side for all engines

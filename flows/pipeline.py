@@ -18,7 +18,6 @@ from collections.abc import Callable, Generator, Iterable, Iterator
 from contextlib import AbstractContextManager, closing
 from dataclasses import dataclass
 from functools import cache, partial
-from inspect import signature
 from itertools import chain
 from typing import Any, cast
 
@@ -28,6 +27,7 @@ from vsodpipe.errors import DataError, counted
 from vsodpipe.flows.interface import Engine, Flow, Image, check_clip, validate_frames
 from vsodpipe.runtime.background import map_lazily, postpone_error, read_ahead
 from vsodpipe.runtime.cores import choose_threads
+from vsodpipe.runtime.own_code import read_signature
 
 PREPARED_AHEAD = 2
 """Frames that are prepared in advance, each in a thread. Shrinking 1080p takes up to 20 ms."""
@@ -224,7 +224,7 @@ def require_all_flows[T](
 
 def _takes_two_arguments(function: Callable[..., Any]) -> bool:
     try:
-        signature(function).bind(None, None)
+        read_signature(function).bind(None, None)
     except TypeError:
         return False
     return True

@@ -44,6 +44,7 @@ from vsodpipe.errors import UsageError, unknown
 from vsodpipe.models import data_hooks, outputs
 from vsodpipe.models.networks._losses import average_over_annotated, bce
 from vsodpipe.models.recipe import FLOW_FLAGS, FLOW_KEYS, Data, Stage
+from vsodpipe.runtime.own_code import read_signature
 from vsodpipe.runtime.python_call import spell_options
 
 if TYPE_CHECKING:
@@ -239,7 +240,7 @@ def list_optional_arguments(function: Callable[..., Any]) -> list[str]:
 
 def _list_parameters(function: Callable[..., Any]) -> list[inspect.Parameter]:
     try:
-        return list(inspect.signature(getattr(function, "forward", function)).parameters.values())
+        return list(read_signature(getattr(function, "forward", function)).parameters.values())
     except ValueError:  # a built-in function
         return []
 
@@ -304,7 +305,7 @@ def _list_named_functions(
     for name in HOOKS:
         function = getattr(module, name, None)
         if callable(function) and not isinstance(function, type):
-            yield name, function, inspect.signature(getattr(function, "forward", function))
+            yield name, function, read_signature(getattr(function, "forward", function))
 
 
 def _explain_unused_names(module: ModuleType) -> Iterator[str]:
@@ -389,7 +390,7 @@ def require_single(source: object, names: Sequence[str]) -> str:
 
 def _find_inputs(network: type[nn.Module]) -> tuple[str, ...]:
     """Return the sample keys that `forward` takes, in the order of its arguments."""
-    forward_parameters = list(inspect.signature(network.forward).parameters.values())[1:]
+    forward_parameters = list(read_signature(network.forward).parameters.values())[1:]
     named = [
         p for p in forward_parameters if p.kind in (p.POSITIONAL_ONLY, p.POSITIONAL_OR_KEYWORD)
     ]
@@ -428,7 +429,7 @@ def _make_options_class(network: type[nn.Module]) -> type[Any]:
     except Exception:  # names imported only for type checking
         hints = {}
     fields = []
-    for argument in list(inspect.signature(network.__init__).parameters.values())[1:]:
+    for argument in list(read_signature(network.__init__).parameters.values())[1:]:
         if argument.kind in (argument.VAR_POSITIONAL, argument.VAR_KEYWORD):
             continue
         if argument.default is argument.empty:

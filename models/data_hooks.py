@@ -11,6 +11,7 @@ from typing import Any, NamedTuple
 from vsodpipe import models
 from vsodpipe.errors import UsageError
 from vsodpipe.models.recipe import Stage
+from vsodpipe.runtime.own_code import read_signature
 from vsodpipe.runtime.python_call import spell_options
 
 ARGUMENTS = {"clip_sampler": ("anchor", "rng"), "sample_transform": ("sample",)}
@@ -85,7 +86,7 @@ def refuse_unused_hooks(name: str, network: Any, stage: Stage) -> None:
                     f"{name}: training would not use its {hook}. Define that beside the class, "
                     "or rename it."
                 )
-    arguments = inspect.signature(network.forward).parameters
+    arguments = read_signature(network.forward).parameters
     for key in ("ref_img", "ref_flow"):
         if stage.data.references and key in arguments and key not in stage.data.inputs:
             raise UsageError(
@@ -98,7 +99,7 @@ def can_call(function: object, argument_count: int) -> bool:
     if not callable(function):
         return False
     try:
-        inspect.signature(function).bind(*range(argument_count))
+        read_signature(function).bind(*range(argument_count))
     except TypeError:
         return False
     except ValueError:  # a compiled function has no signature

@@ -6,7 +6,6 @@ to features (N, C, h, w). With the recipe key `data.features`, training passes t
 `forward` calls the encoder itself.
 """
 
-import inspect
 from collections.abc import Mapping
 from typing import Any
 
@@ -14,6 +13,7 @@ from torch import Tensor, nn
 
 from vsodpipe.errors import UsageError
 from vsodpipe.models.trained import weights_sha256
+from vsodpipe.runtime.own_code import read_signature
 from vsodpipe.runtime.python_call import spell_options
 
 
@@ -39,7 +39,7 @@ def require_encoder(network: nn.Module) -> nn.Module:
             f"{spell_options(set='data.features=false')}, or name a submodule in its class: "
             'frozen_encoder = "backbone".'
         )
-    argument = inspect.signature(network.forward).parameters.get("features")
+    argument = read_signature(network.forward).parameters.get("features")
     if argument is None or argument.default is not None:
         raise UsageError(
             f"{title}.forward: needs the argument features=None for cached features. Add it, and "

@@ -2,10 +2,12 @@
 
 import ast
 import importlib.util
+import inspect
 import re
 import sys
 import traceback
 import warnings
+from annotationlib import Format
 from collections.abc import Callable, Iterator, Sequence
 from functools import cache, lru_cache
 from pathlib import Path
@@ -280,3 +282,8 @@ def locate_error(error: BaseException) -> str:
         frame for frame in traceback.extract_tb(error.__traceback__) if frame.filename in user_files
     ]
     return f"{frames[-1].filename}, line {frames[-1].lineno}" if frames else ""
+
+
+def read_signature(function: Callable[..., object]) -> inspect.Signature:
+    """Return the signature of a user's function, whose annotations may name undefined types."""
+    return inspect.signature(function, annotation_format=Format.FORWARDREF)

@@ -25,6 +25,7 @@ from vsodpipe.models import checkpoint, frozen, recipe, weights_io
 from vsodpipe.models.networks import _downloads
 from vsodpipe.models.networks._dinov2_features import NetworkWithDino
 from vsodpipe.models.variants import name_cpu_stages
+from vsodpipe.runtime.own_code import read_signature
 from vsodpipe.runtime.python_call import spell_options
 from vsodpipe.train import (
     distributed,
@@ -221,7 +222,7 @@ def _build_network(model: str, stage: recipe.Stage, *, load_backbone: bool) -> n
         options = recipe.without_backbone_weights(options)
     torch.manual_seed(stage.seed)
     network = models.load(model).build(options)
-    signature = inspect.signature(network.forward)
+    signature = read_signature(network.forward)
     try:
         signature.bind(*stage.data.inputs)
     except TypeError:

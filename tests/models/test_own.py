@@ -213,3 +213,9 @@ def test_networks_of_other_packages(tmp_path: Path, monkeypatch: pytest.MonkeyPa
     found[:] = [EntryPoint("dbsnet", "own_glacier", models.GROUP)]
     with pytest.raises(VsodpipeError, match="network dbsnet: offered by both"):
         models.names()
+
+
+def test_annotations_may_name_types_that_only_type_checkers_import(tmp_path: Path) -> None:
+    typed = net().replace("self, img", "self, img: Tensor").replace("act=", "act: Act = ")
+    network = models.create_model(write(tmp_path, typed), width=2)
+    assert network(torch.zeros(1, 3, 8, 8)).shape == (1, 1, 8, 8)
