@@ -594,7 +594,7 @@ def predict(
     Args:
         names: Video files, folders of frames or videos, or quoted globs.
         checkpoint: Run folder or checkpoint, or NAME=PATH; repeat it to compare networks (default:
-            `objects`, or `motion` if the backbones of `objects` cannot be downloaded).
+            `objects`; `motion` needs no download).
         out: Output folder (default: next to the videos).
         no_overlay: Write only the saliency maps, no side-by-side video.
         write: Outputs: maps (saliency maps), overlay (side by side), tint (the tinted video), matte

@@ -98,7 +98,7 @@ CheckpointsOption = Annotated[
     Option(
         metavar="PATH",
         help="Run folder or checkpoint, or NAME=PATH; repeat it to compare networks (default: "
-        "`objects`, or `motion` if the backbones of `objects` cannot be downloaded).",
+        "`objects`; `motion` needs no download).",
     ),
 ]
 WriteOption = Annotated[

@@ -1,14 +1,12 @@
 """The network that predicts if none is chosen."""
 
-from collections.abc import Callable
-
 from vsodpipe.errors import WeightsError
 from vsodpipe.models.networks import _downloads
 
 BEST = "objects"
 """The default network."""
-FALLBACK = "motion"
-"""Takes its place where its pretrained weights cannot be downloaded."""
+OFFLINE = "motion"
+"""A weaker one, whose weights come with vsodpipe."""
 
 
 def is_available_offline(network: str) -> bool:
@@ -16,14 +14,15 @@ def is_available_offline(network: str) -> bool:
     return network != BEST or all(map(_downloads.is_cached, _downloads.ALL))
 
 
-def choose_network(warn: Callable[[str], None]) -> str:
-    """Return the name of the default network; `warn` tells why if it is not the best one.
+def fetch_network(remedy: str) -> str:
+    """Return the name of the default network, after any download that it needs.
 
-    What `objects` needs is downloaded on first use.
+    Raises WeightsError if that fails. `remedy` is the caller's way to choose `OFFLINE`.
     """
     try:
         _downloads.fetch_weights(*_downloads.ALL)
     except WeightsError as error:
-        warn(f"using {FALLBACK}, which segments only what moves, instead of {BEST}: {error}")
-        return FALLBACK
+        raise WeightsError(
+            f"{error} Or use {remedy}, which needs no download, and segments only what moves."
+        ) from error
     return BEST

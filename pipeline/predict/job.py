@@ -26,6 +26,7 @@ from vsodpipe.resolve.names import open_source
 from vsodpipe.runtime import devices
 from vsodpipe.runtime.outcome import Outcome
 from vsodpipe.runtime.progress import Reporter
+from vsodpipe.runtime.python_call import spell_options
 from vsodpipe.score import run_inputs
 
 
@@ -34,7 +35,7 @@ def run(options: PredictOptions, reporter: Reporter) -> Outcome:
     device = devices.resolve_device(options.device)
     dataset = _find_videos(options, reporter)
     warn_of_conversion(dataset.videos, reporter)
-    names = options.checkpoint or [default.choose_network(reporter.warn)]
+    names = options.checkpoint or [default.fetch_network(spell_options(checkpoint=default.OFFLINE))]
     predictors = networks.load_predictors(names, device, reporter, options)
     jobs = video_maps.make_jobs(dataset.videos, predictors, _parse_forms(options), options)
     for job in jobs:

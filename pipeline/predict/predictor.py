@@ -53,7 +53,7 @@ class Predictor(FramePredictor):
 
     Args:
         model: A run folder, a checkpoint, a file of published weights, or your own `nn.Module`; by
-            default `objects`, or `motion` where what `objects` needs cannot be downloaded.
+            default `objects`. The network `motion` needs no download.
         network: If `model` is a run of your own network: its file, `my_network.py`, or its class.
             Runs do not contain code.
         device: auto, cpu, cuda, cuda:1, xpu or mps.
@@ -97,7 +97,7 @@ class Predictor(FramePredictor):
             dense_crf.find(crf)
         resolved_device = devices.resolve_device(device)
         if model is None:
-            model = default.choose_network(Reporter().warn)
+            model = default.fetch_network(f"Predictor({default.OFFLINE!r})")
         with torch.random.fork_rng(devices=[]):  # a network is initialised before its weights load
             saved, built = _load_model(model, network)
         if isinstance(model, nn.Module) and device == "auto":  # leave it on its device

@@ -64,14 +64,15 @@ def offline(monkeypatch: pytest.MonkeyPatch) -> None:
 
 @pytest.mark.slow
 @pytest.mark.usefixtures("offline")
-def test_without_the_backbone_the_small_network_answers(
+def test_without_the_backbone_the_small_network_is_offered(
     dog: tuple[Frames, list[NDArray[np.bool_]]], tmp_path: Path, vsodpipe: Run
 ) -> None:
     frames, masks = dog
     write_mp4(tmp_path / "dog.mp4", frames[:10])
     code, _, err = vsodpipe("predict", "dog.mp4")
-    assert code == 0 and err.count("warning: using motion, which segments only what moves") == 1
-    assert err.count("warning") == 1 and ": no connection. Connect." in err
+    assert code == 2 and ": no connection. Connect. Or use --checkpoint motion," in err
+    code, _, err = vsodpipe("predict", "dog.mp4", "--checkpoint", "motion")
+    assert code == 0
     found = [io_images.read_map(tmp_path / f"dog_maps/{n:05d}.png") > 127 for n in range(10)]
     assert np.mean([overlap(a, b) for a, b in zip(found, masks, strict=False)]) > 0.75
     assert (tmp_path / "dog.vsod.mp4").is_file()
