@@ -29,7 +29,7 @@ def is_cached(hub_id: str) -> bool:
     """Return whether the weights of a network are on this machine, and intact."""
     pin = get_pin(hub_id)
     file = _hub.find_cached(hub_id, pin)
-    return file is not None and _hub.matches_pin(file, pin)
+    return file is not None and _hub.is_intact(file, pin)
 
 
 def fetch_weights(*hub_ids: str) -> list[Path]:

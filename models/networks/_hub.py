@@ -1,5 +1,6 @@
 """Weights of backbones: from files, and from the Hugging Face hub."""
 
+import re
 from collections.abc import Mapping
 from pathlib import Path
 from typing import Any, NamedTuple
@@ -14,6 +15,7 @@ from vsodpipe.io import torch_file
 from vsodpipe.runtime.downloads import compute_sha256, report_download
 
 HUB_FILE = "model.safetensors"
+_SHA256 = re.compile("[0-9a-f]{64}")
 
 
 class Pin(NamedTuple):
@@ -71,24 +73,29 @@ def find_cached(hub_id: str, pin: Pin | None = None) -> Path | None:
 def fetch(hub_id: str, pin: Pin | None = None) -> Path:
     """Return the local path of the weights of a model on the hub; downloads them on first use.
 
-    A cached file without the pinned SHA-256 is downloaded again. Raises DownloadError.
+    A damaged file in the cache is downloaded again. Raises DownloadError.
     """
     cached = find_cached(hub_id, pin)
-    if cached and matches_pin(cached, pin):
+    if cached and is_intact(cached, pin):
         return cached
     name = f"{hub_id} ({pin.description})" if pin else hub_id
     with report_download(name, huggingface_hub.constants.ENDPOINT):
         file = huggingface_hub.hf_hub_download(
             hub_id, HUB_FILE, revision=pin.commit if pin else None, force_download=bool(cached)
         )
-        if not matches_pin(Path(file), pin):
+        if not is_intact(Path(file), pin):
             raise ValueError("the file has a wrong SHA-256")
     return Path(file)
 
 
-def matches_pin(file: Path, pin: Pin | None) -> bool:
-    """Return whether the content of `file` has the pinned SHA-256, if there is one."""
-    return pin is None or compute_sha256(file) == pin.sha256
+def is_intact(file: Path, pin: Pin | None) -> bool:
+    """Return whether the content of a cached `file` has its SHA-256, as far as that is known.
+
+    Without a `pin`, it is the name to which the hub's client has linked the file.
+    """
+    if pin is None and not (file.is_symlink() and _SHA256.fullmatch(file.readlink().name)):
+        return True
+    return compute_sha256(file) == (pin.sha256 if pin else file.readlink().name)
 
 
 def _describe_content(state: object) -> str:

@@ -7,6 +7,7 @@ from contextlib import contextmanager
 from functools import lru_cache
 from pathlib import Path
 
+from vsodpipe.redaction import redact
 from vsodpipe.runtime.stamps import Stamp
 
 log = logging.getLogger(__name__)
@@ -23,16 +24,16 @@ class DownloadError(Exception):
 def report_download(name: str, server: str) -> Iterator[None]:
     """Announce the download that the block makes, and turn its failure into a DownloadError."""
     # without a handler of the program, Python shows warnings on stderr
-    log.warning("Downloading %s from %s, once", name, server)
+    log.warning("Downloading %s from %s, once", name, redact(server))
     try:
         yield
     except Exception as error:  # each library has its own
         cause = error.__cause__ or error
         reason = str(cause).strip().partition("\n")[0].rstrip(".") or type(cause).__name__
         raise DownloadError(
-            f"cannot download {name} from {server}: {reason}. To work offline, run vsodpipe "
-            "download --out FOLDER on a machine with internet access, and copy the contents of "
-            "that folder into ~/.cache."
+            f"cannot download {name} from {redact(server)}: {redact(reason)}. To work offline, run "
+            "vsodpipe download --out FOLDER on a machine with internet access, and copy the "
+            "contents of that folder into ~/.cache."
         ) from error
 
 

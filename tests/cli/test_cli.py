@@ -135,7 +135,7 @@ def test_no_weights_and_no_network(
     def fail(*_: object, **__: object) -> None:
         raise OSError("no network")
 
-    monkeypatch.setattr("torch.hub.download_url_to_file", fail)
+    monkeypatch.setattr("httpx2.get", fail)
     monkeypatch.setenv("TORCH_HOME", str(tmp_path / "torch"))
     result = vsodpipe("flow", "TINY_train")
     refused(result, "raft_large_C_T_SKHT_V2-ff5fadd5.pth", "--weights FILE", "--engine dis")

@@ -17,12 +17,12 @@ from huggingface_hub import constants
 from helpers import backbone
 from helpers.hub import MAIN, make_default_environment, serve_hub
 from helpers.web import serve_site
-from vsodpipe import models
+from vsodpipe import Predictor, models
 from vsodpipe.errors import WeightsError
 from vsodpipe.flows.engines.raft import weights as raft_weights
 from vsodpipe.io import images
 from vsodpipe.models.networks import _backbones, _downloads, _hub
-from vsodpipe.predict import default, download
+from vsodpipe.predict import download
 
 # The clients leave the connection of a refused request to the garbage collector.
 pytestmark = pytest.mark.filterwarnings("ignore::ResourceWarning")
@@ -118,11 +118,11 @@ def test_the_pinned_commit_is_asked_for(hub):
     assert _downloads.is_cached(DINO)
 
 
-@pytest.mark.parametrize(("source", "words"), [("pinned", "wrong SHA-256"), ("raft", "hash")])
-def test_other_weights_are_refused(hub, source, words):
+@pytest.mark.parametrize("source", ["pinned", "raft"])
+def test_other_weights_are_refused(hub, source):
     hub.content = b"newer"
     for _ in range(2):  # also when they are in the cache
-        with pytest.raises(WeightsError, match=f"{hub.url}.*{words}"):
+        with pytest.raises(WeightsError, match=f"{hub.url}.*wrong SHA-256"):
             FETCH[source]()
     assert not _downloads.is_cached(DINO)
 
@@ -150,11 +150,11 @@ def test_a_fault_of_the_cache_names_its_folder(hub, fetch, tmp_path):
     assert str(tmp_path) in str(caught.value)
 
 
-def test_offline_the_small_network_predicts(hub, monkeypatch):
+def test_offline_no_weaker_network_takes_over(hub, monkeypatch):
     monkeypatch.setattr(constants, "HF_HUB_OFFLINE", True)
-    warnings = []
-    assert default.choose_network(warnings.append) == "motion"
-    assert "HF_HUB_OFFLINE" in warnings[0] and hub.requests == []
+    with pytest.raises(WeightsError, match=r"HF_HUB_OFFLINE.*use Predictor\('motion'\)"):
+        Predictor()
+    assert hub.requests == []
 
 
 FETCH_DEFAULTS = """

@@ -6,7 +6,6 @@ Both have the same tensors and differ only in their keys.
 """
 
 import hashlib
-import sys
 from collections.abc import Mapping
 from dataclasses import dataclass
 from functools import cache
@@ -19,12 +18,15 @@ from torchvision.models import WeightsEnum, optical_flow
 from vsodpipe.errors import WeightsError
 from vsodpipe.flows.engines.raft.princeton import convert_keys
 from vsodpipe.io import torch_file
+from vsodpipe.io.files import write_bytes
 from vsodpipe.io.torch_file import StateDictDiff, plain_state
 from vsodpipe.runtime import downloads
 from vsodpipe.runtime.downloads import DownloadError
 from vsodpipe.runtime.python_call import spell_options
 
 NETWORKS = {"raft_large": optical_flow.raft_large, "raft_small": optical_flow.raft_small}
+SILENCE_SECONDS = 30
+"""Time without data after which a download fails."""
 RANDOM_SOURCE = "random numbers"
 """The source of untrained weights."""
 # not torchvision's DEFAULT, which may change
@@ -185,8 +187,13 @@ def download_pretrained(record: Any) -> Path:
     prefix = _get_hash_prefix(record)
     if not (file.is_file() and downloads.compute_sha256(file).startswith(prefix)):
         with downloads.report_download(f"RAFT's weights {record.name}", record.url):
-            file.parent.mkdir(parents=True, exist_ok=True)
-            torch.hub.download_url_to_file(record.url, str(file), prefix, sys.stderr.isatty())
+            import httpx2  # unlike torch.hub, it has a time limit
+
+            response = httpx2.get(record.url, timeout=SILENCE_SECONDS, follow_redirects=True)
+            content = response.raise_for_status().content
+            if not hashlib.sha256(content).hexdigest().startswith(prefix):
+                raise ValueError("the file has a wrong SHA-256")
+            write_bytes(file, content)
     return file
 
 

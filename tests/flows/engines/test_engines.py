@@ -9,6 +9,7 @@ from typing import Any
 from urllib.error import URLError
 
 import cv2
+import httpx2
 import numpy as np
 import pytest
 import torch
@@ -493,7 +494,7 @@ def hub(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
         raise URLError("no network")
 
     monkeypatch.setenv("TORCH_HOME", str(tmp_path))
-    monkeypatch.setattr(torch.hub, "download_url_to_file", unreachable)
+    monkeypatch.setattr(httpx2, "get", unreachable)
     return tmp_path / "hub" / "checkpoints"
 
 
@@ -523,16 +524,17 @@ def test_raft_weights_are_downloaded_once(
     own = flows.create("raft_small", weights=weights["raft_small"])
     digest = str(own.fingerprint["weights_sha256"])
 
-    def download(url: str, file: str, prefix: str, progress: bool) -> None:
-        assert url.endswith("raft_small_C_T_V1-ad48884c.pth") and digest.startswith(prefix)
-        Path(file).write_bytes(weights["raft_small"].read_bytes())
+    def download(url: str, timeout: float, **_: Any) -> httpx2.Response:
+        assert url.endswith("raft_small_C_T_V1-ad48884c.pth") and timeout < 60
+        content = weights["raft_small"].read_bytes()
+        return httpx2.Response(200, content=content, request=httpx2.Request("GET", url))
 
     # use the hash of our file as the expected one
     monkeypatch.setattr(
         raft_weights, "_get_hash_prefix", lambda record: digest[:8] if "V1" in record.url else "-"
     )
     with monkeypatch.context() as online:
-        online.setattr(torch.hub, "download_url_to_file", download)
+        online.setattr(httpx2, "get", download)
         first = flows.create("raft_small", weights="C_T_V1")
     again = flows.create("raft_small", weights="C_T_V1")
     by_path = flows.create("raft_small", weights=weights["raft_small"])
