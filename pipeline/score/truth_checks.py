@@ -25,7 +25,7 @@ Series = tuple[Path, str]
 
 
 def check_maps(folder: Folder, reporter: Reporter) -> None:
-    """Raise DataError if the maps can be paired in two ways, and warn of what looks wrong."""
+    """Raise DataError if the maps can be paired in two ways, or seem to be the masks."""
     first = folder.dataset.videos[0]
     are_stills = first.list_names() == [first.name]
     if not (patterns.is_pattern(folder.path) or are_stills):
@@ -36,9 +36,10 @@ def check_maps(folder: Folder, reporter: Reporter) -> None:
         if names := [stem or parent.name for parent, stem in unmatched]:
             reporter.warn(f"{folder.path}: no masks, so not in the scores: {few(names)}.")
     if _seem_swapped(folder):
-        reporter.warn(
+        raise DataError(
             f"{folder.path} is binary, whereas {folder.dataset.source.file} is soft like saliency "
-            "maps. If the two are swapped, these scores are wrong: --truth takes the masks."
+            "maps, so the two seem to be swapped. Pass the masks as --truth. If they really are "
+            "soft, threshold them first."
         )
 
 

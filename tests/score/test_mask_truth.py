@@ -82,7 +82,9 @@ def test_soft_masks_with_binary_maps_may_be_swapped(vsodpipe, blur, is_swapped):
     write(Path("maps/a.png"), np.roll(disc, 3))
     write(Path("masks/a.png"), cv2.GaussianBlur(disc, (0, 0), blur))
     code, _, said = vsodpipe("eval", "maps", "--truth", "masks")
-    assert code == 0 and ("swapped" in said) == is_swapped
+    assert (code, "swapped" in said) == (2 * is_swapped, is_swapped)
+    if is_swapped:
+        assert vsodpipe("eval", "masks", "--truth", "maps")[0] == 0
 
 
 def test_a_flat_folder_has_still_images_in_any_encoding(vsodpipe):
