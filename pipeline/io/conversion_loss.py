@@ -37,6 +37,12 @@ _TRANSPARENCY = (
 _PROFILE = (
     "ignores the colour profile of {}, so that the colours change. Export the frames as sRGB."
 )
+_INTERLACING = (
+    "keeps both fields of the interlaced {}, so that moving edges are combed. Deinterlace first, "
+    "as with ffmpeg -i in.mts -vf bwdif=0 out.mp4."
+)
+_PROGRESSIVE = 1
+"""FFmpeg's field order of video that is not interlaced; 0 means unknown."""
 _CONTRAST = (
     "loses most of the contrast of {}. Convert the frames to 8 bits yourself, with the range of "
     "levels that matters."
@@ -97,6 +103,8 @@ def _list_video_losses(path: Path) -> Iterator[str]:
         has_alpha = any(component.is_alpha for component in components)
         has_alpha |= "alpha_mode" in map(str.lower, stream.metadata)
         bits = max((component.bits for component in components), default=8)
+        if stream.codec_context.field_order > _PROGRESSIVE:
+            yield _INTERLACING
     if bits <= 10 and not has_alpha:
         return
     frame = next(video.decode(path, video.ignore))

@@ -98,3 +98,16 @@ def test_write_store_warns_of_floats_in_a_narrow_range(form, capsys):
     videos = {"cat": {"img": form([frame / 65535])}, "dog": {"img": form([frame / 520])}}
     vp.write_store("s.zarr", videos, size="native")
     assert capsys.readouterr().err.count("most of the contrast of cat.") == 1
+
+
+@pytest.mark.parametrize("flags", [{}, {"flags": "+ildct+ilme"}])
+def test_interlaced_video_gets_the_command_that_deinterlaces_it(tmp_path, flags):
+    with av.open(tmp_path / "camera.mp4", "w") as container:
+        stream = container.add_stream("libx264", 25, flags, width=64, height=64)
+        container.mux(stream.encode(av.VideoFrame(64, 64, "yuv420p")))
+        container.mux(stream.encode())
+    warnings = []
+    warn_of_conversion([("camera", tmp_path / "camera.mp4")], warnings.append)
+    assert ["interlaced camera" in text and "bwdif" in text for text in warnings] == [True] * len(
+        flags
+    )
