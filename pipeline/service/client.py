@@ -117,6 +117,11 @@ class Server:
                 self._has_responded = True
                 yield response
         except httpx2.RequestError as error:
+            if "CERTIFICATE_VERIFY_FAILED" in str(error):
+                raise VsodpipeError(
+                    f"--server {self.url}: its certificate is refused ({error}). For your own "
+                    "authority, set SSL_CERT_FILE to a certificate with the key usage keyCertSign."
+                ) from error
             raise ConnectionError(str(error).rstrip(".")) from error
 
     def _request_json(self, method: str, path: str, body: Any = None, **headers: str) -> Any:

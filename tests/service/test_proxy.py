@@ -19,6 +19,7 @@ from helpers.videos import render_shot, write_file
 from vsodpipe.errors import UsageError, VsodpipeError
 from vsodpipe.runtime.progress import Counter, Reporter
 from vsodpipe.service import client, part_size
+from vsodpipe.service.client import Server
 from vsodpipe.service.server import guard, telemetry
 
 TOKEN = "a-token-for-the-tests"
@@ -72,6 +73,8 @@ def test_the_example_serves_over_tls(guarded, tmp_path):
         store = json.loads(run_python("-m", "vsodpipe", *PACK))["store_url"]
         program = f"import vsodpipe as vp; print(vp.VideoDataset({store!r})[2]['img'].shape[0])"
         assert run_python("-c", program) == "3\n"
+        with pytest.raises(VsodpipeError, match="certificate is refused.*SSL_CERT_FILE"):
+            Server(url, token=None).check_is_running()
     assert "too large body" not in (tmp_path / "nginx.log").read_text()
 
 
