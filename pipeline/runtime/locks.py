@@ -12,6 +12,7 @@ import errno
 import hashlib
 import logging
 import os
+import sys
 import tempfile
 from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, contextmanager, suppress
@@ -20,6 +21,10 @@ from pathlib import Path
 
 from vsodpipe import record_files
 from vsodpipe.runtime import task_messages
+
+_IS_WINDOWS = sys.platform == "win32"
+if not _IS_WINDOWS:
+    import fcntl
 
 log = logging.getLogger(__name__)
 
@@ -86,9 +91,7 @@ def _locate_locked_file(path: Path) -> Path:
 def _acquire_lock(path: Path, wait: bool) -> Release | None:
     """Lock `path` and return what releases it; None if another process holds it."""
     file = _locate_locked_file(path)
-    try:
-        import fcntl  # noqa: F401
-    except ImportError:
+    if _IS_WINDOWS:
         return _acquire_windows_lock(file, wait)
     while (handle := _open_locked_file(file)) is not None:
         try:
@@ -109,8 +112,6 @@ def _acquire_lock(path: Path, wait: bool) -> Release | None:
 
 
 def _lock_handle(handle: int, wait: bool) -> None:
-    import fcntl
-
     blocking = 0 if wait else fcntl.LOCK_NB
     try:
         fcntl.flock(handle, fcntl.LOCK_EX | blocking)
@@ -138,8 +139,6 @@ def _open_locked_file(file: Path) -> int | None:
 
 
 def _release_lock(file: Path, handle: int, owner: int) -> None:
-    import fcntl
-
     try:
         if os.getpid() == owner:  # and not a forked child
             with suppress(OSError):

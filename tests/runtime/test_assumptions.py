@@ -15,7 +15,6 @@ from types import SimpleNamespace
 import psutil
 import pytest
 import torch
-from filelock import FileLock  # noqa: F401  (must be loaded before a test hides fcntl)
 
 from vsodpipe.runtime import cgroups, cores, devices, locks, torch_threads
 
@@ -120,7 +119,8 @@ def test_locks_on_a_network_file_system(
 def without_fcntl(tmp_path, monkeypatch):
     """As on Windows."""
     (tmp_path / "temp").mkdir()
-    monkeypatch.setitem(sys.modules, "fcntl", None)
+    monkeypatch.setattr(locks, "_IS_WINDOWS", True)
+    monkeypatch.delattr(locks, "fcntl")
     monkeypatch.setattr(tempfile, "tempdir", str(tmp_path / "temp"))
     monkeypatch.setenv("TMPDIR", str(tmp_path / "temp"))
 
@@ -156,9 +156,8 @@ def test_a_lock_without_fcntl_is_held_by_one_at_a_time(without_fcntl, tmp_path, 
 def test_a_lock_without_fcntl_ends_with_its_process(without_fcntl, tmp_path):
     program = (
         "import sys, pathlib\n"
-        "from filelock import FileLock\n"
         "from vsodpipe.runtime import locks\n"
-        "sys.modules['fcntl'] = None\n"
+        "locks._IS_WINDOWS = True\n"
         "with locks.hold_lock(pathlib.Path(sys.argv[1])):\n"
         "    input('locked\\n')"
     )

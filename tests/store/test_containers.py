@@ -14,7 +14,6 @@ from pathlib import Path
 import fsspec
 import numpy as np
 import pytest
-from filelock import FileLock  # noqa: F401  (must be loaded before a test hides fcntl)
 
 from helpers.stores import pack_train, read_batch, serve_folder, use_small_shards
 from vsodpipe.errors import DataError
@@ -188,8 +187,8 @@ def test_stores_work_without_what_windows_lacks(packed, source, tmp_path, monkey
     for name in ("MAP_PRIVATE", "MAP_ANONYMOUS", "MADV_HUGEPAGE"):
         monkeypatch.delattr(mmap, name, raising=False)
     monkeypatch.delattr(signal, "SIGXCPU", raising=False)
-    for name in ("resource", "fcntl"):
-        monkeypatch.setitem(sys.modules, name, None)
+    monkeypatch.setitem(sys.modules, "resource", None)
+    monkeypatch.setattr("vsodpipe.runtime.locks._IS_WINDOWS", True)
     fetch._raise_open_file_limit.cache_clear()
     monkeypatch.setattr(store_cache, "PART_BYTES", 1000)
     pack_train(source, tmp_path / "w.zarr", compression="lossless")
