@@ -1,13 +1,11 @@
 """Text that users write: recipes, cards, lists and manifests, as any editor or shell saves it."""
 
-import math
+import codecs
 import re
 import tomllib
 import unicodedata
 from pathlib import Path
 from typing import Any
-
-import charset_normalizer
 
 from vsodpipe.errors import DataError
 from vsodpipe.io.files import read_bytes, summarise_error
@@ -19,8 +17,13 @@ MAX_BYTES = 2**26
 LIST_SUFFIXES = (".txt", ".csv", ".tsv", ".lst")
 """Suffixes of lists of files."""
 
-_ENCODINGS = ["utf_8", "utf_16", "utf_32"]
-"""The last two need a byte-order mark. Code pages cannot be told apart reliably."""
+_ENCODINGS = {
+    codecs.BOM_UTF32_LE: "utf-32",  # first, since it begins as that of UTF-16
+    codecs.BOM_UTF32_BE: "utf-32",
+    codecs.BOM_UTF16_LE: "utf-16",
+    codecs.BOM_UTF16_BE: "utf-16",
+}
+"""By byte-order mark. All other text is UTF-8, since code pages cannot be told apart reliably."""
 _ASCII_RUN = re.compile(rb"[\t\r\n -~]{12}")
 """Rows that were appended to UTF-16 in another encoding, and would decode as ideograms."""
 _NON_ASCII_HINT = " Keys with letters like é need quotes, and a no-break space is no blank."
@@ -34,12 +37,13 @@ def read_text(path: str | Path, limit: int = MAX_BYTES, *, file_names: bool = Fa
     `make_encoding_error` if there is no such file.
     """
     data = read_bytes(path, limit=limit)
-    # With a finite threshold, text with many symbols would not count as text.
-    match = charset_normalizer.from_bytes(data, cp_isolation=_ENCODINGS, threshold=math.inf).best()
-    if match is None and not file_names:
-        raise make_encoding_error(path)
-    text = data.decode("utf-8-sig", "surrogateescape") if match is None else str(match)
-    if "\0" in text or (match and match.encoding != "utf_8" and _ASCII_RUN.search(data)):
+    wide = next((name for mark, name in _ENCODINGS.items() if data.startswith(mark)), None)
+    errors = "surrogateescape" if file_names and not wide else "strict"
+    try:
+        text = data.decode(wide or "utf-8-sig", errors)
+    except UnicodeDecodeError as error:
+        raise make_encoding_error(path) from error
+    if "\0" in text or (wide and _ASCII_RUN.search(data)):
         raise make_encoding_error(path)
     return text.replace("\r\n", "\n").replace("\r", "\n")
 
