@@ -1,6 +1,7 @@
 """What a GPU makes of flow, inference and training, beside its peers, as Markdown tables.
 
     python benchmarks/gpu.py > gpu.md
+    python benchmarks/gpu.py --compile > gpu.md            with RAFT's own kernels
     python benchmarks/gpu.py flow jobs --baseline PYTHON   two tables, also with that vsodpipe
     python benchmarks/gpu.py precision --weights raft-small.pth --videos DAVIS/JPEGImages/480p
     python benchmarks/gpu.py --device cpu --small          the same code on tiny sizes
@@ -67,6 +68,7 @@ def main() -> None:
     parser.add_argument("--device", default="auto")
     parser.add_argument("--small", action="store_true", help="tiny sizes: does all of it run?")
     parser.add_argument("--no-peers", action="store_true", help="measure only vsodpipe")
+    parser.add_argument("--compile", action="store_true", help="give RAFT this option")
     parser.add_argument("--baseline", metavar="PYTHON", help="also measure its vsodpipe")
     parser.add_argument("--weights", type=Path, help="the trained raft-small.pth")
     parser.add_argument("--videos", type=Path, help="a folder with a folder of frames for each")
@@ -83,7 +85,8 @@ def main() -> None:
         print(f"{table}: {time.perf_counter() - start:.0f} s", file=sys.stderr, flush=True)
     if options.baseline:
         print("\nThe baseline:\n", flush=True)
-        command = [*shlex.split(options.baseline), *sys.argv, "--no-peers", "--baseline="]
+        words = [word for word in sys.argv if word != "--compile"]
+        command = [*shlex.split(options.baseline), *words, "--no-peers", "--baseline="]
         if subprocess.run(command).returncode:
             failed_rows.append("the baseline")
     if failed_rows:
@@ -160,7 +163,8 @@ def get_network(device: str) -> raft.RAFT:
 
 def get_engine_options(options: Options, **others: object) -> dict:
     weights = get_network("cpu").state_dict()
-    return {"weights": weights, "updates": options.updates, "device": options.device, **others}
+    settings = {"updates": options.updates, "device": options.device, "compile": options.compile}
+    return {"weights": weights, **settings, **others}
 
 
 def list_precisions(device: str) -> list[str]:
@@ -316,7 +320,7 @@ def print_memory_table(options: Options) -> None:
         title = f"{name}, {height}p, {precision}" + (f", limit of {limit}" if limit else "")
         with print_row(title, device) as cells:
             weights = build_untrained_raft(name).state_dict()
-            settings = {"weights": weights, "updates": 2, "precision": precision, "device": device}
+            settings = get_engine_options(options, weights=weights, updates=2, precision=precision)
             plan = flows.create(name, **settings, memory=limit).plan(height, width)
             cells += [f"{plan.batch}, {plan.volume}", f"{plan.bytes / GIB:.2f}"]
             frames = to_arrays(make_clip(5 * plan.batch + 1, (height, width), device))

@@ -82,6 +82,7 @@ def flow(
     preset: Literal["ultrafast", "fast", "medium"] | None = None,
     precision: Literal["fp32", "tf32", "bf16", "fp16"] | None = None,
     batch: int | None = None,
+    compile: bool = False,
     memory: float | None = None,
     max_side: int | None = None,
     direction: Literal["forward", "backward", "both"] = "forward",
@@ -119,6 +120,8 @@ def flow(
             GPUs since Ampere, else fp32). bf16 may also be faster on a CPU with bf16 instructions;
             see vsodpipe doctor.
         batch: RAFT batch size in frame pairs (default: by device).
+        compile: On an NVIDIA GPU, run RAFT with its own Triton kernels and CUDA graphs. They have
+            not yet run on a real card.
         memory: Limit of RAFT's peak memory, RAM or VRAM (default: what is free).
         max_side: Compute flow on frames downscaled to this longest side in pixels; 0 turns it off.
         direction: forward: frame t to t+gap; backward: t to t-gap.
@@ -430,6 +433,7 @@ def pack(
     preset: Literal["ultrafast", "fast", "medium"] | None = None,
     precision: Literal["fp32", "tf32", "bf16", "fp16"] | None = None,
     batch: int | None = None,
+    compile: bool = False,
     memory: float | None = None,
     max_side: int | None = None,
     direction: Literal["forward", "both"] | None = None,
@@ -486,6 +490,8 @@ def pack(
             GPUs since Ampere, else fp32). bf16 may also be faster on a CPU with bf16 instructions;
             see vsodpipe doctor.
         batch: RAFT batch size in frame pairs (default: by device).
+        compile: On an NVIDIA GPU, run RAFT with its own Triton kernels and CUDA graphs. They have
+            not yet run on a real card.
         memory: Limit of RAFT's peak memory, RAM or VRAM (default: what is free).
         max_side: Compute flow on frames downscaled to this longest side in pixels; 0 turns it off.
         direction: both: also store backward flow, as vectors (default: forward).
@@ -578,6 +584,7 @@ def predict(
     preset: Literal["ultrafast", "fast", "medium"] | None = None,
     precision: Literal["fp32", "tf32", "bf16", "fp16"] | None = None,
     flow_batch: int | None = None,
+    compile: bool = False,
     memory: float | None = None,
     max_side: int | None = None,
     colour: str | Path | None = None,
@@ -616,6 +623,8 @@ def predict(
             GPUs since Ampere, else fp32). bf16 may also be faster on a CPU with bf16 instructions;
             see vsodpipe doctor.
         flow_batch: RAFT batch size in frame pairs (default: by device).
+        compile: On an NVIDIA GPU, run RAFT with its own Triton kernels and CUDA graphs. They have
+            not yet run on a real card.
         memory: Limit of RAFT's peak memory, RAM or VRAM (default: what is free).
         max_side: Compute flow on frames downscaled to this longest side in pixels; 0 turns it off.
         colour: Flow image normalisation: frame, video or radius:N (default: as in training).
@@ -648,6 +657,7 @@ def run(
     preset: Literal["ultrafast", "fast", "medium"] | None = None,
     precision: Literal["fp32", "tf32", "bf16", "fp16"] | None = None,
     flow_batch: int | None = None,
+    compile: bool = False,
     memory: float | None = None,
     max_side: int | None = None,
     out: str | Path | None = None,
@@ -685,6 +695,8 @@ def run(
             GPUs since Ampere, else fp32). bf16 may also be faster on a CPU with bf16 instructions;
             see vsodpipe doctor.
         flow_batch: RAFT batch size in frame pairs (default: by device).
+        compile: On an NVIDIA GPU, run RAFT with its own Triton kernels and CUDA graphs. They have
+            not yet run on a real card.
         memory: Limit of RAFT's peak memory, RAM or VRAM (default: what is free).
         max_side: Compute flow on frames downscaled to this longest side in pixels; 0 turns it off.
         out: Folder for runs, table and report (default: runs/NAME).

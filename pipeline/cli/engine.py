@@ -72,6 +72,12 @@ def _list_flags(batch_flag: str) -> list[inspect.Parameter]:
             min=1,
         ),
         _declare_flag(
+            "compile",
+            bool,
+            "On an NVIDIA GPU, run RAFT with its own Triton kernels and CUDA graphs. They have "
+            "not yet run on a real card.",
+        ),
+        _declare_flag(
             "memory",
             float | None,
             "Limit of RAFT's peak memory, RAM or VRAM (default: what is free).",

@@ -43,6 +43,7 @@ class EngineOptions:
     preset: str | None = field(default=None, metadata={"implied": "medium"})
     precision: str | None = None
     batch: int | None = field(default=None, metadata={"same_flow": True})
+    compile: bool = field(default=False, metadata={"same_flow": True})
     memory: float | None = field(default=None, metadata={"same_flow": True})
     max_side: int | None = None
 

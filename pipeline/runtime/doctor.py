@@ -148,10 +148,10 @@ def _check_triton() -> DoctorCheck:
     from vsodpipe.runtime import cuda
 
     if fault := cuda.find_triton_fault():
-        found = f"RAFT runs without its own GPU kernels, because {fault}"
+        found = f"--compile cannot use RAFT's own GPU kernels, because {fault}"
         remedy = "They need Linux, a C compiler such as gcc, and the headers of Python."
         return DoctorCheck("devices", "Triton", found, fine=False, remedy=remedy)
-    return DoctorCheck("devices", "Triton", "found with a C compiler, for RAFT's own GPU kernels")
+    return DoctorCheck("devices", "Triton", "found with a C compiler, for --compile")
 
 
 def _check_extras() -> Iterator[DoctorCheck]:

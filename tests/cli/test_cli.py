@@ -92,7 +92,7 @@ def test_missing_and_unknown_names(vsodpipe: Run, data_root: Path, tmp_path: Pat
     refused(vsodpipe("flow", "TINY_train", "--engine", "dis", "--updates", "3"), "'updates'")
     refused(vsodpipe("flow", "TINY_train", "--engine", "dis", "--device", "cuda"), "CPU only")
     dis = ("flow", "TINY_train", "--engine", "dis")
-    for option in ("--precision=bf16", "--batch=2", "--memory=2"):
+    for option in ("--precision=bf16", "--batch=2", "--compile", "--memory=2"):
         refused(vsodpipe(*dis, option), "unknown dis option", "Known: ")
     for option in ("--tail", "--format"):
         code, _, err = vsodpipe(*dis, option, "x")

@@ -2,6 +2,7 @@
 
 import copy
 from concurrent.futures import ThreadPoolExecutor
+from functools import partial
 from unittest import mock
 
 import numpy as np
@@ -12,6 +13,7 @@ import vsodpipe as vp
 from gpus.calls import GPU, needs_real_gpu
 from helpers.raft_clips import NAMES, made_clip, network
 from vsodpipe import raft
+from vsodpipe.flows.engines.raft import adapter
 from vsodpipe.flows.engines.raft.stream import StreamingRaft
 
 pytestmark = [pytest.mark.cuda, needs_real_gpu]
@@ -24,7 +26,8 @@ def count_replays():
 
 def create_engine(name, **options):
     weights = network(name).state_dict()
-    return vp.flows.create(name, weights=weights, updates=4, device=GPU, batch=4, **options)
+    options |= {"updates": 4, "device": GPU, "batch": 4, "compile": True}
+    return vp.flows.create(name, weights=weights, **options)
 
 
 @torch.no_grad()
@@ -57,6 +60,8 @@ def test_graphs_give_the_flow_of_torchvision(gpus, name, precision, tolerance):
 
 
 def call_from_threads_and_streams():
+    """`vsodpipe.raft` has no option that selects the backend."""
+    adapter.choose_backend = partial(adapter.choose_backend, compile=True)
     reference = network("raft_large").to(GPU)
     model = raft.raft_large(weights=reference.state_dict()).eval().to(GPU)
     pairs = torch.rand(16, 2, 1, 3, 128, 136, device=GPU)

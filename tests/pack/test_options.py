@@ -27,7 +27,7 @@ OWN_RECORDS = {
 HARMLESS = {
     **dict.fromkeys(("name", "more", "out", "data"), "says where the data is"),
     **dict.fromkeys(("network", "stage"), "chooses settings, which are recorded"),
-    **dict.fromkeys(("batch", "memory", "cluster", "device"), "gives the same flow"),
+    **dict.fromkeys(("batch", "compile", "memory", "cluster", "device"), "gives the same flow"),
     **dict.fromkeys(("dry_run", "as_json", "quiet"), "changes only what is printed"),
     "skip_bad": "the skipped videos are listed, and each update tries them again",
     "force": "rebuilds the store",

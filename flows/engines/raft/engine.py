@@ -7,11 +7,12 @@ torchvision or of the published code (`raft-things.pth`). The flow equals that o
 network up to rounding; see `stream` for the optimisations and `memory` for large frames.
 """
 
+import logging
 from collections import deque
 from collections.abc import Callable, Generator, Iterator, Sequence
 from contextlib import closing
 from copy import copy
-from functools import partial
+from functools import cache, partial
 from itertools import chain, islice
 from math import inf
 from numbers import Real
@@ -31,13 +32,15 @@ from vsodpipe.flows.engines.raft.weights import RANDOM_SOURCE, Weights, build_ne
 from vsodpipe.flows.interface import locate_in_padding
 from vsodpipe.flows.pipeline import PendingPair, StagedEngine, Stages, end_clip_at_error
 from vsodpipe.runtime.devices import move_network, pin_array
-from vsodpipe.runtime.python_call import spell_options
+from vsodpipe.runtime.python_call import name_option, spell_options
 from vsodpipe.runtime.torch_precision import (
     has_cpu_bf16,
     has_tf32,
     uses_tf32,
     warn_of_emulated_bf16,
 )
+
+log = logging.getLogger(__name__)
 
 ENGINES = {"raft_large": "for a GPU", "raft_small": "a lighter RAFT"}
 USES_DEVICE = True
@@ -62,6 +65,7 @@ class Raft(StagedEngine):
         precision: That of the convolutions: `fp32`, `tf32` (NVIDIA since Ampere), `bf16`, `fp16`.
             By default, torch's setting chooses between the first two.
         memory: Limit of the working memory in GiB; by default a share of the free memory.
+        compile: On an NVIDIA GPU, use Triton kernels and CUDA graphs; see `cuda`.
         untrained: Use random weights instead of downloading any, for estimates of time and memory.
     """
 
@@ -79,6 +83,7 @@ class Raft(StagedEngine):
         batch: int | None = None,
         precision: str | None = None,
         memory: float | None = None,
+        compile: bool = False,
         untrained: bool = False,
     ) -> None:
         check_whole(f"{name} updates", updates, 1)
@@ -93,6 +98,7 @@ class Raft(StagedEngine):
         """The state dict, with the keys of torchvision."""
         self._build_network = partial(build_network, name, state, source)
         self._make_planner = partial(MemoryPlanner, name, batch=batch, memory=memory)
+        self._compiles = compile
         self._set_up_network(precision)
         self._batch = batch
         self._is_live = False
@@ -113,7 +119,7 @@ class Raft(StagedEngine):
     def _set_up_network(self, precision: str | None) -> None:
         network = self._build_network()
         move_network(network, self.device)
-        backend = choose_backend(self.device, precision)
+        backend = choose_backend(self.device, precision, self._compiles)
         self._network = StreamingRaft(network, backend)
         self._planner = self._make_planner(backend)
         self.precision = precision
@@ -226,6 +232,8 @@ class Raft(StagedEngine):
     def _compute_flows(
         self, images: Frames, transfer: Transfer, request: PlanRequest, direction: str
     ) -> Generator[Any]:
+        if self._compiles and torch.device(self.device).type != "cuda":
+            _note_unused_compile(self.device)
         processor = PairProcessor(
             self._network,
             self.device,
@@ -239,6 +247,11 @@ class Raft(StagedEngine):
 
 
 create = Raft
+
+
+@cache
+def _note_unused_compile(device: str) -> None:
+    log.warning("%s is for NVIDIA GPUs, and changes nothing on %s.", name_option("compile"), device)
 
 
 def _delay_items(items: Iterator[Any], count: int) -> Generator[Any]:

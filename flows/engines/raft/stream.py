@@ -46,10 +46,10 @@ from vsodpipe.flows.engines.raft.refinement import PairBatch, Refinement, concat
 from vsodpipe.flows.engines.raft.volume import CorrelationVolume
 
 
-def choose_backend(device: str, precision: str | None = None) -> Backend:
-    """Return the fastest backend that works on `device`."""
+def choose_backend(device: str, precision: str | None = None, compile: bool = False) -> Backend:
+    """Return the backend for `device`. That for CUDA needs `compile`, and has to work there."""
     kind = torch.device(device).type
-    if kind == "cuda" and can_use_kernels(device, PRECISIONS[precision or "fp32"]):
+    if kind == "cuda" and compile and can_use_kernels(device, PRECISIONS[precision or "fp32"]):
         from vsodpipe.flows.engines.raft.cuda.backend import CudaBackend  # imports Triton
 
         return CudaBackend(device, precision)

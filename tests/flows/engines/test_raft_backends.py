@@ -14,10 +14,11 @@ import pytest
 import torch
 import torch.nn.functional as F
 
-from helpers import ROOT
+from helpers import ROOT, fake_gpu
 from helpers.raft_clips import made_clip, network
 from vsodpipe import flows
 from vsodpipe.flows.engines.raft import engine as raft_engine
+from vsodpipe.flows.engines.raft import stream
 from vsodpipe.flows.engines.raft.backend import Backend
 from vsodpipe.flows.engines.raft.cpu.backend import CpuBackend
 from vsodpipe.flows.engines.raft.cuda import trial
@@ -34,7 +35,7 @@ def compare_with_torchvision(name, backend, device="cpu", frames=3, updates=2):
     with torch.no_grad():
         expected = reference(images[:-1], images[1:], updates)[-1].permute(0, 2, 3, 1)
     options = {"weights": reference.state_dict(), "updates": updates, "precision": "fp32"}
-    with mock.patch.object(raft_engine, "choose_backend", backend):
+    with mock.patch.object(raft_engine, "choose_backend", lambda *given: backend(*given[:2])):
         engine = flows.create(name, device=device, batch=2, **options)
     np.testing.assert_allclose(list(engine.clip(clip)), expected, rtol=0, atol=1e-3)
     assert expected.abs().mean() > 0.05
@@ -162,8 +163,22 @@ def test_without_triton_plain_torch_does_the_work_after_one_note(monkeypatch, ca
     monkeypatch.setitem(sys.modules, "triton", None)
     for function in (trial.can_use_kernels, trial._note_obstacle):
         function.cache_clear()
-    backends = [raft_engine.choose_backend("cuda:1", precision) for precision in ("fp32", "fp16")]
+    backends = [raft_engine.choose_backend("cuda:1", name, True) for name in ("fp32", "fp16")]
     trial.can_use_kernels.cache_clear()
     assert [type(backend) for backend in backends] == [Backend, Backend]
     (note,) = caplog.messages
     assert "more slowly, because Triton fails with ModuleNotFoundError" in note
+
+
+@pytest.mark.parametrize("compile", [False, True])
+def test_compile_asks_for_the_kernels_only_on_a_gpu(compile, caplog):
+    options = {"weights": network("raft_small").state_dict(), "updates": 1, "compile": compile}
+    with (
+        fake_gpu.computing(),
+        mock.patch.object(stream, "can_use_kernels", return_value=False) as asked,
+    ):
+        flows.create("raft_small", device="cuda", **options)
+    assert asked.called == compile
+    raft_engine._note_unused_compile.cache_clear()
+    list(flows.create("raft_small", **options).clip(made_clip(1, 2, 16, 16)))
+    assert ("changes nothing on cpu" in caplog.text) == compile
