@@ -93,8 +93,7 @@ class Data:
     repeat_after: int = 0
     """Epochs after which the same batches repeat (0: never)."""
     uint8: bool = False
-    """Load images as uint8 and convert them on the device. Automatic for training on a GPU,
-    except with `without_flow` zero."""
+    """Load images as uint8 and convert them on the device. Automatic for training on a GPU."""
     mean: tuple[float, float, float] = (0.0, 0.0, 0.0)
     """Normalisation: mean per RGB channel, of values in 0..1 (ImageNet: 0.485, 0.456, 0.406)."""
     std: tuple[float, float, float] = (1.0, 1.0, 1.0)
@@ -157,8 +156,6 @@ class Data:
                 "recipe key features: they are those of img, which is not in data.inputs. Use "
                 f"{spell_options(set='data.features=false')}."
             )
-        if self.uint8 and self.without_flow == "zero":
-            raise UsageError("recipe key uint8: cannot be combined with without_flow=zero.")
         if self.sample == "frame" and self.clip != 1:
             raise UsageError(f"recipe key clip: expected 1 for sample=frame, got {self.clip}.")
         if not is_size(self.size):

@@ -91,7 +91,7 @@ def open_clips(
     that resumes from `saved` keeps its way of shuffling; see `shuffle_in_lanes`.
     """
     stage = data.stage
-    if job.device != "cpu" and stage.data.without_flow != "zero":
+    if job.device != "cpu":
         stage = replace(stage, data=replace(stage.data, uint8=True))
     readers: list[Reader] = []
     for dataset, whole in zip(data.training, data.whole_training, strict=True):

@@ -164,8 +164,6 @@ def test_training_on_a_gpu_reads_bytes(source: Source, quiet: Reporter) -> None:
     made = move_to_device(there, torch.device("cpu"), "dbsnet", stage.data)
     want = move_to_device(here, torch.device("cpu"), "dbsnet", stage.data)
     assert all(torch.equal(made[key], want[key]) for key in keys)
-    still = replace(stage, data=replace(data, without_flow="zero"))
-    assert first(still, "cuda")["img"].dtype == torch.float32
 
 
 def test_a_single_frame_has_no_time_axis_and_references_come_beside() -> None:

@@ -32,6 +32,7 @@ from vsodpipe.stream.batching.collate import Batch
 from vsodpipe.stream.sampling.anchor_table import AnchorTable, Visit
 from vsodpipe.stream.sampling.clip_samplers import SampleFrames
 from vsodpipe.stream.spec import DatasetSpec
+from vsodpipe.stream.transforms.clip_tensors import ZERO_FLOW
 from vsodpipe.stream.transforms.training_transform import REFERENCES
 
 _Purpose = Literal["samples", "references", "plain clip"]
@@ -86,7 +87,14 @@ class VisitReader:
     def read_for_training(self, visits: Sequence[Visit], *, uint8: bool) -> Batch:
         """Read samples as one batch, in which `key` names each as (dataset, video, frame)."""
         samples = [self._table.pick_frames(visit) for visit in visits]
-        return self._run_builder(samples, "samples", uint8)
+        batch = self._run_builder(samples, "samples", uint8)
+        data = self._spec.stage.data
+        if uint8 and data.normalise_flow and data.without_flow == "zero":
+            flags = torch.tensor(["flow" in self._zero_keys[name] for name, _, _ in batch["key"]])
+            batch[ZERO_FLOW] = flags.repeat_interleave(len(samples[0].frames)).view_as(
+                batch["valid"]
+            )
+        return batch
 
     def read_plain_clip(self, sample: SampleFrames, *, uint8: bool) -> Batch:
         """Read the frames of `sample` as a batch of one clip, without augmentation.

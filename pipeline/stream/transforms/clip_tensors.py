@@ -30,6 +30,9 @@ maps tell their role by their dtype: bool, int64 for labels, or float32 of one o
 
 MASKS = tuple(a.key for a in arrays.TABLE.values() if a.role.name == "mask" and not a.is_sparse)
 """The keys that are uint8 with one channel of 0 and 1."""
+ZERO_FLOW = "has_zero_flow"
+"""The key of a uint8 batch, shaped like `valid`, that flags the samples whose flow image must be 0
+after normalisation. No uint8 value gives that."""
 
 
 def has_exact_values(value: Tensor) -> bool:
@@ -181,7 +184,12 @@ def to_float(clip: ClipTensors, data: Data) -> ClipTensors:
     `data.std`, and so are flow images with `data.normalise_flow`. Floats and labels stay as they
     are. The result is the same on every device.
     """
-    return {key: _convert_tensor(key, value, data) for key, value in clip.items()}
+    floats = {key: _convert_tensor(key, value, data) for key, value in clip.items()}
+    if ZERO_FLOW in clip:
+        is_zero = clip[ZERO_FLOW].reshape(len(clip[ZERO_FLOW]), -1)[:, 0]
+        for key in floats.keys() & {"flow", "ref_flow"}:
+            floats[key].masked_fill_(is_zero.view(-1, *[1] * (floats[key].ndim - 1)), 0)
+    return floats
 
 
 def _is_normalised(key: str, data: Data) -> bool:

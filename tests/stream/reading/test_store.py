@@ -23,6 +23,7 @@ from vsodpipe.stream import loader
 from vsodpipe.stream.reading.store_reader import StoreReader
 from vsodpipe.stream.sampling.anchor_table import Visit
 from vsodpipe.stream.transforms import augmentation, clip_tensors
+from vsodpipe.train import step
 
 Size = tuple[int, int]
 STAGE = Stage(
@@ -177,6 +178,17 @@ def test_still_images_in_a_mixture_have_no_motion(
     assert [key[0] for key in batch["key"]] == ["TINY_train", "STILL_train"]
     assert torch.equal(batch["img"][0], batch["img"][1])
     assert batch["flow"][0].any() and not batch["flow"][1].any()
+    for sampled in (data, replace(data, sample="clip", clip=2, references=3)):
+        floats, as_bytes = (
+            loader.Clips(opened, replace(STAGE, data=replace(sampled, uint8=uint8))).batch(
+                [(0, 0, 2), (0, 1, 9 + 2)]
+            )
+            for uint8 in (False, True)
+        )
+        assert as_bytes["flow"].dtype == torch.uint8
+        converted = step.move_to_device(as_bytes, torch.device("cpu"), "dbsnet", sampled)
+        for key in floats.keys() & {"img", "flow", "ref_flow"}:
+            assert torch.equal(converted[key], floats[key])
 
 
 @pytest.mark.slow
