@@ -26,13 +26,13 @@ class OptimiserKind:
     class_path: str
     keys: tuple[str, ...] = ()
     """Further fields of `Optim`, which the class gets as arguments of the same name."""
-    is_fused_for_fp16: bool = False
-    """A fused optimiser skips an overflowing step on the GPU, so the host need not wait."""
+    can_fuse: bool = False
+    """A fused optimiser has few kernels, and skips an overflowing step of fp16 without the host."""
 
 
 OPTIMISERS = {
-    "adamw": OptimiserKind("torch.optim:AdamW", is_fused_for_fp16=True),
-    "adam": OptimiserKind("torch.optim:Adam", is_fused_for_fp16=True),
+    "adamw": OptimiserKind("torch.optim:AdamW", can_fuse=True),
+    "adam": OptimiserKind("torch.optim:Adam", can_fuse=True),
     # SGD is not fused: it would use uninitialised memory if the first step overflows.
     "sgd": OptimiserKind("torch.optim:SGD", ("momentum", "nesterov")),
 }
@@ -168,12 +168,12 @@ class Optim:
             raise UsageError("recipe key nesterov: needs momentum above 0.")
 
 
-def build_optimiser(network: "nn.Module", options: Optim, *, scaled: bool = False) -> "Optimizer":
+def build_optimiser(network: "nn.Module", options: Optim, *, fused: bool = False) -> "Optimizer":
     """Freeze the frozen groups of `network`, and return an optimiser for the other parameters.
 
     Biases and norm weights have no weight decay unless the recipe enables it. Each of the
     `param_groups` gets the extra keys `factor` and `from_epoch`, for `set_learning_rate`.
-    `scaled` says that a GradScaler is in use, so that gradients may overflow.
+    `fused` asks for torch's fused kernels, if the optimiser has them and the weights are real.
 
     Raises:
         UsageError: If a group names an unknown module, or all parameters are frozen.
@@ -200,7 +200,7 @@ def build_optimiser(network: "nn.Module", options: Optim, *, scaled: bool = Fals
     ]
     kind = OPTIMISERS[options.kind]
     arguments = {key: getattr(options, key) for key in ("lr", *kind.keys)}
-    if scaled and kind.is_fused_for_fp16:
+    if fused and kind.can_fuse and all(p.is_floating_point() for p in network.parameters()):
         arguments["fused"] = True
     optimiser: Optimizer = pkgutil.resolve_name(kind.class_path)(param_groups, **arguments)
     if all(parameter.is_cpu for parameter in network.parameters()):

@@ -11,6 +11,7 @@ each with its datasets and hyperparameters. A *run* trains these stages into one
     initial_weights     the weights that a stage starts from
     state               the network with its optimiser, mixed precision and EMA
     epoch_loop, step    one epoch, and one step
+    step_graphs         the passes of a step as CUDA graphs
     validate            the metrics that choose the best weights
     run_folder, logs    checkpoints, and the log of the steps
     run_provenance      what a run was trained on, with the hashes of `data_hashes`

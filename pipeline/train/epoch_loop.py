@@ -26,6 +26,7 @@ from vsodpipe.train.state import TrainState
 from vsodpipe.train.step import (
     agree_on_micro_batches,
     describe_checkpointing,
+    describe_dropped_graphs,
     describe_fallback,
     describe_fp16_failure,
     detect_probabilities,
@@ -92,6 +93,9 @@ class StageTrainer:
     def validate_epoch(self, epoch: int) -> None:
         """Validate if that is due, and log the predictions for the previews."""
         run = self.run
+        is_last = epoch + 1 == run.stage.epochs
+        if self.state.graphs and (is_last or self.previews or run.needs_validation(epoch)):
+            self.state.graphs.release()  # inference and the next stage need their memory
         if run.needs_validation(epoch):
             self._evaluate_weights(epoch)
         for name, sample in self.previews:
@@ -125,6 +129,7 @@ class StageTrainer:
         accumulate_before = state.accumulate
         was_mixed_precision = state.is_mixed_precision
         was_checkpointing = state.is_checkpointing
+        had_graphs = state.graphs is not None
         if stage_step == self.start.epoch * steps_per_epoch + self.start.step:
             detect_probabilities(job.model, state, batch, self.run.reporter.say)
             agree_on_micro_batches(job, state, batch, position)
@@ -136,6 +141,8 @@ class StageTrainer:
         self.log.log_pending()  # the previous step, while the GPU computes this one
         if was_mixed_precision and not state.is_mixed_precision:
             self.run.reporter.warn(f"{describe_fp16_failure(state)}; continuing in fp32.")
+        if had_graphs and state.graphs is None:
+            self.run.reporter.say(describe_dropped_graphs(state))
         if state.is_checkpointing and not was_checkpointing:
             self.run.reporter.say(describe_checkpointing(state))
         if state.accumulate != accumulate_before:

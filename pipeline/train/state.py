@@ -25,6 +25,7 @@ from vsodpipe.runtime.python_call import spell_options
 from vsodpipe.runtime.torch_precision import has_tf32, uses_tf32
 from vsodpipe.train.a2s.relabel import RefinedLabels
 from vsodpipe.train.distributed import Distributed
+from vsodpipe.train.step_graphs import StepGraphs
 
 MIN_LOSS_SCALE = 2.0**-10
 """The scale of the loss below which fp16 has failed. It starts at 2 ** 16, and halves at each step
@@ -64,6 +65,8 @@ class TrainState:
     """Steps of this stage since this process started or resumed it."""
     is_fp16_usable: bool | None = None
     """Whether fp16 has given finite gradients in its first step; None until it is tried."""
+    graphs: StepGraphs | None = None
+    """The CUDA graphs of the forward and backward pass, while the steps use them."""
 
     @property
     def eval_network(self) -> nn.Module:
@@ -200,7 +203,7 @@ def create_state(
             "submodules for it. Remove the key, or name them in its class, as in "
             'checkpoint_blocks = ("encoder.*",).'
         )
-    optimiser = optimisers.build_optimiser(network, stage.optim, scaled=scaler.is_enabled())
+    optimiser = optimisers.build_optimiser(network, stage.optim, fused=torch_device.type == "cuda")
     average = deepcopy(network).eval().requires_grad_(False) if stage.ema else None
     forward = cast(nn.Module, torch.compile(network)) if compiled else network
     if ranks.world > 1:
@@ -229,15 +232,16 @@ def create_state(
 @torch.no_grad()
 def _update_ema(average: nn.Module, network: nn.Module, decay: float, buffer_decay: float) -> None:
     """Move `average` towards `network`; batch norm statistics use `buffer_decay`."""
-    parameters = dict(network.named_parameters())
-    for name, value in average.named_parameters():
-        value.lerp_(parameters[name].detach(), 1 - decay)
+    # One kernel for many tensors, as in torch.optim.swa_utils.
+    torch._foreach_lerp_(list(average.parameters()), list(network.parameters()), 1 - decay)
     buffers = dict(network.named_buffers())
-    for name, statistic in average.named_buffers():
-        if statistic.is_floating_point():
-            statistic.lerp_(buffers[name], 1 - buffer_decay)
-        else:
-            statistic.copy_(buffers[name])
+    statistics = {name: x for name, x in average.named_buffers() if x.is_floating_point()}
+    counters = {name: x for name, x in average.named_buffers() if name not in statistics}
+    if statistics:
+        sources = [buffers[name] for name in statistics]
+        torch._foreach_lerp_(list(statistics.values()), sources, 1 - buffer_decay)
+    if counters:
+        torch._foreach_copy_(list(counters.values()), [buffers[name] for name in counters])
 
 
 def lacks_precision(device: torch.device, precision: str) -> bool:

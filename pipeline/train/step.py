@@ -4,8 +4,9 @@
         for each micro-batch: to the device -> autocast -> forward -> loss -> backward
         clip gradients -> optimiser step -> EMA
 
-A step that runs out of memory is retried: first with gradient checkpointing, then with smaller
-micro-batches. Their gradients are accumulated, so the batch size and the loss stay the same.
+On a CUDA device, the published networks replay forward, loss and backward; see `step_graphs`.
+A step that runs out of memory is retried: without graphs, then with gradient checkpointing, then
+with smaller micro-batches, whose gradients add up to those of the whole batch.
 The first step in fp16 is retried until its gradients are finite, if need be in fp32.
 Before its first step in a stage, the loop calls `detect_probabilities` and
 `agree_on_micro_batches`.
@@ -33,6 +34,7 @@ from vsodpipe.runtime.python_call import spell_options
 from vsodpipe.stream import loader, transforms
 from vsodpipe.stream.reading.readers import Sample
 from vsodpipe.stream.transforms.clip_tensors import has_exact_values, resize_exactly
+from vsodpipe.train import step_graphs
 from vsodpipe.train.settings import Job, Position
 from vsodpipe.train.state import MIN_LOSS_SCALE, TrainState
 
@@ -41,7 +43,8 @@ _SINGLE_VALUE_ERROR = "more than 1 value per channel"
 """Part of the error of a batch norm that gets a single pooled sample."""
 TRIAL_STEPS = 3
 """Steps of a stage within which memory peaks, as the optimiser allocates its state. If one of them
-runs out of memory, the batch norm statistics are restored before it is retried."""
+runs out of memory, the batch norm statistics are restored before it is retried. CUDA graphs begin
+after them."""
 
 
 def train_step(job: Job, state: TrainState, batch: Sample, position: Position) -> Tensor:
@@ -67,9 +70,21 @@ def train_step(job: Job, state: TrainState, batch: Sample, position: Position) -
             losses += attempt()
         state.optimizer_step()
     state.steps_since_start += 1
+    if state.steps_since_start == TRIAL_STEPS and _can_replay(job, state):
+        state.graphs = step_graphs.StepGraphs(state.network)
     if state.labels is not None:
         state.labels.commit(job.ranks)
     return torch.stack(losses).sum() / len(sizes)
+
+
+def _can_replay(job: Job, state: TrainState) -> bool:
+    """Return whether the steps can be CUDA graphs: whole batches that fit, in a single process."""
+    is_plain = state.forward is state.network and not state.scaler.is_enabled()
+    has_fitted = state.accumulate == 1 and not state.is_checkpointing
+    is_on_cuda = next(state.network.parameters()).is_cuda
+    return (
+        is_on_cuda and is_plain and has_fitted and step_graphs.can_capture(job.model, state.stage)
+    )
 
 
 def _compute_gradients(
@@ -80,8 +95,10 @@ def _compute_gradients(
     `term_count` is the number of terms that the loss of a rank's whole batch averages, usually its
     annotated frames. Each micro-batch's loss is weighted by its share, so the sum is that mean.
     """
-    parts = split_batch(batch, state.accumulate)
     state.optimiser.zero_grad(set_to_none=True)
+    if state.graphs is not None:
+        return [_replay_gradients(job.model, state, state.graphs, batch, size, epoch)]
+    parts = split_batch(batch, state.accumulate)
     losses = []
     for number, micro_batch in enumerate(parts, 1):
         part_term_count = count_loss_terms(job.model, state.stage, micro_batch)
@@ -99,6 +116,28 @@ def _compute_gradients(
             state.scaler.scale(loss).backward()
         losses.append(loss.detach())
     return losses
+
+
+def _replay_gradients(
+    model: str,
+    state: TrainState,
+    graphs: step_graphs.StepGraphs,
+    batch: Sample,
+    size: tuple[int, int],
+    epoch: int,
+) -> Tensor:
+    """Compute the gradients of the whole `batch` with a CUDA graph; return the loss."""
+
+    def backpropagate(inputs: Sample) -> Tensor:
+        with torch_precision.convolution_precision(state.device, tf32=state.allows_tf32):
+            loss = _compute_loss(model, state, inputs, epoch)
+            loss.backward()  # type: ignore[no-untyped-call]
+        return loss.detach()
+
+    data = state.stage.data
+    sample = move_to_device(batch, state.device, model, data, graphs.copy_stream)
+    sample = scale_batch(sample, size, state.stage)
+    return graphs.run(backpropagate, {key: sample[key] for key in (*data.inputs, "gt", "valid")})
 
 
 def _compute_loss(model: str, state: TrainState, sample: Sample, epoch: int) -> Tensor:
@@ -127,17 +166,27 @@ def _seed_step(job: Job, stage: Stage, position: Position) -> None:
     torch.manual_seed(int(sequence.generate_state(1, np.uint64)[0]))
 
 
-def move_to_device(batch: Sample, device: torch.device, model: str, data: Data) -> Sample:
+def move_to_device(
+    batch: Sample,
+    device: torch.device,
+    model: str,
+    data: Data,
+    stream: torch.cuda.Stream | None = None,
+) -> Sample:
     """Move the batch to `device`, with float images, as network `model` expects it.
 
     The added key `annotated` has the indices of the frames with a mask. They are found on the CPU,
-    because `nonzero` on a GPU would block. The key `flipped` stays on the CPU.
+    because `nonzero` on a GPU would block. The key `flipped` stays on the CPU. On a `stream` of
+    their own, the copies run beside the work that the GPU still has.
     """
-    tensors = {
-        k: copy_to_device(v, device)
-        for k, v in batch.items()
-        if torch.is_tensor(v) and k != "flipped"
-    }
+    on_host = {k: v for k, v in batch.items() if torch.is_tensor(v) and k != "flipped"}
+    with nullcontext() if stream is None else torch.cuda.stream(stream):
+        tensors = {key: copy_to_device(value, device) for key, value in on_host.items()}
+    if stream is not None:
+        computing_stream = torch.cuda.current_stream(device)
+        computing_stream.wait_stream(stream)
+        for tensor in tensors.values():  # or the next copy could reuse their memory too early
+            tensor.record_stream(computing_stream)
     tensors |= {key: value.float() for key, value in frozen.select_features(tensors).items()}
     inputs = layout.lay_out_inputs(model, transforms.to_float(tensors, data))
     # (B, T, ...) -> (B*T, ...) if the network takes single frames
@@ -244,7 +293,8 @@ def retry_until_it_fits[T](
         except (RuntimeError, MemoryError) as error:
             if not devices.is_out_of_memory(error):
                 raise
-            if state.accumulate >= batch_size and not state.can_start_checkpointing:
+            can_shrink = state.graphs is not None or state.can_start_checkpointing
+            if state.accumulate >= batch_size and not can_shrink:
                 reason = f"even with one sample at a time{devices.quote_ambiguous_error(error)}"
                 raise _explain_too_large(state, reason) from error
         except ValueError as error:
@@ -260,12 +310,15 @@ def retry_until_it_fits[T](
             raise _explain_too_large(state, reason) from error
         # Outside of `except`, because the error's traceback keeps the activations alive.
         undo()
-        devices.free_cache(str(state.device))
-        devices.reset_peak_memory(state.device)
-        if state.can_start_checkpointing:
+        if state.graphs is not None:
+            state.graphs.release()
+            state.graphs = None
+        elif state.can_start_checkpointing:
             state.is_checkpointing = True
         else:
             state.accumulate = min(2 * state.accumulate, batch_size)
+        devices.free_cache(str(state.device))
+        devices.reset_peak_memory(state.device)
 
 
 def _retry_until_finite(
@@ -337,6 +390,14 @@ def describe_checkpointing(state: TrainState) -> str:
     return (
         f"stage {state.stage.name}: memory is short on {state.device}; continuing with gradient "
         "checkpointing, which is slower and does not change the result."
+    )
+
+
+def describe_dropped_graphs(state: TrainState) -> str:
+    """Return a note that a stage has given its CUDA graphs up."""
+    return (
+        f"stage {state.stage.name}: memory is short on {state.device}; continuing without CUDA "
+        "graphs, which is slower and does not change the result."
     )
 
 

@@ -152,7 +152,7 @@ def test_an_overflow_leaves_the_weights_alone(kind: str, device: str) -> None:
     for scaled in (True, False):
         net = nn.Linear(3, 2).to(device)
         nn.init.ones_(net.weight)
-        optimiser = optimisers.build_optimiser(net, options, scaled=scaled)
+        optimiser = optimisers.build_optimiser(net, options, fused=scaled)
         scaler = torch.amp.GradScaler(torch.device(device).type, 16.0, enabled=scaled)
         for size in (float("inf"), 1.0, 2.0) if scaled else (1.0, 2.0):
             net.weight.grad = torch.full_like(net.weight, size * scaler.get_scale())
@@ -173,7 +173,7 @@ def test_a_run_goes_on_with_another_precision(begun: bool) -> None:
         layer, saved = nn.Linear(4, 1), None
         for scaled in (begun, begun != moved):
             state = train_state.create_state(layer, stage, "cpu", Distributed())
-            state.optimiser = optimisers.build_optimiser(layer, stage.optim, scaled=scaled)
+            state.optimiser = optimisers.build_optimiser(layer, stage.optim, fused=scaled)
             state.scaler = torch.amp.GradScaler("cpu", 16.0, enabled=scaled)
             if saved is not None:
                 state.load_state_dict(saved)
