@@ -21,14 +21,18 @@ from vsodpipe.models.checkpoint import Checkpoint
 from vsodpipe.models.data_hooks import NO_HOOKS, DataHooks
 from vsodpipe.models.recipe import Stage
 from vsodpipe.resolve.dataset import Dataset, list_datasets
+from vsodpipe.runtime.cores import measure_free_memory
+from vsodpipe.runtime.launcher import read_launch
 from vsodpipe.runtime.progress import SilentReporter
 from vsodpipe.runtime.python_call import spell_options
 from vsodpipe.stats.leaks import RelatedVideos
 from vsodpipe.stats.recordings import name_recording
 from vsodpipe.store import view
 from vsodpipe.store.reader import Store
+from vsodpipe.store.shards import JPEG_SETTINGS
 from vsodpipe.stream import loader
 from vsodpipe.stream.loader import Clips
+from vsodpipe.stream.reading.decoded_frames import RememberingReader, count_decoded_bytes
 from vsodpipe.stream.reading.readers import FileReader, Reader
 from vsodpipe.stream.reading.store_reader import StoreReader
 from vsodpipe.train.checks import check_inputs, check_stored_maps
@@ -36,6 +40,9 @@ from vsodpipe.train.settings import Job, StageData
 
 HeldOut = Mapping[str, Collection[str]]
 """Dataset -> the names of its validation videos."""
+DECODED_MEMORY_SHARE = 0.25
+"""Share of a machine's free memory in which its ranks keep the decoded frames of JPEG stores. A
+dataset is kept whole or not at all."""
 
 
 def select_data(
@@ -94,11 +101,18 @@ def open_clips(
     if job.device != "cpu":
         stage = replace(stage, data=replace(stage.data, uint8=True))
     readers: list[Reader] = []
+    # On a CPU, the network takes far longer than decoding, and needs the memory itself.
+    spare_bytes = 0 if job.device == "cpu" else _measure_spare_memory()
     for dataset, whole in zip(data.training, data.whole_training, strict=True):
-        if dataset.name in stores:
-            readers.append(StoreReader(view.select_frames(stores[dataset.name], whole.split)))
-        else:  # files are listed without the held-out videos; a store has them all
+        if dataset.name not in stores:  # files are listed without the held-out videos
             readers.append(FileReader(dataset))
+            continue
+        store = view.select_frames(stores[dataset.name], whole.split)
+        if store.codec("img") in JPEG_SETTINGS and count_decoded_bytes(store) <= spare_bytes:
+            spare_bytes -= count_decoded_bytes(store)
+            readers.append(RememberingReader(store))
+        else:
+            readers.append(StoreReader(store))
     check_stored_maps(stage, data.whole_training, readers)
     weights = [dataset.split.weight or 1.0 for dataset in data.training]
     return Clips(
@@ -113,6 +127,11 @@ def open_clips(
         hooks=hooks,
         is_resumed=saved is not None,
     )
+
+
+def _measure_spare_memory() -> int:
+    """Return the bytes that this process may fill with decoded frames."""
+    return int(DECODED_MEMORY_SHARE * measure_free_memory() / read_launch().local_processes)
 
 
 def apply_training_inputs(model: str, stage: Stage) -> Stage:

@@ -1,19 +1,24 @@
 """Recipes that resize in their own way stream from exact stores, with the batches of the files."""
 
 import json
+from dataclasses import replace
 from itertools import count
 from pathlib import Path
+from unittest.mock import Mock
 
 import cv2
 import pytest
+import simplejpeg
 import torch
 
+from helpers import small_job
 from helpers.slow import slow_except
 from vsodpipe.pack.for_stage import make_settings_exact
 from vsodpipe.resolve.dataset import list_datasets
 from vsodpipe.store.reader import Store
 from vsodpipe.store.settings import PackSettings
-from vsodpipe.train import epoch_loop
+from vsodpipe.stream.loader import loader
+from vsodpipe.train import epoch_loop, stage_data
 
 STORE = "datasets/TINY_train.exact.zarr"
 SOFT = "data.masks=soft"
@@ -138,3 +143,27 @@ def test_an_earlier_store_is_refused_only_for_lost_masks(train, vsodpipe, datase
     )
     assert (code, "only has binary masks" in err) == (2 * has_lost, has_lost)
     assert f"streams from datasets/{dataset}.exact.zarr" in train(*settings, manifest=dataset)[0]
+
+
+def test_a_gpu_gets_each_frame_decoded_once_if_all_fit(train, source, monkeypatch):
+    train(SOFT)
+    changes = (SOFT, "augment.crop=4", "augment.flip=0.5", "data.references=2")
+    job = small_job.job(source, Path("run"), *changes, "steps_per_epoch=0")
+    data = stage_data.select_data(job.stages[0], source)
+    store = Store(STORE)
+    decode = Mock(wraps=simplejpeg.decode_jpeg)
+    monkeypatch.setattr(simplejpeg, "decode_jpeg", decode)
+
+    def load_epochs(free_bytes):
+        monkeypatch.setattr(stage_data, "measure_free_memory", lambda: free_bytes)
+        clips = stage_data.open_clips(replace(job, device="mps"), data, {"TINY_train": store})
+        decode.reset_mock()
+        batches = loader(clips, epoch=0, start=0, workers=0, epochs=2)
+        return [{k: v for k, v in batch.items() if torch.is_tensor(v)} for batch in batches]
+
+    image_count = 2 * int(store.offsets[-1])
+    needed_bytes = image_count * 48 * 64 * 3 / stage_data.DECODED_MEMORY_SHARE
+    expected = load_epochs(needed_bytes - 4)
+    assert decode.call_count > 2 * image_count
+    torch.testing.assert_close(load_epochs(needed_bytes), expected, rtol=0, atol=0)
+    assert decode.call_count == image_count
