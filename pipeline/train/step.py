@@ -131,7 +131,7 @@ def _replay_gradients(
     def backpropagate(inputs: Sample) -> Tensor:
         with torch_precision.convolution_precision(state.device, tf32=state.allows_tf32):
             loss = _compute_loss(model, state, inputs, epoch)
-            loss.backward()  # type: ignore[no-untyped-call]
+            loss.backward()
         return loss.detach()
 
     data = state.stage.data
