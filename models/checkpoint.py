@@ -26,7 +26,7 @@ from vsodpipe.models.published_weights import (
     save_published,
     translate_keys,
 )
-from vsodpipe.models.weights_io import SHIPPED, load, locate, what, write_atomically
+from vsodpipe.models.weights_io import SHIPPED, Write, load, locate, what, write_atomically
 from vsodpipe.runtime.devices import use_meta_device
 from vsodpipe.runtime.progress import escape_unprintable
 from vsodpipe.runtime.python_call import name_option, spell_options
@@ -64,6 +64,7 @@ def save(
     network: nn.Module,
     training: dict[str, Any],
     provenance: TrainingProvenance,
+    write: Write = write_atomically,
 ) -> None:
     """Write the weights of `network` to `file`, by atomic rename.
 
@@ -79,7 +80,7 @@ def save(
         "training": training,
         "provenance": {**provenance, "vsodpipe": __version__, "torch": str(torch.__version__)},
     }
-    write_atomically(content, file)
+    write(content, file)
 
 
 def end(file: Path) -> None:

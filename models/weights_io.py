@@ -1,6 +1,7 @@
 """Find, load and write a file of weights, ours or another's. Loading never runs its code."""
 
 import re
+from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
@@ -14,6 +15,8 @@ from vsodpipe.models.provenance import read_run_json
 
 SHIPPED = Path(models.networks.__path__[0])
 """The folder of the pretrained weights that come with vsodpipe, named like their networks."""
+Write = Callable[[dict[str, Any], Path], None]
+"""Writes the content of a checkpoint to a file, as `write_atomically` does."""
 
 
 class DamagedCheckpointError(WeightsError):

@@ -9,9 +9,10 @@ Shapes: B samples of a batch, T frames of a sample, N references, H W rows and c
 """
 
 import math
-from collections.abc import Callable, Container, Iterator, Sequence
+from collections.abc import Callable, Container, Generator, Iterator, Sequence
 from contextlib import closing
 from dataclasses import dataclass, replace
+from itertools import chain
 
 import torch
 
@@ -240,9 +241,17 @@ def needs_flow(stage: Stage, split: Split) -> bool:
     return data.takes_flow and not data.needs_vectors and not is_zero_flow("flow", split, data)
 
 
-def loader(clips: Clips, epoch: int, start: int, workers: int) -> Iterator[Sample]:
-    """Yield the batches of `epoch`, starting at step `start`, prefetched by `workers` threads."""
-    items = clips.batches(epoch, start)
+def loader(
+    clips: Clips, epoch: int, start: int, workers: int, epochs: int = 1
+) -> Generator[Sample]:
+    """Yield the batches from step `start` of `epoch` on, prefetched by `workers` threads.
+
+    With several `epochs`, the threads load the start of each during the end of the one before.
+    """
+    items = chain.from_iterable(
+        clips.batches(number, start if number == epoch else 0)
+        for number in range(epoch, epoch + epochs)
+    )
     begin_batch = buffers.pin_batches(clips.begin_items, clips.may_pin)
     with closing(buffers.map_in_order(begin_batch, items, workers, 2 * workers)) as finishers:
         for finish_batch in finishers:

@@ -14,6 +14,7 @@ each with its datasets and hyperparameters. A *run* trains these stages into one
     step_graphs         the passes of a step as CUDA graphs
     validate            the metrics that choose the best weights
     run_folder, logs    checkpoints, and the log of the steps
+    checkpoint_writer   writes them while a GPU goes on
     run_provenance      what a run was trained on, with the hashes of `data_hashes`
     continuing          which earlier run a command matches
     distributed         DDP on several GPUs and nodes

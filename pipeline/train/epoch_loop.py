@@ -10,15 +10,18 @@ A `Position` is the (stage, epoch, step) to train next. `job.ranks` coordinates 
 
 import time
 from collections.abc import Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import closing, contextmanager
 from dataclasses import dataclass, field
+from itertools import islice
 from typing import NoReturn
 
-from vsodpipe.models import optimisers
+from vsodpipe.models import optimisers, weights_io
 from vsodpipe.runtime import devices
 from vsodpipe.runtime.signals import Stop, catch_stop_signals
 from vsodpipe.stream.loader import Sample, loader
+from vsodpipe.stream.reading.decoded_frames import RememberingReader
 from vsodpipe.train import leaks, run_folder, validate
+from vsodpipe.train.checkpoint_writer import CheckpointWriter
 from vsodpipe.train.logs import Logger, PendingStep, StepLog, Throughput
 from vsodpipe.train.review import GradientWatch
 from vsodpipe.train.settings import Position, StageRun
@@ -54,14 +57,22 @@ def start_stage(
     previews = validate.choose_previews(run) if loggers else []
     devices.reset_peak_memory(state.device)  # that of an earlier stage
     title = f"train {job.model}" if stage.name == "train" else f"train {job.model} {stage.name}"
+    batches = loader(run.clips, start.epoch, start.step, job.workers, stage.epochs - start.epoch)
     with (
+        closing(batches),
         run.reporter.task(title, total, "step", finished_steps) as counter,
         open(job.events, "a", encoding="utf-8", buffering=1) as events,
         catch_stop_signals(run.reporter.say) as stop,
+        CheckpointWriter() as writer,
     ):
         log = StepLog(run, state, events, loggers, counter, Throughput(stage.batch, state.device))
         gradients = GradientWatch(state.network)
-        yield StageTrainer(run, state, log, gradients, stop, previews, start, are_leaks_deferred)
+        yield StageTrainer(
+            run, state, batches, log, writer, gradients, stop, previews, start, are_leaks_deferred
+        )
+    for reader in run.clips.readers:  # the next stage has its own
+        if isinstance(reader, RememberingReader):
+            reader.forget_frames()
 
 
 @dataclass
@@ -70,7 +81,10 @@ class StageTrainer:
 
     run: StageRun
     state: TrainState
+    batches: Iterator[Sample]
+    """Those of all remaining epochs."""
     log: StepLog
+    writer: CheckpointWriter
     gradients: GradientWatch
     stop: Stop
     previews: list[tuple[str, Sample]]
@@ -83,7 +97,7 @@ class StageTrainer:
     def train_epoch(self, epoch: int) -> None:
         """Train on the batches of an epoch, or on those that a resumed run has left."""
         first_step = self.start.step if epoch == self.start.epoch else 0
-        batches = loader(self.run.clips, epoch, first_step, self.run.job.workers)
+        batches = islice(self.batches, self.run.clips.steps() - first_step)
         for step, batch in enumerate(self.log.throughput.time_batches(batches), first_step):
             position = Position(self.start.stage, epoch, step)
             self._run_step(batch, position)
@@ -156,6 +170,7 @@ class StageTrainer:
     def _save_if_needed(self, position: Position) -> None:
         """Save after the step at `position` if a signal asks to stop, or SAVE_SECONDS are over."""
         run = self.run
+        self.writer.check()
         is_last_step = position.step + 1 == run.clips.steps()
         unsaved_seconds = time.monotonic() - self.saved_at
         if not is_last_step:
@@ -173,13 +188,19 @@ class StageTrainer:
             self._stop_after_saving()
 
     def _stop_after_saving(self) -> NoReturn:
+        self.writer.finish()
         self.run.reporter.say(f"saved {self.run.job.last}")
         self.run.job.ranks.barrier()  # a launcher may kill rank 0 as soon as another rank exits
         raise KeyboardInterrupt
 
     def _save_last(self, resume_at: Position) -> None:
         self.log.events.flush()
-        run_folder.save_last(self.run, self.state, resume_at)
+        self.writer.finish()
+        # Only a GPU would idle meanwhile, and a CPU may lack the memory for a second copy.
+        write = (
+            weights_io.write_atomically if self.state.device.type == "cpu" else self.writer.start
+        )
+        run_folder.save_last(self.run, self.state, resume_at, write)
         self.saved_at = time.monotonic()
 
     def _evaluate_weights(self, epoch: int) -> None:

@@ -133,8 +133,16 @@ def _write_record(job: Job, record: RunRecord) -> None:
     write_bytes(job.run / record_files.RUN, json.dumps(record, indent=1).encode() + b"\n")
 
 
-def save_last(run: StageRun, state: TrainState, resume_at: Position) -> None:
-    """Write last.pt, from which a run continues at `resume_at`, and STAGE.pt if the stage ends."""
+def save_last(
+    run: StageRun,
+    state: TrainState,
+    resume_at: Position,
+    write: weights_io.Write = weights_io.write_atomically,
+) -> None:
+    """Write last.pt, from which a run continues at `resume_at`, and STAGE.pt if the stage ends.
+
+    `write` is used only within a stage, so it may finish later.
+    """
     job = run.job
     if not job.ranks.is_main:
         return
@@ -152,7 +160,7 @@ def save_last(run: StageRun, state: TrainState, resume_at: Position) -> None:
         **state.state_dict(),
     }
     checkpoint.save(
-        job.last, job.model, run.stage, state.eval_network, training_state, run.provenance
+        job.last, job.model, run.stage, state.eval_network, training_state, run.provenance, write
     )
 
 

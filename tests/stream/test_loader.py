@@ -123,6 +123,14 @@ def test_uint8_becomes_the_same_floats(device: str) -> None:
         assert all(torch.equal(done[key].cpu(), floats[key]) for key in tensors)
 
 
+@pytest.mark.parametrize("workers", [0, 2])
+def test_several_epochs_follow_each_other(workers: int) -> None:
+    found = clips(STAGE)
+    expected = [*loader.loader(found, 1, 1, 0), *loader.loader(found, 2, 0, 0)]
+    batches = loader.loader(found, 1, 1, workers, epochs=2)
+    assert [batch["key"] for batch in batches] == [batch["key"] for batch in expected]
+
+
 @dataclass
 class Somewhere:
     device: str
