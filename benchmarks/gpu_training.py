@@ -8,6 +8,7 @@ The plain loop has the same network, loss, batch, scales and precision, and torc
 optimiser. Its DataLoader has as many workers as vsodpipe has threads. They read the image files,
 augment them with Pillow as the recipe says, and hand over uint8 in pinned memory.
 
+"--compile" is the same training with that option, which replays CUDA graphs; other devices skip it.
 The first steps do not count. "Waiting for data" comes from a second training on four cores; it is
 the time that the host waits, during which the GPU may still compute. Logits are compared with those
 of the CPU first. If they differ or a row fails, the row says so and the exit code is 1.
@@ -26,6 +27,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, suppress
 from dataclasses import replace
 from functools import partial
+from importlib.util import find_spec
 from pathlib import Path
 
 import numpy as np
@@ -76,8 +78,9 @@ def main() -> None:
 
 
 def print_training_table(device: str, small: bool, networks: Sequence[str] = NETWORKS) -> None:
-    print("\n| training | batch | steps/s | plain loop | x | waiting for data, 4 cores | GB |")
-    print("| --- | ---: | ---: | ---: | ---: | ---: | ---: |")
+    speeds = "steps/s | plain loop | x | --compile, x"
+    print(f"\n| training | batch | {speeds} | waiting for data, 4 cores | GB |")
+    print("| --- | ---: | ---: | ---: | ---: | ---: | ---: | ---: |")
     with tempfile.TemporaryDirectory() as folder:
         source = write_dataset(Path(folder), small)
         for name in networks:
@@ -86,7 +89,7 @@ def print_training_table(device: str, small: bool, networks: Sequence[str] = NET
                 cells = measure_network(name, stage, source, device)
             except Exception as error:
                 failed.append(name)
-                cells = f"{summarise_error(error)} | | | |"
+                cells = f"{summarise_error(error)} | | | | |"
             print(f"| {name}, {stage.name} | {stage.batch} | {cells} |", flush=True)
             gc.collect()
             devices.free_cache(device)
@@ -97,13 +100,27 @@ def measure_network(name: str, stage: Stage, source: Source, device: str) -> str
     check_logits(name, device)
     workers = cores.choose_loader_threads(device)
     steps = train_stage(name, stage, source, device, workers)
-    rate = (len(steps) - 1) / (steps[-1]["time"] - steps[0]["time"])
+    rate = compute_rate(steps)
     plain_rate = train_plainly(name, stage, source.file.parent / "datasets", device, workers)
     with limit_cores(FEW_CORES):
         starved = train_stage(name, stage, source, device, min(workers, FEW_CORES))
     waiting = sum(step["data_wait"] for step in starved) / sum(step["seconds"] for step in starved)
-    speeds = f"{rate:.3g} | {plain_rate:.3g} | {rate / plain_rate:.2f}"
+    speeds = f"{rate:.3g} | {plain_rate:.3g} | {rate / plain_rate:.2f} | "
+    if has_graphs(device):
+        replayed = train_stage(name, stage, source, device, workers, compiled=True)
+        speeds += f"{compute_rate(replayed) / plain_rate:.2f}"
     return f"{speeds} | {waiting:.0%} | {steps[-1]['memory_gb']:.1f}"
+
+
+def has_graphs(device: str) -> bool:
+    """Return whether --compile means CUDA graphs, and not minutes of torch.compile as in 0.10."""
+    if not device.startswith("cuda") or find_spec("vsodpipe.train.step_graphs") is None:
+        return False
+    return torch.cuda.is_bf16_supported(including_emulation=False)
+
+
+def compute_rate(steps: Sequence[dict]) -> float:
+    return (len(steps) - 1) / (steps[-1]["time"] - steps[0]["time"])
 
 
 def write_dataset(folder: Path, small: bool) -> Source:
@@ -165,10 +182,12 @@ def check_logits(name: str, device: str) -> None:
         raise ValueError(f"the logits differ from those of the CPU by {difference:.2g}")
 
 
-def train_stage(name: str, stage: Stage, source: Source, device: str, workers: int) -> list[dict]:
+def train_stage(
+    name: str, stage: Stage, source: Source, device: str, workers: int, compiled: bool = False
+) -> list[dict]:
     """Train as `vsodpipe train` does; return the logged rows of the steps that count."""
     with tempfile.TemporaryDirectory(dir=source.file.parent) as folder:
-        job = Job(name, source, (stage,), Path(folder, "run"), device, workers)
+        job = Job(name, source, (stage,), Path(folder, "run"), device, workers, compiled=compiled)
         train_job.train(job, SilentReporter())
         rows = [json.loads(row) for row in job.events.read_text().splitlines()]
     return [row for row in rows if "loss" in row][count_skipped_steps(stage) :]

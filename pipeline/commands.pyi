@@ -248,7 +248,7 @@ def train(
         run: Run folder; the same command resumes it (default: runs/MODEL-TIME).
         resume: Run folder to resume, with its saved recipe.
         log: Additional logger; or a list.
-        compile: Use torch.compile.
+        compile: Use CUDA graphs or torch.compile.
         workers: Data loading threads (default: on a GPU, one per core up to 8; else 0).
         cache_dir: Local cache for the shards of a remote store (default: none), and for the
             features of a read-only store (default: ~/.cache/vsodpipe).

@@ -108,7 +108,9 @@ def train(
         Path | None, Option(help="Run folder to resume, with its saved recipe.")
     ] = None,
     log: Annotated[list[choices.Log] | None, Option(help="Additional logger; repeatable.")] = None,
-    compiled: Annotated[bool, Option("--compile", help="Use torch.compile.")] = False,
+    compiled: Annotated[
+        bool, Option("--compile", help="Use CUDA graphs or torch.compile.")
+    ] = False,
     workers: Annotated[
         int | None,
         Option(

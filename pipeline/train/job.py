@@ -34,6 +34,7 @@ from vsodpipe.train import (
     run_folder,
     run_provenance,
     same_flow,
+    step_graphs,
     unseen,
     validate,
 )
@@ -223,7 +224,13 @@ def _create_stage_state(
     stage = job.stages[stage_index]
     torch_threads.use_threads(stage.batch * stage.data.clip * math.prod(stage.data.size))
     return create_state(
-        network, stage, job.device, job.ranks, compiled=job.compiled, is_resumed=is_resumed
+        network,
+        stage,
+        job.device,
+        job.ranks,
+        compiled=job.compiled,
+        is_capturable=step_graphs.can_capture(job.model, stage),
+        is_resumed=is_resumed,
     )
 
 

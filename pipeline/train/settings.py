@@ -41,7 +41,7 @@ class Job:
     strict_data: bool = False
     """Fail if the manifest lacks a dataset of the recipe."""
     compiled: bool = False
-    """Use torch.compile."""
+    """Use CUDA graphs where `create_state` can, and else torch.compile."""
     allow_outdated: bool = False
     """Train on the data as it is stored, even if its sources have changed."""
     cache: Path | None = None

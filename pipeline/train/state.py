@@ -65,6 +65,8 @@ class TrainState:
     """Steps of this stage since this process started or resumed it."""
     is_fp16_usable: bool | None = None
     """Whether fp16 has given finite gradients in its first step; None until it is tried."""
+    may_replay: bool = False
+    """Whether the steps become CUDA graphs, if the first ones fit into the memory."""
     graphs: StepGraphs | None = None
     """The CUDA graphs of the forward and backward pass, while the steps use them."""
 
@@ -173,6 +175,7 @@ def create_state(
     ranks: Distributed,
     *,
     compiled: bool = False,
+    is_capturable: bool = False,
     is_resumed: bool = False,
 ) -> TrainState:
     """Move `network` to the device, prepare it for training, and create its optimiser and EMA.
@@ -180,6 +183,9 @@ def create_state(
     Raises UsageError if the recipe asks for a precision, synchronised batch norm or gradient
     checkpointing that the device or network does not support. A run that `is_resumed` cannot change
     its recipe, so it gets fp32 in place of such a precision.
+
+    A `compiled` network gets CUDA graphs instead of torch.compile if its stage `is_capturable`, and
+    runs whole batches on a single GPU without fp16.
     """
     torch_device = torch.device(device)
     precision = stage.precision
@@ -203,9 +209,13 @@ def create_state(
             "submodules for it. Remove the key, or name them in its class, as in "
             'checkpoint_blocks = ("encoder.*",).'
         )
-    optimiser = optimisers.build_optimiser(network, stage.optim, fused=torch_device.type == "cuda")
+    is_whole = ranks.world == 1 and stage.accumulate == 1 and not stage.gradient_checkpointing
+    may_replay = compiled and is_capturable and is_whole and not scaler.is_enabled()
+    may_replay = may_replay and next(network.parameters()).is_cuda
+    is_fused = torch_device.type == "cuda" and (may_replay or scaler.is_enabled())
+    optimiser = optimisers.build_optimiser(network, stage.optim, fused=is_fused)
     average = deepcopy(network).eval().requires_grad_(False) if stage.ema else None
-    forward = cast(nn.Module, torch.compile(network)) if compiled else network
+    forward = cast(nn.Module, torch.compile(network)) if compiled and not may_replay else network
     if ranks.world > 1:
         forward = DistributedDataParallel(
             forward,
@@ -226,6 +236,7 @@ def create_state(
         labels=labels,
         is_checkpointing=bool(stage.gradient_checkpointing),
         accumulate=stage.accumulate,
+        may_replay=may_replay,
     )
 
 

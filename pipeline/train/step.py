@@ -4,7 +4,7 @@
         for each micro-batch: to the device -> autocast -> forward -> loss -> backward
         clip gradients -> optimiser step -> EMA
 
-On a CUDA device, the published networks replay forward, loss and backward; see `step_graphs`.
+With --compile on CUDA, the published networks replay forward and backward; see `step_graphs`.
 A step that runs out of memory is retried: without graphs, then with gradient checkpointing, then
 with smaller micro-batches, whose gradients add up to those of the whole batch.
 The first step in fp16 is retried until its gradients are finite, if need be in fp32.
@@ -70,21 +70,12 @@ def train_step(job: Job, state: TrainState, batch: Sample, position: Position) -
             losses += attempt()
         state.optimizer_step()
     state.steps_since_start += 1
-    if state.steps_since_start == TRIAL_STEPS and _can_replay(job, state):
+    has_fitted = state.accumulate == 1 and not state.is_checkpointing
+    if state.steps_since_start == TRIAL_STEPS and state.may_replay and has_fitted:
         state.graphs = step_graphs.StepGraphs(state.network)
     if state.labels is not None:
         state.labels.commit(job.ranks)
     return torch.stack(losses).sum() / len(sizes)
-
-
-def _can_replay(job: Job, state: TrainState) -> bool:
-    """Return whether the steps can be CUDA graphs: whole batches that fit, in a single process."""
-    is_plain = state.forward is state.network and not state.scaler.is_enabled()
-    has_fitted = state.accumulate == 1 and not state.is_checkpointing
-    is_on_cuda = next(state.network.parameters()).is_cuda
-    return (
-        is_on_cuda and is_plain and has_fitted and step_graphs.can_capture(job.model, state.stage)
-    )
 
 
 def _compute_gradients(

@@ -30,7 +30,7 @@ def test_a_row_that_fails_does_not_stop_the_others(monkeypatch, capsys):
     with pytest.raises(SystemExit, match="no figures for ianet$"):
         benchmark.main()
     rows = capsys.readouterr().out.strip().splitlines()
-    assert [row.count("|") for row in rows] == 4 * [8]
+    assert [row.count("|") for row in rows] == 4 * [9]
     assert "other logits" in rows[2]
     name, batch, *figures = (cell.strip(" %") for cell in rows[3].strip("|").split("|"))
     assert (name, batch) == ("dpa, debug", "2") and min(map(float, figures[:3])) > 0

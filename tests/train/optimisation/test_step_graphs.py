@@ -87,13 +87,16 @@ def make_stage(name, *changes):
     return recipe.override(models.stages(name)["debug"], ["data.size=[32,32]", *changes])
 
 
-def train_steps(name, stage, count, device="cpu"):
+def train_steps(name, stage, count, device="cpu", compiled=True):
     """Return the losses and the state after steps on random batches, the fifth without masks."""
     torch.manual_seed(0)
     model = models.load(name)
     batches = [make_debug_batch(stage, model.SAMPLING) | {"key": "ab"} for _ in range(count)]
     batches[4]["valid"][:] = False
-    state = create_state(model.build(stage.network), stage, device, Distributed())
+    network = model.build(stage.network)
+    state = create_state(
+        network, stage, device, Distributed(), compiled=compiled, is_capturable=True
+    )
     job = SimpleNamespace(model=name, ranks=Distributed())
     positions = (Position(step=number) for number in range(count))
     return [step.train_step(job, state, x, next(positions)) for x in batches], state
@@ -108,31 +111,33 @@ def assert_same_training(*results, tolerance=0.0):
 
 
 @pytest.mark.parametrize("name", slow_except(["dpa"], step_graphs.GRAPHED_NETWORKS))
-def test_replayed_steps_are_the_plain_ones(name, graphs, monkeypatch):
+def test_replayed_steps_are_the_plain_ones(name, graphs):
     stage = make_stage(name, "scales=[1.0,2.0]", "ema=0.5")
     replayed = train_steps(name, stage, 6)
     assert [graph.replays for graph in graphs] == [2, 2]
-    monkeypatch.setattr(step_graphs, "GRAPHED_NETWORKS", ())
-    assert_same_training(replayed, train_steps(name, stage, 6))
+    assert_same_training(replayed, train_steps(name, stage, 6, compiled=False))
+    assert len(graphs) == 2
 
 
 @pytest.mark.skipif(not torch.cuda.is_available(), reason="needs a CUDA device")
 @pytest.mark.parametrize("name", step_graphs.GRAPHED_NETWORKS)
-def test_a_real_gpu_replays_the_plain_steps(name, monkeypatch):
+def test_a_real_gpu_replays_the_plain_steps(name):
     """With SGD, since Adam would magnify the rounding of atomic additions."""
     changes = ("scales=[2.0,3.0]", "precision=fp32", "optim.kind=sgd", "optim.lr=1e-4")
     stage = make_stage(name, *changes)
     replayed = train_steps(name, stage, 8, "cuda")
     assert replayed[1].graphs is not None
-    monkeypatch.setattr(step_graphs, "GRAPHED_NETWORKS", ())
-    assert_same_training(replayed, train_steps(name, stage, 8, "cuda"), tolerance=1e-2)
+    plain = train_steps(name, stage, 8, "cuda", compiled=False)
+    assert_same_training(replayed, plain, tolerance=1e-2)
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("change", ["accumulate=2", "gradient_checkpointing=true"])
-def test_steps_that_save_memory_are_not_captured(change, graphs):
+def test_steps_that_save_memory_are_compiled_instead(change, graphs, monkeypatch):
+    monkeypatch.setattr(torch, "compile", Mock(side_effect=lambda network: network))
     stage = make_stage("dbsnet", "data.size=[64,64]", change)
     assert train_steps("dbsnet", stage, 5)[1].graphs is None and not graphs
+    torch.compile.assert_called_once()
 
 
 @pytest.mark.parametrize(
@@ -159,7 +164,7 @@ def run_job(source, run):
     changes = ("epochs=2", "min_steps=12", "steps_per_epoch=6", "validate.split=TINY_test")
     stage = make_stage("dpa", *changes)
     stage = replace(stage, data=replace(stage.data, datasets=("TINY_train",), source="files"))
-    job = Job("dpa", source, (stage,), run, "cpu", 0)
+    job = Job("dpa", source, (stage,), run, "cpu", 0, compiled=True)
     train_job.train(job, Reporter())
     rows = map(json.loads, job.events.read_text().splitlines())
     return [row["loss"] for row in rows if "loss" in row]
