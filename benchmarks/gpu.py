@@ -8,6 +8,7 @@
 
 It needs no network. Clips are synthetic and weights are random, except in the table `precision`,
 which needs its two options, and for the network `motion`. Rows with localcorr need that package.
+`gpu_training.py` describes the table `training`.
 
 A row that fails or gives a wrong result says so, and the others go on; the exit code is then 1.
 "Idle" is the share of the time in which the device computed nothing, by torch's profiler.
@@ -33,6 +34,7 @@ from pathlib import Path
 
 import av
 import cv2
+import gpu_training
 import numpy as np
 import psutil
 import torch
@@ -438,6 +440,12 @@ def print_inference_table(options: Options) -> None:
             cells += [f"{iou:.4f}", f"{len(video) / seconds:.3g}"]
 
 
+def print_training_table(options: Options) -> None:
+    print()
+    gpu_training.print_training_table(options.device, options.small)
+    failed_rows.extend(gpu_training.failed)
+
+
 TABLES: dict[str, Callable[[Options], None]] = {
     "flow": print_flow_table,
     "pairs": print_pairs_table,
@@ -445,6 +453,7 @@ TABLES: dict[str, Callable[[Options], None]] = {
     "memory": print_memory_table,
     "jobs": print_jobs_table,
     "inference": print_inference_table,
+    "training": print_training_table,
 }
 
 if __name__ == "__main__":

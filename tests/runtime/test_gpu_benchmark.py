@@ -49,6 +49,14 @@ def test_the_precisions_are_compared_on_given_frames(benchmark, monkeypatch, cap
     assert errors["fp32, vsodpipe"] < 1e-5 < errors["bf16, vsodpipe"] < 0.1
 
 
+def test_a_failed_training_fails_the_benchmark(benchmark, monkeypatch):
+    training = benchmark.gpu_training
+    monkeypatch.setattr(training, "failed", [])
+    monkeypatch.setattr(training, "print_training_table", lambda *_: training.failed.append("dpa"))
+    with pytest.raises(SystemExit, match="^failed: dpa$"):
+        run_tables(benchmark, monkeypatch, "training")
+
+
 def test_a_wrong_row_is_named_and_stops_no_other(benchmark, monkeypatch, capsys):
     monkeypatch.setattr(benchmark, "prepare_estimator", lambda *_: lambda: [torch.zeros(1)])
     with pytest.raises(SystemExit, match="^failed: tiny, fp32, vsodpipe$"):
