@@ -32,13 +32,13 @@ from importlib.util import find_spec
 from itertools import product
 from pathlib import Path
 
-import av
 import cv2
 import gpu_training
 import numpy as np
 import psutil
 import torch
 import torch.nn.functional as F
+from feeding import write_video
 from flow import build_untrained_raft
 from gpu_peers import prepare_torchvision, prepare_tuned_script
 from torch import Tensor
@@ -341,17 +341,6 @@ def print_memory_table(options: Options) -> None:
                 gc.collect()
 
 
-def write_video(path: str | Path, frames: Sequence[np.ndarray], size: tuple[int, int]) -> None:
-    """Write RGB `frames` as H.264 of this width and height."""
-    with av.open(str(path), "w") as container:
-        settings = {"crf": "21", "preset": "veryfast"}
-        stream = container.add_stream("libx264", 30, settings, width=size[0], height=size[1])
-        for frame in frames:
-            large = cv2.resize(frame, size, interpolation=cv2.INTER_CUBIC)
-            container.mux(stream.encode(av.VideoFrame.from_ndarray(large, "rgb24")))
-        container.mux(stream.encode())
-
-
 def write_job_inputs(folder: Path, small: bool) -> dict[str, tuple[Path, int, tuple[int, int]]]:
     """Return the source, its number of frames, and the size that RAFT sees, for each input."""
     drawn = list(synthetic.make_clip(0, 3 if small else 20, size=(135, 240)).img)
@@ -441,7 +430,6 @@ def print_inference_table(options: Options) -> None:
 
 
 def print_training_table(options: Options) -> None:
-    print()
     gpu_training.print_training_table(options.device, options.small)
     failed_rows.extend(gpu_training.failed)
 

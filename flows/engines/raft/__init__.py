@@ -1,4 +1,5 @@
 """RAFT for whole videos: encodes every frame once and adapts to the available memory.
 
-Read `engine` first. `adapter` and `equivalence` serve `vsodpipe.raft`.
+Read `engine` first, then the network in `stream` and its operations in `backend`, which `cpu` and
+`cuda` override. `adapter` and `equivalence` serve `vsodpipe.raft`.
 """

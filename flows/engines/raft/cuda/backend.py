@@ -37,7 +37,6 @@ class CudaBackend(Backend):
     """Use it only with its device as the current one."""
 
     channel_multiple = kernels.GROUP
-    fuses_relu = True
 
     def __init__(self, device: str, precision: str | None = None) -> None:
         super().__init__(device, precision)
@@ -85,7 +84,7 @@ class CudaBackend(Backend):
         assert isinstance(convolution, _PaddedConvolution) and convolution.bias is not None
         norm = next((module for module in others if isinstance(module, nn.InstanceNorm2d)), None)
         relu = any(isinstance(module, nn.ReLU) for module in others)
-        if self.fuses_relu and relu and norm is None and shortcut is None and out is None:
+        if relu and norm is None and shortcut is None and out is None:
             return convolution.convolve_with_relu(x)
         x = convolution.convolve(x)
         out = x if out is None else out
@@ -212,7 +211,8 @@ class _PaddedConvolution(nn.Module):
 
     def convolve_with_relu(self, x: Tensor) -> Tensor:
         """Return all channels after bias and ReLU, which cuDNN applies in the same kernel."""
-        return torch.cudnn_convolution_relu(self._pad(x), self._weight, self.bias, *self._geometry)
+        x = torch.cudnn_convolution_relu(self._pad(x), self._weight, self.bias, *self._geometry)
+        return to_channels_last(x)
 
     def _pad(self, x: Tensor) -> Tensor:
         if missing := self._weight.shape[1] - x.shape[1]:

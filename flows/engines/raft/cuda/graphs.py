@@ -98,9 +98,11 @@ class Graphs:
         return outputs
 
     def _capture(self, function: BatchFunction, batches: Sequence[Tensor]) -> _Graph:
-        """Unlike `torch.cuda.graph`, this neither waits for the device nor empties its cache."""
+        """Unlike `torch.cuda.graph`, this waits for the device only before its first graph."""
         inputs = [torch.empty_like(batch) for batch in batches]
         pool = next((other.graph.pool() for other in self._graphs.values()), None)
+        if pool is None:  # A capture cannot reclaim cached memory, such as that of dropped graphs.
+            torch.cuda.empty_cache()
         self._stream = self._stream or torch.cuda.Stream()
         graph = torch.cuda.CUDAGraph()
         with _capture_lock, torch.cuda.stream(self._stream), ExitStack() as stack:
