@@ -76,7 +76,7 @@ def suits_onednn(x: Tensor, weight: Tensor) -> bool:
     """Return whether `apply_linear` multiplies these two tensors with oneDNN."""
     return (
         HAS_ONEDNN
-        and torch.backends.mkldnn.enabled
+        and bool(torch.backends.mkldnn.enabled)
         and x.is_cpu
         and x.dtype == weight.dtype == torch.float32
         and not (torch.is_grad_enabled() or torch.is_autocast_enabled("cpu"))

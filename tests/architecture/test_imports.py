@@ -28,6 +28,8 @@ PLUG_INS = {
         "vsodpipe.flows",
         "vsodpipe.flows.interface",
         "vsodpipe.flows.pipeline",
+        "vsodpipe.io.files",
+        "vsodpipe.runtime.cuda",
     ),
     "vsodpipe.models.networks": (
         *("vsodpipe.models", "vsodpipe.models.recipe"),
