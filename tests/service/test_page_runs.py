@@ -229,9 +229,13 @@ def test_a_network_that_lacks_its_data_is_marked(page, server):
 
 def test_predictions_name_their_weights_and_can_be_found_and_repeated(page, server, tmp_path):
     home = server.log.parent
-    offline = predict_clip(page, tmp_path / "ten.mp4")
-    expect(offline).to_contain_text("Weights: the default network, motion.")
-    expect(offline).to_contain_text("segments only what moves")
+    page.get_by_role("link", name="Predict", exact=True).click()
+    drop_files(page, "#drop", [write_clip(tmp_path / "one.mp4")])
+    offline = page.locator("#results article").filter(has_text="one.mp4")
+    expect(offline).to_contain_text("motion, which needs no download", timeout=JOB_MS)
+    page.locator("#predict-run").select_option(label="motion (weaker, needs no download)")
+    expect(predict_clip(page, tmp_path / "ten.mp4")).to_contain_text("Weights: motion.")
+    page.locator("#predict-run").select_option(label="The default network")
     (home / "has_downloads").touch()
     expect(predict_clip(page, tmp_path / "two.mp4")).to_contain_text("default network, objects.")
 

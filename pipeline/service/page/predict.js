@@ -7,6 +7,7 @@ import { sendFile } from "./upload.js";
 
 const PAGE_SIZE = 6; // results that are loaded at once
 const WEIGHTS_KEY = "vsodpipe-weights";
+const MOTION = "/motion"; // the network that needs no download; no run can have this name
 const WRITE = "overlay,tint,cutout,webm";
 // What a browser can play; the tinted video first, as it has the full size, also on a phone.
 const PLAYED = { tint: "Tinted", webm: "Cut-out", overlay: "Side by side", matte: "Mask" };
@@ -18,9 +19,12 @@ let linkedCard = null; // the card of the job in the address, with its number as
 const linkedId = () => readAddress().job;
 const titleOf = (job) => job.arguments.names.map((name) => name.split(/[/\\]/).pop()).join(", ");
 
-const chooseWeights = () => (at("predict-run").value ? [`runs/${at("predict-run").value}`] : undefined);
+const chooseWeights = () => {
+  const { value } = at("predict-run");
+  return value ? [value === MOTION ? "motion" : `runs/${value}`] : undefined;
+};
 
-// The default is the best network that the server can load, and its result says which that was.
+// The result says which network was the default.
 const describeWeights = (job) => {
   const [used] = Object.keys(job.summary?.videos?.[0]?.maps ?? {});
   return job.arguments.checkpoint?.map((path) => path.replace(/^runs\//, "")).join(", ") ?? `the default network${used ? `, ${used}` : ""}`;
@@ -210,8 +214,8 @@ const followAddress = () => {
 
 const offerRuns = () => {
   const runs = state.runs.filter((run) => run.checkpoints.length).map((run) => [run.name, `${run.name} (${run.model}${run.state === "finished" ? "" : `, ${run.state}`})`]);
-  setChoices(at("predict-run"), [["", "The default network"], ...runs], localStorage.getItem(WEIGHTS_KEY) ?? "");
-  at("predict-weights").textContent = at("predict-run").value || "the default network";
+  setChoices(at("predict-run"), [["", "The default network"], [MOTION, "motion (weaker, needs no download)"], ...runs], localStorage.getItem(WEIGHTS_KEY) ?? "");
+  at("predict-weights").textContent = at("predict-run").value.replace(MOTION, "motion") || "the default network";
 };
 
 export const startPredictions = () => {
