@@ -199,10 +199,8 @@ def _match_pattern(
     files: dict[Title, list[Path]] = {}
     ids: dict[Path, int] = {}
     assumed: dict[str, int] = {}
-    texts = {entry.object for entries in files_of.values() for entry in entries}
-    known_texts = {text for names in object_names.values() for text in names}
-    # Predictions 1 and 2 for the masks 0 and 1 are numbered by ID, not like the files.
-    are_ids = all(map(str.isdecimal, texts)) and "0" not in texts and not texts <= known_texts
+    if _are_numbered_by_id(files_of, object_names):
+        object_names = {}
     for video in (video for video in split.videos if video.name in files_of):
         names = video.list_names()
         if len(names) > 1 and not pattern.has("frame"):
@@ -211,18 +209,35 @@ def _match_pattern(
         match, frameless = matching.assign_pattern_files(entries, names)
         unused += (entry.file for entry in frameless)
         files |= {(video.name, name): list(map(Path, match.files[name])) for name in match.files}
-        id_of = match.object_names
-        if video.name in object_names and not are_ids:
-            known = object_names[video.name]
-            unknown = enumerate(sorted(id_of.keys() - known.keys()), max(known.values()) + 1)
-            id_of = {**known, **{text: number for number, text in unknown}}
+        if video.name in object_names:
+            id_of = _add_unknown_objects(object_names[video.name], match.object_names)
         else:
+            id_of = match.object_names
             assumed |= {text: number for text, number in id_of.items() if text != str(number)}
         ids |= {Path(entry.file): id_of[entry.object] for entry in entries if entry.object}
     extra = tuple(pattern.files[file] for file in unused)
     if not (ids and files):
         return Matched({title: paths[0] for title, paths in files.items()}, extra)
     return _merge_objects(files, ids, extra, assumed)
+
+
+def _are_numbered_by_id(
+    files_of: Mapping[str, Sequence[patterns.PatternFile]],
+    object_names: Mapping[str, Mapping[str, int]],
+) -> bool:
+    """Return whether the maps call their objects by ID, and not as the files of the masks do.
+
+    The maps of the objects `1` and `2` do so if the masks call them `0` and `1`.
+    """
+    texts = {entry.object for entries in files_of.values() for entry in entries}
+    known_texts = {text for names in object_names.values() for text in names}
+    return all(map(str.isdecimal, texts)) and "0" not in texts and not texts <= known_texts
+
+
+def _add_unknown_objects(known: Mapping[str, int], texts: Collection[str]) -> dict[str, int]:
+    """Return the `known` IDs, and the next free ones for objects that only the maps have."""
+    unknown = enumerate(sorted(set(texts) - known.keys()), max(known.values()) + 1)
+    return {**known, **{text: number for number, text in unknown}}
 
 
 def _check_no_frames(folder: Folder) -> None:

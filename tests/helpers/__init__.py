@@ -21,7 +21,7 @@ _START = Path.cwd()
 def require_sample(name: str) -> Path:
     """Return a sample of real data from the folder `VSODPIPE_TEST_DATA`, or skip the test.
 
-    `.ci/run` sets that variable to `shared/data` beside the clone, if it exists. The samples are:
+    The samples are:
 
     davis: Six videos of DAVIS-2016 in `JPEGImages/480p` and `Annotations/480p`.
         `ImageSets/2016/train.txt` lists bmx-trees, car-shadow, kite-surf and motocross-jump, and

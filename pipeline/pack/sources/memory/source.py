@@ -7,7 +7,7 @@ has under one key, such as `videos["cat"]["gt"]`.
 
 import math
 from collections import Counter
-from collections.abc import Callable, Collection, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from typing import Any
@@ -89,37 +89,29 @@ class MemorySource:
         With `skip_bad`, a stored video whose values are bad stays as it is.
         """
         stored = [] if context.is_rebuilt else context.stored
-        by_name = {video.name: video for video in stored if not context.is_removed(video.name)}
+        kept = {video.name: video for video in stored if not context.is_removed(video.name)}
         given_names = list_video_names(self.videos) or list(self.scanned)
         removed = _list_removed(given_names, context)
         names = [name for name in given_names if RemovedVideo(clean_name(name)) not in removed]
-        unlisted = by_name.keys() - map(clean_name, names)
+
+        only_stored = [kept[name] for name in sorted(kept.keys() - map(clean_name, names))]
         has_same_cut_rule = read_cuts_setting(context.metadata) == self.settings.cuts
         if not has_same_cut_rule:
-            self._check_new_cut_rule([by_name[name] for name in sorted(unlisted)])
-        check_video_count(len(unlisted) + len(names))
-        self._check_frame_count(names, sum(by_name[name].count for name in unlisted))
+            self._check_new_cut_rule(only_stored)
+        check_video_count(len(only_stored) + len(names))
+        self._check_frame_count(names, sum(video.count for video in only_stored))
+
         skipped = []
-        unread_count = len(set(names) - self.scanned.keys())
-        reporter = context.reporter if unread_count else Reporter(quiet=True)
-        with reporter.task(f"scan {self.dataset}", unread_count, "video") as counter:
-            for name in names:
-                old = by_name.get(clean_name(name))
-                if reason := context.failed.get(clean_name(name)):
-                    video: MemoryVideo | BadVideo = BadVideo(name, reason)
-                else:
-                    video = self.scanned.get(name) or self._scan_video(name, context.cluster)
-                if isinstance(video, BadVideo):
-                    skipped.append(video)
-                else:
-                    if old is not None:
-                        derived_ids = () if video.has_given_ids else ("object_ids",)
-                        columns = video.hashes.keys() - derived_ids
-                        check_kept_arrays(old, columns, has_times=bool(video.facts.times))
-                    by_name[video.name] = video
-                counter.advance(name not in self.scanned)
-        videos = scan.complete_object_ids(list(by_name.values()))
+        for video in self._scan_videos(names, context):
+            if isinstance(video, BadVideo):
+                skipped.append(video)
+                continue
+            if video.name in kept:
+                _check_replacement(kept[video.name], video)
+            kept[video.name] = video
+        videos = scan.complete_object_ids(list(kept.values()))
         check_same_keys(videos)
+
         has_same_skipped = [bad.as_record() for bad in skipped] == context.metadata.get("skipped")
         is_stored = videos == stored and has_same_skipped and has_same_cut_rule
         return Listing(videos, skipped, is_stored, removed)
@@ -135,6 +127,20 @@ class MemorySource:
                 if outlines.get(outline.name) != replace(outline, is_stored=True):
                     outlines[outline.name] = outline
         return list(outlines.values())
+
+    def _scan_videos(
+        self, names: Sequence[str], context: ListContext[MemoryVideo]
+    ) -> Iterator[MemoryVideo | BadVideo]:
+        """Yield the given videos. Those that have failed or were read before are not read again."""
+        unread_count = len(set(names) - self.scanned.keys())
+        reporter = context.reporter if unread_count else Reporter(quiet=True)
+        with reporter.task(f"scan {self.dataset}", unread_count, "video") as counter:
+            for name in names:
+                if reason := context.failed.get(clean_name(name)):
+                    yield BadVideo(name, reason)
+                else:
+                    yield self.scanned.get(name) or self._scan_video(name, context.cluster)
+                counter.advance(name not in self.scanned)
 
     def _scan_video(self, name: str, cluster: Cluster) -> MemoryVideo | BadVideo:
         columns = self.list_columns(name)
@@ -337,6 +343,12 @@ def _load_video(store: Store, record: derived.Record, number: int) -> MemoryVide
         stored_masks=masks if "gt" in hashes else None,
         pixel_ratio=store.get_pixel_ratio(number),
     )
+
+
+def _check_replacement(stored: MemoryVideo, given: MemoryVideo) -> None:
+    """Raise DataError if `given` lacks an array of `stored`. Derived object IDs do not count."""
+    derived_ids = () if given.has_given_ids else ("object_ids",)
+    check_kept_arrays(stored, given.hashes.keys() - derived_ids, has_times=bool(given.facts.times))
 
 
 def check_kept_arrays(stored: MemoryVideo, columns: Collection[str], *, has_times: bool) -> None:
