@@ -404,6 +404,26 @@ def report(
     Returns what `vsodpipe report --json` prints. Raises VsodpipeError.
     """
 
+def update(
+    path: str | Path | None = None,
+    *,
+    confirm: str | Path | Iterable[str | Path] | None = None,
+    dry_run: bool = False,
+    quiet: bool = False,
+) -> dict[str, Any]:
+    """Bring datasets, flow, manifests and stores up to date with your files. It never trains.
+
+    Args:
+        path: Dataset folder, manifest or store to update with its inputs; or any result that trace
+            takes, for its data (default: the whole project).
+        confirm: Accept the masks, maps and rows of a video that was moved, replaced or deleted; or
+            a list, * is any text.
+        dry_run: Only print the plan.
+        quiet: Print warnings and errors only.
+
+    Returns what `vsodpipe update --json` prints. Raises VsodpipeError.
+    """
+
 def trace(path: str | Path | None = None) -> dict[str, Any]:
     """Show what a result was made from, what has changed since, and the commands that update it.
 

@@ -115,6 +115,8 @@ _SYSTEM_ERRNOS = (errno.ENOSPC, errno.EDQUOT, errno.EIO, errno.EMFILE)
 _IN_USE_WINERRORS = (5, 32)
 """ERROR_ACCESS_DENIED and ERROR_SHARING_VIOLATION."""
 IS_WINDOWS = os.name == "nt"
+_QUOTED_PART = re.compile(r"""\$'([^']*)'|'[^']*'|"(?:[^"\\]|\\.)*\"""")
+"""Group 1 is the text of `$'...'`. The other quotes match so that their contents do not."""
 _PLAIN_WINDOWS_WORD = re.compile(r"[\w+=:./-]+")
 """What cmd.exe and PowerShell pass on without quotes."""
 
@@ -247,6 +249,18 @@ def shell(*words: object) -> str:
     texts = [redact(word.as_posix() if isinstance(word, PurePath) else str(word)) for word in words]
     quote = _quote_for_windows if IS_WINDOWS else shlex.quote
     return " ".join(quote(text) if text.isprintable() else _escape_word(text) for text in texts)
+
+
+def split_shell(line: str) -> list[str]:
+    """Return the words of a line that `shell` has written. Raises ValueError for an open quote."""
+
+    def unescape(part: re.Match[str]) -> str:
+        if part[1] is None:
+            return part[0]
+        data = part[1].encode().decode("unicode_escape").encode("latin-1")
+        return shlex.quote(os.fsdecode(data))
+
+    return shlex.split(_QUOTED_PART.sub(unescape, line))
 
 
 def _quote_for_windows(word: str) -> str:

@@ -30,7 +30,8 @@ from vsodpipe.runtime.tables import print_tables
 GROUPS = {
     "Try it": ("demo", "doctor"),
     "From videos to a trained network": ("import", "flow", "manifest", "train"),
-    "Evaluate": ("test", "eval", "report", "trace"),
+    "Evaluate": ("test", "eval", "report"),
+    "After your data has changed": ("update", "trace"),
     "Stream from a store": ("pack", "store", "unpack"),
     "Several steps at once": ("predict", "run", "serve"),
     "More on data": ("datasets", "stats", "export", "synthetic"),

@@ -11,7 +11,7 @@ from typing import Any, NoReturn
 import typer
 
 from vsodpipe import errors
-from vsodpipe.cli import data, download, predict, run, score, stats, store, train  # noqa: F401  (register commands)
+from vsodpipe.cli import data, download, predict, run, score, stats, store, train, update  # noqa: F401  (register commands)
 from vsodpipe.cli.app import app, owns_process
 from vsodpipe.errors import VsodpipeError, format_notes, unwritable
 from vsodpipe.runtime import allocator, environment, own_code

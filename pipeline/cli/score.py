@@ -213,6 +213,7 @@ def trace(
     """Show what a result was made from, what has changed since, and the commands that update it."""
     from vsodpipe.report import status
     from vsodpipe.report import trace as tracing
+    from vsodpipe.updates.remedy import format_update
 
     found = tracing.trace_provenance(path) if path else status.trace_project()
     steps = found.steps
@@ -222,8 +223,7 @@ def trace(
         lines.append(f"{step.what:9} {step.place}{details}")
         if step.fault:
             lines.append(f"{'':9} OUTDATED: {step.fault}")
-    if found.commands:
-        lines += ["To bring it up to date, run:", *(f"  {command}" for command in found.commands)]
+    lines += found.format_plan(f"To bring it up to date, use {format_update(path)}, which runs:")
     is_current = not any(step.fault for step in steps)
     value = {"fits": is_current, "steps": list(map(asdict, steps)), "commands": found.commands}
     app.print_outcome(Outcome(value, shown=tuple(lines)), Reporter(), as_json=as_json)

@@ -16,6 +16,7 @@ from vsodpipe.resolve import compact, source_files
 from vsodpipe.resolve.dataset import Dataset
 from vsodpipe.runtime.python_call import name_option
 from vsodpipe.updates.plan import UpdatePlan
+from vsodpipe.updates.remedy import drop_remedy
 
 
 def find_changes(dataset: Dataset) -> Iterator[Change]:
@@ -30,34 +31,33 @@ def find_changes(dataset: Dataset) -> Iterator[Change]:
             yield Change(reason, rewrite)
 
 
-def find_faults(datasets: Sequence[Dataset]) -> list[Change]:
-    """Return a change if a manifest no longer matches the files or stores of its `datasets`."""
-    source = datasets[0].source
+def find_faults(dataset: Dataset) -> list[Change]:
+    """Return a change if a dataset of a manifest no longer matches its files or its store."""
+    if dataset.is_remote:
+        return []
+    source = dataset.source
     file = Path(source.file)
     rewrite = manifest_commands.list_commands(file)
-    local_datasets = [dataset for dataset in datasets if not dataset.is_remote]
-    available = [dataset for dataset in local_datasets if dataset.is_available()]
     try:
-        for dataset in local_datasets:
-            dataset.open_store()
-        fault = freshness.find_fault(source, [dataset.name for dataset in available])
+        dataset.open_store()
+        fault = freshness.find_fault(source, [dataset.name]) if dataset.is_available() else None
     except DataError as error:
-        return [Change(str(error), rewrite)]
+        return [Change(drop_remedy(str(error)), rewrite)]
     if fault:
         with suppress(DataError):  # frames that are gone have no flow to compute
-            if any(freshness.find_flow_fault(d.split, d.root) for d in available):
+            if freshness.find_flow_fault(dataset.split, dataset.root):
                 lists = (Path(frame_list.file) for frame_list in source_files.open_lists(source))
                 rewrite[:0] = (c for path in lists for c in stale_flow.list_flow_commands(path))
         return [Change(fault.reason.removeprefix(f"{file}: "), rewrite)]
-    if local_datasets and any(compact.describe_grown_stores(source.manifest, file)):
+    if any(compact.describe_grown_stores(source.manifest, file)):
         return [Change("it is still valid, but its store has videos that it lacks", rewrite)]
     return []
 
 
-def list_selecting_keys(datasets: Sequence[Dataset]) -> set[str]:
+def list_selecting_keys(dataset: Dataset) -> set[str]:
     """Return the attributes by which a manifest has selected its frames, and `gt` for masks."""
-    keys = {name for dataset in datasets for name in _get_attribute_hashes(dataset)}
-    return keys | {"gt"} if any(map(_selects_by_masks, datasets)) else keys
+    keys = set(_get_attribute_hashes(dataset))
+    return keys | {"gt"} if _selects_by_masks(dataset) else keys
 
 
 def explain_other_attributes(dataset: Dataset) -> str | None:

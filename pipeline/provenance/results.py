@@ -9,25 +9,30 @@ A `Result` knows its `inputs`, how it differs from them, and the commands that u
 import os
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
-from functools import cached_property
+from functools import cached_property, partial
 from pathlib import Path
 
 from vsodpipe.datasets import catalogue
 from vsodpipe.datasets.hints import import_commands, manifest_commands
+from vsodpipe.datasets.importing.data_folder import is_finished
 from vsodpipe.datasets.importing.dataset_plan import plan_dataset
 from vsodpipe.errors import VsodpipeError, counted, few, shell, use_slashes
 from vsodpipe.io.files import shorten_location
 from vsodpipe.io.remote import is_web_url
 from vsodpipe.manifest import freshness, inheritance
-from vsodpipe.manifest.source import Source
+from vsodpipe.manifest.source import read_outline
 from vsodpipe.provenance import copy_changes, manifest_changes, stale_flow, store_origin
 from vsodpipe.provenance.change import Change, Usage
 from vsodpipe.provenance.store_plan import plan_store
+from vsodpipe.resolve import compact
 from vsodpipe.resolve.dataset import Dataset, list_datasets
 from vsodpipe.resolve.differences import is_decoded
+from vsodpipe.resolve.names import open_source
 from vsodpipe.store.reader import Store
+from vsodpipe.store.updates import UnfinishedUpdateError
 from vsodpipe.store.view import StoreView
 from vsodpipe.updates.plan import UpdatePlan
+from vsodpipe.updates.remedy import drop_remedy
 
 
 class Result:
@@ -110,6 +115,8 @@ class FolderResult(Result):
 
     @cached_property
     def faults(self) -> Sequence[Change]:
+        if self.folder.is_dir() and not is_finished(self.folder):
+            return [Change("its import did not finish", self.commands)]
         is_readable = not self.changes and catalogue.is_dataset(self.folder)
         return stale_flow.find_flow_faults(self.folder) if is_readable else ()
 
@@ -123,26 +130,26 @@ class FolderResult(Result):
 
 
 class ManifestResult(Result):
-    """Some datasets of a manifest file."""
+    """One dataset of a manifest file."""
 
     kind = "manifest"
 
-    def __init__(self, datasets: Sequence[Dataset], graph: ResultGraph) -> None:
-        self.source = datasets[0].source
+    def __init__(self, dataset: Dataset, graph: ResultGraph) -> None:
+        self.source = dataset.source
         super().__init__(self.source.file, graph)
-        self.datasets = datasets
+        self.dataset = dataset
 
     @cached_property
     def inputs(self) -> Sequence[Result]:
-        return [self.graph.open_frames(dataset) for dataset in self.datasets]
+        return [self.graph.open_frames(self.dataset)]
 
     @cached_property
     def changes(self) -> Sequence[Change]:
-        return [c for dataset in self.datasets for c in manifest_changes.find_changes(dataset)]
+        return list(manifest_changes.find_changes(self.dataset))
 
     @cached_property
     def faults(self) -> Sequence[Change]:
-        return manifest_changes.find_faults(self.datasets)
+        return manifest_changes.find_faults(self.dataset)
 
     @cached_property
     def commands(self) -> Sequence[str]:
@@ -154,12 +161,39 @@ class ManifestResult(Result):
         return manifest_commands.list_commands(Path(self.source.file))
 
     def trace_usage(self, usage: Usage) -> Usage:
-        if keys := manifest_changes.list_selecting_keys(self.datasets):
+        if keys := manifest_changes.list_selecting_keys(self.dataset):
             return usage.add_keys(keys)._replace(videos=None)  # others may be selected now
         return usage
 
     def _list_contents(self) -> list[str]:
-        return [f"{d.name} with {counted(len(d.videos), 'video')}" for d in self.datasets]
+        return [f"{self.dataset.name} with {counted(len(self.dataset.videos), 'video')}"]
+
+
+class UnreadableManifest(Result):
+    """A manifest file that cannot be opened, usually because its store has been updated."""
+
+    kind = "manifest"
+
+    def __init__(self, file: Path, error: VsodpipeError, graph: ResultGraph) -> None:
+        super().__init__(file, graph)
+        self.file = file
+        self._error = error
+
+    @cached_property
+    def inputs(self) -> Sequence[Result]:
+        with suppress(VsodpipeError):  # which is its `changes`
+            outline = read_outline(self.file)
+            stores = (compact.locate_store(outline, split, self.file) for split in outline.datasets)
+            return [self.graph.open_store(url) for url, _ in filter(None, stores)]
+        return ()
+
+    @cached_property
+    def changes(self) -> Sequence[Change]:
+        return [Change(drop_remedy(str(self._error)), self.commands)]
+
+    @cached_property
+    def commands(self) -> Sequence[str]:
+        return manifest_commands.list_commands(self.file)
 
 
 class StoreResult(Result):
@@ -182,6 +216,11 @@ class StoreResult(Result):
 
     @cached_property
     def inputs(self) -> Sequence[Result]:
+        path = store_origin.locate_origin(self.store)
+        if path and path.suffix == ".json" and not isinstance(self._origin, Dataset):
+            manifests = self.graph.open_manifest(path)
+            if unreadable := [m for m in manifests if isinstance(m, UnreadableManifest)]:
+                return unreadable
         if self._origin is not None:
             return [self.graph.open(self._origin)]
         return list(map(self.graph.open, store_origin.list_imported_sources(self.store)))
@@ -199,14 +238,16 @@ class StoreResult(Result):
             changes += copy_changes.compare_with_dataset(self.store, self._origin, self.commands)
         if not self.plan.is_empty:
             changes.append(
-                Change(import_commands.describe_plan(self.plan), [self._format_pack()], self.plan)
+                Change(
+                    import_commands.describe_plan(self.plan), [_format_pack(self.url)], self.plan
+                )
             )
         return changes
 
     @cached_property
     def commands(self) -> Sequence[str]:
         lacks_manifest = isinstance(self._origin, Path) and not store_origin.is_whole(self.store)
-        return () if lacks_manifest else [self._format_pack()]
+        return () if lacks_manifest else [_format_pack(self.url)]
 
     def trace_usage(self, usage: Usage) -> Usage:
         recordings = inheritance.read_part(self.store.metadata, self.url).recordings
@@ -216,8 +257,9 @@ class StoreResult(Result):
     def _list_contents(self) -> list[str]:
         return [self.store.dataset, counted(len(self.store.videos), "video")]
 
-    def _format_pack(self) -> str:
-        return shell("vsodpipe", "pack", use_slashes(self.location))
+
+def _format_pack(url: str) -> str:
+    return shell("vsodpipe", "pack", use_slashes(shorten_location(url)))
 
 
 class ResultGraph:
@@ -235,11 +277,14 @@ class ResultGraph:
         file = data.source.local_file
         if file is None or file.suffix != ".json":
             return self.open_frames(data)
-        return self._remember(lambda: ManifestResult([data], self), file, data.name)
+        return self._remember(lambda: ManifestResult(data, self), file, data.name)
 
-    def open_manifest(self, source: Source) -> Result:
-        """Return the result that has all datasets of a manifest file."""
-        return ManifestResult(list_datasets(source), self)
+    def open_manifest(self, file: Path) -> list[Result]:
+        """Return a result for each dataset of a manifest, or else an `UnreadableManifest`."""
+        try:
+            return list(map(self.open, list_datasets(open_source(file))))
+        except VsodpipeError as error:
+            return [self._remember(partial(UnreadableManifest, file, error, self), file)]
 
     def open_frames(self, dataset: Dataset) -> Result:
         """Return the store or the folder that has the frames of a dataset."""
@@ -273,8 +318,10 @@ def find_updates(results: Iterable[Result]) -> dict[Result, Change]:
             if changes := [*result.changes, *result.faults] or _follow_inputs(result, updates):
                 reasons = dict.fromkeys(change.reason for change in changes)
                 updates[result] = Change("; ".join(reasons), join_commands(changes))
+        except UnfinishedUpdateError as error:
+            updates[result] = Change("an update was interrupted", [_format_pack(error.url)])
         except VsodpipeError as error:
-            updates[result] = Change(str(error), ())
+            updates[result] = Change(drop_remedy(str(error)), ())
     return updates
 
 

@@ -17,25 +17,34 @@ from vsodpipe.errors import VsodpipeError, counted, shell
 from vsodpipe.io.files import shorten_path
 from vsodpipe.pack.maintenance import ledger
 from vsodpipe.provenance import results
-from vsodpipe.provenance.change import Change
 from vsodpipe.provenance.results import Result, StoreResult
-from vsodpipe.report.trace import Status, Step, explain_update
+from vsodpipe.report.trace import Status, Step, explain_update, merge_steps
 from vsodpipe.report.training_data import inspect_run_data
-from vsodpipe.resolve.names import open_source
 from vsodpipe.score import saved
 from vsodpipe.score.run_inputs import read_run_record
 from vsodpipe.store.reader import Store
-from vsodpipe.store.updates import refuse_unfinished
+from vsodpipe.store.updates import UnfinishedUpdateError, refuse_unfinished
 
 RUNS = Path("runs")
 
 
 def trace_project() -> Status:
     """Return the status of the project in the working directory."""
+    status = trace_data()
+    runs = sorted(file.parent for file in RUNS.glob(f"*/{record_files.RUN}"))
+    parents = [catalogue.data_root(None), *(Path(r.location).parent for r in status.results)]
+    steps = [*status.steps, *map(_describe_run, runs), *_describe_earlier_versions(parents)]
+    return status._replace(steps=steps)
+
+
+def trace_data() -> Status:
+    """Return the status of its datasets, manifests and stores. `train` updates its own stores."""
     root = catalogue.data_root(None)
     graph = results.ResultGraph()
     with refuse_unfinished():
-        manifests, unreadable = _open_manifests(graph)
+        files = sorted(manifest_commands.MANIFESTS.glob("*.json"))
+        files = [file for file in files if not file.name.endswith(".schema.json")]
+        manifests = [part for file in files for part in graph.open_manifest(file)]
         datasets = [graph.open(root / name) for name in catalogue.list_datasets(root)]
         entries = sorted(folders.list_entries(root))
         stores = [graph.open_store(str(p)) for p in entries if p.suffix in folders.STORE_SUFFIXES]
@@ -43,9 +52,10 @@ def trace_project() -> Status:
         parts = results.sort_inputs_first([*datasets, *manifests, *stores])
         updates = results.find_updates(parts)
     listed = {*datasets, *manifests}
+    of_train = {p for p in parts if isinstance(p, StoreResult) and ledger.is_made_by_train(p.url)}
     steps = []
     for part in parts:
-        if isinstance(part, StoreResult) and ledger.is_made_by_train(part.url):
+        if part in of_train:
             is_older = updates.pop(part, None) is not None
             note = (
                 "older than its data; train packs what it needs" if is_older else "packed by train"
@@ -55,30 +65,18 @@ def trace_project() -> Status:
             steps.append(
                 Step(part.kind, part.location, part.describe(), explain_update(updates.get(part)))
             )
-    steps += (Step("manifest", str(file), "", change.reason) for file, change in unreadable.items())
-    steps += map(_describe_run, sorted(file.parent for file in RUNS.glob(f"*/{record_files.RUN}")))
-    steps += _describe_earlier_versions([root, *(Path(part.location).parent for part in parts)])
-    return Status(steps, results.join_commands([*updates.values(), *unreadable.values()]))
+    return Status(merge_steps(steps), [part for part in parts if part not in of_train], updates)
 
 
 def _open_stores_here(graph: results.ResultGraph) -> Iterator[Result]:
     """Yield the stores in the working directory, where other programs have zarr arrays too."""
     for path in sorted(Path().glob("[!.]*.zarr")):
-        with suppress(VsodpipeError):
-            yield graph.open(Store(str(path)))
-
-
-def _open_manifests(graph: results.ResultGraph) -> tuple[list[Result], dict[Path, Change]]:
-    """Return the manifests of the project, and the error of each that cannot be opened."""
-    opened = []
-    unreadable = {}
-    for file in sorted(manifest_commands.MANIFESTS.glob("*.json")):
         try:
-            if not file.name.endswith(".schema.json"):
-                opened.append(graph.open_manifest(open_source(file)))
-        except VsodpipeError as error:
-            unreadable[file] = Change(str(error), manifest_commands.list_commands(file))
-    return opened, unreadable
+            yield graph.open(Store(str(path)))
+        except UnfinishedUpdateError:
+            yield graph.open_store(str(path))
+        except VsodpipeError:
+            continue
 
 
 def _describe_run(run: Path) -> Step:

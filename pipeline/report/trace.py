@@ -12,12 +12,13 @@ step has the plan of their update.
 import json
 import os
 import re
-from collections.abc import Iterator, Mapping
-from dataclasses import dataclass
+from collections.abc import Iterable, Iterator, Mapping
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any, NamedTuple
 
 from vsodpipe import record_files
+from vsodpipe.datasets import catalogue
 from vsodpipe.datasets.importing import import_record
 from vsodpipe.datasets.naming import folders
 from vsodpipe.errors import DataError, VsodpipeError, counted, few
@@ -31,7 +32,7 @@ from vsodpipe.provenance import results
 from vsodpipe.provenance.change import Change, format_remedy
 from vsodpipe.report.training_data import inspect_stage_data
 from vsodpipe.resolve.dataset import Dataset, list_datasets
-from vsodpipe.resolve.names import open_source
+from vsodpipe.resolve.names import is_store, open_source
 from vsodpipe.score import saved, tables
 from vsodpipe.score.map_records import VECTOR_INPUT, get_details, get_settings
 from vsodpipe.score.metrics.table import METRICS
@@ -57,31 +58,61 @@ class Status(NamedTuple):
     """What `vsodpipe trace` prints."""
 
     steps: list[Step]
-    commands: list[str]
-    """The commands that bring the datasets, manifests and stores up to date, in order."""
+    results: list[results.Result]
+    """The datasets, manifests and stores that were compared with their sources."""
+    updates: dict[results.Result, Change]
+    """The outdated ones, inputs first."""
+
+    @property
+    def commands(self) -> list[str]:
+        """The commands that bring them up to date, in order."""
+        return results.join_commands(self.updates.values())
+
+    def format_plan(self, heading: str) -> list[str]:
+        """Return the lines that list these commands, if there are any."""
+        return [heading, *(f"  {line}" for line in self.commands)] if self.commands else []
 
 
 Finding = Step | Dataset | Store | Path
-"""A finished step, or the data at which a trace ends."""
+"""A finished step, or the data at which a trace ends: a `Path` is a dataset or manifest."""
 
 
-def trace_provenance(path: Path) -> Status:
+def trace_provenance(path: Path | str) -> Status:
     """Return the steps behind a file or folder written by vsodpipe, starting with the result.
 
-    Raises DataError for anything else.
+    A URL is that of a store. Raises DataError for anything else.
     """
     graph = results.ResultGraph()
     steps = []
+    compared: list[results.Result] = []
     updates: dict[results.Result, Change] = {}
-    for finding in _trace_path(path):
+    for finding in [Store(str(path))] if "://" in str(path) else _trace_path(Path(path)):
         if isinstance(finding, Step):
             steps.append(finding)
             continue
-        parts = results.sort_inputs_first([graph.open(finding)])
-        updates |= results.find_updates(parts)
-        first, *inputs = (_describe_part(part, updates.get(part)) for part in reversed(parts))
-        steps += [first, *_describe_flow(finding), *inputs]
-    return Status(list(dict.fromkeys(steps)), results.join_commands(updates.values()))
+        is_manifest = isinstance(finding, Path) and finding.is_file()
+        for result in graph.open_manifest(finding) if is_manifest else [graph.open(finding)]:
+            parts = results.sort_inputs_first([result])
+            compared += parts
+            updates |= results.find_updates(parts)
+            first, *inputs = (_describe_part(part, updates.get(part)) for part in reversed(parts))
+            data = result.dataset if isinstance(result, results.ManifestResult) else finding
+            steps += [first, *_describe_flow(data), *inputs]
+    return Status(merge_steps(steps), list(dict.fromkeys(compared)), updates)
+
+
+def merge_steps(steps: Iterable[Step]) -> list[Step]:
+    """Return each step once, and one for all datasets of a manifest."""
+    groups: dict[object, list[Step]] = {}
+    for step in dict.fromkeys(steps):
+        key = os.path.realpath(step.place) if step.what == "manifest" else step
+        groups.setdefault(key, []).append(step)
+    merged = []
+    for group in groups.values():
+        about = ", ".join(dict.fromkeys(step.about for step in group))
+        fault = "; ".join(dict.fromkeys(step.fault for step in group if step.fault))
+        merged.append(replace(group[0], about=about, fault=fault or None))
+    return merged
 
 
 def _describe_part(part: results.Result, update: Change | None) -> Step:
@@ -113,8 +144,10 @@ def _trace_path(path: Path) -> Iterator[Finding]:
         yield from _trace_scores(_read_report_scores(path), path)
     elif path.name == record_files.SCORES:
         yield from _trace_scores(saved.read_result(path), path)
-    elif suffix in (".zarr", ".h5"):
+    elif is_store(path):
         yield Store(str(path))
+    elif suffix == ".json":
+        yield path
     elif suffix in MANIFEST_SUFFIXES:
         yield from list_datasets(open_source(path))
     elif (path / record_files.RUN).is_file():
@@ -123,7 +156,7 @@ def _trace_path(path: Path) -> Iterator[Finding]:
         yield from _trace_path(outputs[0]) if outputs else _trace_checkpoint(path)
     elif (path / record_files.FLOW).is_file():
         yield _trace_flow(path)
-    elif import_record.is_imported(path):
+    elif import_record.is_imported(path) or _has_frames(path):
         yield Path(os.path.abspath(path))
     elif path.is_dir():
         yield from _trace_maps(path)
@@ -131,6 +164,11 @@ def _trace_path(path: Path) -> Iterator[Finding]:
         yield from _trace_path(path.parent)
     else:
         yield from _trace_checkpoint(path)
+
+
+def _has_frames(path: Path) -> bool:
+    """Return whether `path` is the folder of a dataset, which saliency maps may resemble."""
+    return path.is_dir() and catalogue.is_dataset(path) and not any(path.rglob(record_files.MAPS))
 
 
 def _trace_checkpoint(path: Path) -> Iterator[Step]:

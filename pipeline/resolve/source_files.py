@@ -169,8 +169,8 @@ def open_lists(source: Source) -> Iterator[Source]:
 
     Lists that can no longer be read are skipped.
     """
-    commands = manifest_commands.list_commands(source.local_file) if source.local_file else []
-    for words in manifest_commands.split_commands(" && ".join(commands)):
+    manifest = source.local_file
+    for words in manifest_commands.list_recorded_words(manifest) if manifest else ():
         root_option = next(
             (Path(value) for word, value in pairwise(words) if word == "--root"), None
         )

@@ -3,5 +3,5 @@
 Read `plan` first. Its one pure function compares the `record` of a result with the videos that a
 command has found, after `recognition` has paired them. `confirmation` stops an update whose frames
 and labels may have parted, and `hashes` computes the contents of entries from files. `arguments`
-lets recorded commands follow their videos.
+lets recorded commands follow their videos, and `remedy` names the command `update` in messages.
 """

@@ -54,5 +54,5 @@ def test_every_job_can_run_on_a_server():
         if any("--server" in parameter.opts for parameter in command.params)
     }
     assert remote == set(
-        "run import flow manifest pack stats train test predict eval report".split()
+        "run import flow manifest pack update stats train test predict eval report".split()
     )

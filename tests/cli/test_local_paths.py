@@ -14,7 +14,7 @@ URL = "memory://bucket/place"
 TAKE_URLS = {
     *("--manifest", "manifest names", "export names", "stats names", "run name"),
     *("pack name", "pack more", "pack --out", "pack --masks", "pack --remove"),
-    *("store url", "unpack url", "--cluster"),
+    *("store url", "unpack url", "update path", "--cluster"),
     *("import --attributes", "pack --attributes"),
 }
 ARE_NO_PATHS = {

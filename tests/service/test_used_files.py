@@ -223,6 +223,7 @@ def test_no_decoy_reaches_the_server(server, vsodpipe):
         (2, "test", "dbsnet", "--manifest", "decoy.json", "--checkpoint", "results"),
         (2, "eval", "results", "--manifest", "decoy.json"),
         (2, "report", "results"),
+        (2, "update", "frames/ant"),
         (2, "run", "davis", "results"),
     ]
     assert {kind for _, kind, *_ in commands} == set(KINDS)

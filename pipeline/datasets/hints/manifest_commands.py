@@ -9,7 +9,6 @@ A selection has its commands in `made_by`, and a manifest of lists or of a publi
 import json
 import os
 import re
-import shlex
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from contextlib import suppress
 from itertools import groupby, takewhile
@@ -17,7 +16,7 @@ from pathlib import Path
 from typing import Any, BinaryIO, TypedDict, cast, get_origin, get_type_hints
 
 from vsodpipe.datasets import catalogue
-from vsodpipe.errors import shell
+from vsodpipe.errors import shell, split_shell, use_slashes
 from vsodpipe.io.files import shorten_path
 
 MANIFESTS = Path("manifests")
@@ -90,20 +89,33 @@ def list_out_option(folder: Path) -> tuple[object, ...]:
 def split_commands(made_by: object) -> list[list[str]]:
     """Split recorded commands, joined by `&&`, into the words of each command.
 
-    The result is empty unless all are `vsodpipe manifest`, so that a stranger's manifest cannot
-    make vsodpipe propose other commands.
+    The result is empty unless all are `vsodpipe manifest` without `--out`, so that a stranger's
+    manifest cannot make `update` run other commands, or write elsewhere.
     """
     with suppress(ValueError):
-        words = shlex.split(made_by) if isinstance(made_by, str) else []
+        words = split_shell(made_by) if isinstance(made_by, str) else []
         groups = groupby(words, lambda word: word == "&&")
         commands = [list(group) for is_separator, group in groups if not is_separator]
-        return commands if all(command[:2] == _MANIFEST_COMMAND for command in commands) else []
+        has_out = any(word.partition("=")[0] == "--out" for word in words)
+        if not has_out and all(command[:2] == _MANIFEST_COMMAND for command in commands):
+            return commands
     return []
 
 
 def list_commands(file: Path) -> list[str]:
-    """Return the commands that rewrite the input manifests of `file`, and then `file` itself."""
-    return list(_walk_commands(file, visited=set()))
+    """Return the commands that rewrite the input manifests of `file`, and then `file` itself.
+
+    A manifest that was copied or renamed has none, since they would overwrite another file.
+    """
+    commands = list(_walk_commands(file, visited=set()))
+    if not all(is_own for _, is_own in commands[-1:]):
+        return []
+    return [shell(*words) for words, is_own in commands if is_own]
+
+
+def list_recorded_words(file: Path) -> list[list[str]]:
+    """Return the words of the commands that have made `file` and its input manifests."""
+    return [words for words, _ in _walk_commands(file, visited=set())]
 
 
 def format_command(file: Path) -> str:
@@ -143,30 +155,32 @@ def format_conversion(lists: Sequence[Path]) -> str:
     return shell(*_MANIFEST_COMMAND, *lists, *out_option)
 
 
-def _walk_commands(file: Path, visited: set[str]) -> Iterator[str]:
+def _walk_commands(file: Path, visited: set[str]) -> Iterator[tuple[list[str], bool]]:
     """Yield the commands that rewrite `file`, after those of the manifests that it was made from.
 
+    Each comes with whether it writes the file that has recorded it.
     `visited` collects the real paths of the manifests, so that each is handled only once.
     """
     if os.path.realpath(file) in visited:
         return
     visited.add(os.path.realpath(file))
     head = read_head(file)
-    out_option = list_out_option(file.parent)
+    out_option = [use_slashes(str(word)) for word in list_out_option(file.parent)]
+    is_own = head.get("name") == file.stem
     if "made_by" in head:  # a selection
         for words in split_commands(head["made_by"]):
             names = takewhile(lambda word: not word.startswith("--"), words[2:])
             for input_file in find_manifests(names):
                 yield from _walk_commands(input_file, visited)
-            yield shell(*words, *out_option)
+            yield [*words, *out_option], is_own
     elif conversions := split_commands(head.get("converted_by")):  # made from lists or a layout
         for words in conversions:
-            yield shell(*words, *out_option)
+            yield [*words, *out_option], is_own
     elif "store" in head:  # the manifest of a store, whose root is that store
-        yield shell(*_MANIFEST_COMMAND, _locate_root(file, head), *out_option)
+        yield [*_MANIFEST_COMMAND, _locate_root(file, head), *out_option], is_own
     elif head:  # the manifest of dataset folders
         data_option = catalogue.data_option(_locate_root(file, head))
-        yield shell(*_MANIFEST_COMMAND, head.get("name"), *out_option, *data_option)
+        yield [*_MANIFEST_COMMAND, str(head.get("name")), *out_option, *data_option], is_own
 
 
 def find_manifests(names: Iterable[str]) -> list[Path]:

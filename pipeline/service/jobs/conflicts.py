@@ -101,7 +101,7 @@ def _is_dataset(lock: str) -> bool:
 
 def list_locks(kind: str, values: dict[str, Any], data: Path) -> Locks:
     """Return the datasets (grouped as in manifests) and devices that a job uses."""
-    if kind == "pack" and values.get("dry_run"):  # an estimate need not wait for a training
+    if kind in ("pack", "update") and values.get("dry_run"):  # it need not wait for a training
         return {}
     about = KINDS[kind]
     named = [values[option] for option in (*about.writes, *about.reads) if option in values]
@@ -115,7 +115,7 @@ def list_locks(kind: str, values: dict[str, Any], data: Path) -> Locks:
         mode = SNAPSHOT if has_manifests else READ
     elif kind == "manifest" and "name" in values:
         mode = READ
-    elif kind == "run" or values.get("force") or values.get("remove"):
+    elif kind in ("run", "update") or values.get("force") or values.get("remove"):
         mode = EXCLUSIVE
     locks = dict.fromkeys(groups or [ALL_DATASETS], mode)
 
@@ -141,7 +141,7 @@ def _find_existing_store(values: dict[str, Any], groups: list[str], data: Path) 
 def _needs_device(kind: str, values: dict[str, Any], store: Path | None) -> bool:
     """Return whether a job runs a network, which needs a device to itself."""
     if kind not in ("flow", "pack") or "for" in values:
-        return "device" in list_parameters(kind)
+        return kind == "update" or "device" in list_parameters(kind)
     if values.keys() == {"name", "remove"} and values["name"].endswith(".zarr"):
         return False
     if "engine" not in values and store is not None:  # an update keeps the store's engine

@@ -30,6 +30,7 @@ class Rule(Enum):
     DATA = "a dataset, a path or glob inside the data root, or a manifest"
     VIDEOS = "a dataset, a manifest, or videos inside the data root; not a list of them"
     STORE = "the name of a store in the data root, such as clips.zarr"
+    OUTPUT = "a dataset or store directly in the data root, or a manifest"
     SOURCE = "a path inside the data root or the watched folder"
     MAP = (
         "NAME=FOLDER or NAME:ROLE=FOLDER, with a folder inside the data root or the watched folder"
@@ -121,13 +122,15 @@ def confine_value(text: Any, rule: Rule, settings: Settings) -> Any:
     if rule in _PATTERNS and not re.fullmatch(_PATTERNS[rule], text):
         raise UsageError(f"{text}: expected {rule.value}.")
     match rule:
-        case Rule.DATA | Rule.VIDEOS if Path(text).suffix.lower() in LIST_SUFFIXES:
+        case Rule.DATA | Rule.VIDEOS | Rule.OUTPUT if Path(text).suffix.lower() in LIST_SUFFIXES:
             raise UsageError(f"{text}: a list could name any file. Expected {rule.value}.")
         case Rule.VIDEOS if _names_files(text, settings.data):
             return _resolve_inside(text, settings, [settings.data])
         case Rule.VIDEOS:
             return confine_value(text, Rule.DATA, settings)
-        case Rule.STORE:
+        case Rule.OUTPUT if Path(text).suffix.lower() == ".json":
+            return _resolve_inside(text, settings, [settings.manifests])
+        case Rule.STORE | Rule.OUTPUT:
             store = _resolve_inside(text, settings, [settings.data])
             if Path(store).parent != settings.data:
                 raise UsageError(f"{text}: expected {rule.value}.")

@@ -1,0 +1,60 @@
+"""The command `update`, which runs other commands in its own process."""
+
+from collections.abc import Sequence
+from dataclasses import replace
+from functools import partial
+from typing import Annotated
+
+from typer import Argument, Option
+
+from vsodpipe.cli import app
+from vsodpipe.errors import UsageError, shell
+from vsodpipe.runtime.outcome import Outcome
+from vsodpipe.runtime.progress import Reporter
+
+
+@app.command(epilog="Example: vsodpipe update --dry-run")
+def update(
+    path: Annotated[
+        str | None,
+        Argument(
+            help="Dataset folder, manifest or store to update with its inputs; or any result that "
+            "trace takes, for its data (default: the whole project)."
+        ),
+    ] = None,
+    confirm: Annotated[list[str] | None, Option(metavar="VIDEO", help=app.CONFIRM_HELP)] = None,
+    dry_run: Annotated[bool, Option("--dry-run", help="Only print the plan.")] = False,
+    *,
+    reporter: Reporter,
+) -> Outcome:
+    """Bring datasets, flow, manifests and stores up to date with your files. It never trains."""
+    from vsodpipe.run import update as job
+
+    options = job.UpdateOptions(path, confirm or (), dry_run)
+    return job.run(options, partial(_run_command, quiet=reporter.quiet), reporter)
+
+
+def _run_command(words: Sequence[str], quiet: bool) -> None:
+    """Run a command line on this machine, and print its summary without a next step."""
+    from vsodpipe.cli import main, parameters  # both import this module
+
+    name, *arguments = words
+    command = parameters.load_program().commands[name]
+    try:
+        context = command.make_context(name, arguments)
+    except main.ParserError as error:  # a record may be edited, or be from a later release
+        raise UsageError(f"cannot run {shell('vsodpipe', *words)}: {error}") from error
+    context.params["quiet"] = quiet
+    if "server" in context.params:
+        context.params["server"] = None
+    token = app.outcome_receiver.set(_print_summary)
+    try:
+        with context:
+            command.invoke(context)
+    finally:
+        app.outcome_receiver.reset(token)
+
+
+def _print_summary(outcome: Outcome, reporter: Reporter) -> None:
+    replace(outcome, next="").print_summary(reporter)
+    outcome.raise_fault()

@@ -1,0 +1,150 @@
+"""`vsodpipe update`: carry out the plan that `trace` prints, with its recorded commands.
+
+The commands are `import`, `flow`, `manifest` and `pack`. What one of them writes can reveal more
+work, such as a video that has left a selection, so the plan is made again until it is empty.
+"""
+
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass
+from itertools import pairwise
+
+from vsodpipe.errors import DataError, UsageError, few, split_shell
+from vsodpipe.provenance.change import Change
+from vsodpipe.provenance.results import Result, sort_inputs_first
+from vsodpipe.report import status as project_status
+from vsodpipe.report.trace import Status, explain_update, trace_provenance
+from vsodpipe.runtime.outcome import Outcome
+from vsodpipe.runtime.progress import Reporter
+from vsodpipe.updates.confirmation import split_remedy
+from vsodpipe.updates.name_patterns import NamePatterns
+from vsodpipe.updates.remedy import format_update
+
+RunCommand = Callable[[Sequence[str]], None]
+"""Runs the words after `vsodpipe`, and prints their summary."""
+
+
+@dataclass(frozen=True)
+class UpdateOptions:
+    """What to update."""
+
+    path: str | None
+    """A result, as for `trace`; None for the project in the working directory."""
+    confirm: Sequence[str]
+    dry_run: bool
+
+
+def run(options: UpdateOptions, run_command: RunCommand, reporter: Reporter) -> Outcome:
+    """Update results, inputs first. One that fails holds up only those that are made from it."""
+    status = _trace(options.path)
+    if options.dry_run and status.updates:
+        reasons = _explain_updates(status.updates, {})
+        lines = (*reasons, *status.format_plan("An update would run:"))
+        return Outcome({"commands": status.commands, "outdated": reasons}, lines)
+
+    updater = _Updater(options, run_command)
+    while updater.run_plan(status.updates):
+        status = _trace(options.path)
+
+    value = {"commands": updater.finished, "outdated": []}
+    if reasons := _explain_updates(status.updates, updater.errors):
+        *others, last = reasons
+        for reason in others:
+            reporter.warn(reason)
+        return Outcome(value, fault=last)
+    for step in status.steps:
+        if step.fault:  # maps and scores, which need a network or the user's options
+            reporter.say(f"note: {step.what} {step.place}: {step.fault}")
+    return Outcome(value, (_summarize(options.path, status, bool(updater.finished)),))
+
+
+def _trace(path: str | None) -> Status:
+    status = project_status.trace_data() if path is None else trace_provenance(path)
+    if not status.results:
+        raise UsageError(
+            f"{path or 'this folder'}: found no dataset, manifest or store to update. Name one, or "
+            "run update without a path in the folder of your project."
+        )
+    return status
+
+
+class _Updater:
+    """Runs the commands of successive plans."""
+
+    def __init__(self, options: UpdateOptions, run_command: RunCommand) -> None:
+        self.finished: list[str] = []
+        """The commands that have succeeded."""
+        self.errors: dict[str, str] = {}
+        """Location of a result -> why its last update has failed."""
+        self._options = options
+        self._run_command = run_command
+        self._tried: set[tuple[str, ...]] = set()
+
+    def run_plan(self, updates: Mapping[Result, Change]) -> bool:
+        """Run the updates that no earlier plan had; return whether a command has succeeded."""
+        start = len(self.finished)
+        for result, change in updates.items():
+            attempt = (result.location, change.reason, *change.commands)
+            if attempt in self._tried or _has_failed_input(result, self.errors):
+                continue
+            self._tried.add(attempt)
+            self.errors.pop(result.location, None)
+            try:
+                for command in change.commands:
+                    if command not in self.finished[start:]:
+                        self._run_confirmed(split_shell(command)[1:], result, change)
+                        self.finished.append(command)
+            except (DataError, UsageError) as error:
+                self.errors[result.location] = self._reword_error(str(error))
+        return len(self.finished) > start
+
+    def _run_confirmed(self, words: Sequence[str], result: Result, change: Change) -> None:
+        """Run a command, with `--confirm` if it asks for that. Others would restore such videos."""
+        confirmed = NamePatterns(self._options.confirm)
+        removed = [video for flag, video in pairwise(words) if flag == "--remove"]
+        lost = [video for video in removed if not confirmed.matches(video)]
+        if lost and words[0] == "import":  # their disk may only be unmounted
+            raise DataError(
+                f"{result.location}: {change.reason}. Restore these files, or give up the videos "
+                f"with their masks and flow: {self._format_confirming(lost)}"
+            )
+        try:
+            self._run_command(words)
+        except DataError as error:
+            if not (self._options.confirm and split_remedy(str(error))[1]):
+                raise
+            self._run_command([*words, *(f"--confirm={video}" for video in self._options.confirm)])
+
+    def _reword_error(self, message: str) -> str:
+        """Return the error of a command, with `update` as the command that confirms videos."""
+        start, videos = split_remedy(message)
+        return start + self._format_confirming(videos) if videos else message
+
+    def _format_confirming(self, videos: Sequence[str]) -> str:
+        patterns = dict.fromkeys([*self._options.confirm, *videos])
+        words = (word for pattern in patterns for word in ("--confirm", pattern))
+        return format_update(self._options.path, *words)
+
+
+def _has_failed_input(result: Result, errors: Mapping[str, str]) -> bool:
+    *inputs, _ = sort_inputs_first([result])
+    return any(source.location in errors for source in inputs)
+
+
+def _explain_updates(updates: Mapping[Result, Change], errors: Mapping[str, str]) -> list[str]:
+    """Return why each result is outdated, except for those that wait for a failed one."""
+    reasons = (
+        errors.get(result.location) or f"{result.location}: {explain_update(change)}"
+        for result, change in updates.items()
+        if not _has_failed_input(result, errors)
+    )
+    return list(dict.fromkeys(reasons))
+
+
+def _summarize(path: str | None, status: Status, has_updated: bool) -> str:
+    """Return the last line, which names the videos that could not be compared with a source."""
+    absent = [f"{r.location} keeps {few(r.plan.absent)}" for r in status.results if r.plan.absent]
+    if absent:
+        start = "updated" if has_updated else "nothing to update"
+        return f"{start}; {', and '.join(absent)}, whose sources are gone"
+    subject = "the project" if path is None else f"the data of {path}"
+    return f"{subject} is {'now ' if has_updated else ''}up to date"
