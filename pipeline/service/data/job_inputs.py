@@ -19,6 +19,7 @@ from vsodpipe.pack.planner import kept_segments
 from vsodpipe.pack.planner.command import PackCommand, Target
 from vsodpipe.pack.sources.decoded import recordings
 from vsodpipe.provenance.records import attribute_sources, mask_choices, source_list
+from vsodpipe.provenance.records.relocation import Relocator
 from vsodpipe.provenance.records.removed_videos import read_removed
 from vsodpipe.provenance.records.segment_tables import read_tables
 from vsodpipe.provenance.records.stored_maps import read_stored_maps
@@ -98,6 +99,7 @@ def _plan_update(
         is_sent = client.folder and Path(name).is_relative_to(settings.inputs / client.folder)
         return name not in gone if is_sent else kept_segments.is_available(name)
 
+    locate = Relocator(target.url).locate_argument
     if target.has_segments:
         tables = kept_segments.choose_tables(
             command, target, is_available, lambda _: client.lacks_video_column
@@ -112,7 +114,7 @@ def _plan_update(
         stored_videos = [v for v in stored_videos if v.segment and v.url not in unread_urls]
         inputs.recording_keys = sorted(set(map(recordings.get_search_key, stored_videos)))
     elif not (values.get("force") or inputs.segments):  # a recording may have further rows
-        removed = read_removed(target.metadata)
+        removed = [video.relocate(locate) for video in read_removed(target.metadata)]
         inputs.removed = [video.url for video in removed if str(settings.inputs) in video.url]
 
     choice = command.choose_masks(target, mask_choices.read_choices(target.url, target.metadata))
@@ -120,7 +122,7 @@ def _plan_update(
     inputs.masks = os.path.abspath(masks) if masks and masks != mask_choices.NO_MASKS else masks
     inputs.classes = list(choice.reading.classes)
     for array, stored_map in read_stored_maps(target.metadata).items():
-        inputs.maps += [f"{get_array(array).key}={folder}" for folder in stored_map.folders]
+        inputs.maps += [f"{get_array(array).key}={locate(path)}" for path in stored_map.folders]
     for video in stored_videos:
         if any(
             mask_choices.contains(source, video.url) or source == video.pattern
