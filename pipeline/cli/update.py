@@ -3,12 +3,12 @@
 from collections.abc import Sequence
 from dataclasses import replace
 from functools import partial
-from typing import Annotated
+from typing import Annotated, Any
 
+import typer
 from typer import Argument, Option
 
 from vsodpipe.cli import app
-from vsodpipe.errors import UsageError, shell
 from vsodpipe.runtime.outcome import Outcome
 from vsodpipe.runtime.progress import Reporter
 
@@ -36,14 +36,10 @@ def update(
 
 def _run_command(words: Sequence[str], quiet: bool) -> None:
     """Run a command line on this machine, and print its summary without a next step."""
-    from vsodpipe.cli import main, parameters  # both import this module
-
+    program: Any = typer.main.get_command(app.app)
     name, *arguments = words
-    command = parameters.load_program().commands[name]
-    try:
-        context = command.make_context(name, arguments)
-    except main.ParserError as error:  # a record may be edited, or be from a later release
-        raise UsageError(f"cannot run {shell('vsodpipe', *words)}: {error}") from error
+    command = program.commands[name]
+    context = command.make_context(name, arguments)
     context.params["quiet"] = quiet
     if "server" in context.params:
         context.params["server"] = None
