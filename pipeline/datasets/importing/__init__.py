@@ -7,6 +7,7 @@ of a benchmark, and `user_videos` the videos of `--own`, in these steps:
     findings         their videos, masks and maps
     dataset_plan     how these differ from the `dataset_record`, by `updates.plan`
     own_update       names, removals and attributes, and the stop for `--confirm`
+    swapped_masks    that stop for masks that fit the frames of another video
     own_writer       the files
 
 `returning` names what an update brings back. `outgoing`, `label_folders` and `leftovers` keep the

@@ -2,6 +2,7 @@
 
 Consecutive frames should look alike, and a mask's contour should lie on edges of its frame.
 `warn_of_dataset` checks a sample of the videos, and `judge_each_video` checks all.
+`require_own_masks` stops a command for swapped masks, the fault whose evidence is strongest.
 The rules are in `judge_videos`. Only a few frames of a video, its *probes*, are examined.
 
 A naming fault affects a whole dataset, and a false alarm is worse than a miss. So a few videos
@@ -12,7 +13,7 @@ quorum for shifted masks also with DAVIS's validation videos.
 import hashlib
 import json
 import os
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterator, Sequence
 from contextlib import suppress
 from typing import NamedTuple
 
@@ -30,6 +31,7 @@ from vsodpipe.io.fingerprints import locate_cache
 from vsodpipe.runtime.opencv import use_one_thread
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.runtime.stamps import read_stamp
+from vsodpipe.updates.confirmation import require_confirmation
 
 SAMPLED_VIDEOS = 6
 """Videos that vote for a dataset, or that are compared with each other."""
@@ -53,6 +55,8 @@ MIN_SINGLE_LEAD = 1.4
 """The same for a video that is judged alone, and for the frames of another video."""
 MAX_SUSPECTS = 3
 """Videos whose masks are tried on the frames of the others."""
+MIN_SWAPPED = 2
+"""Videos of a sample whose masks must fit the frames of another one."""
 
 
 class Finding(NamedTuple):
@@ -60,6 +64,37 @@ class Finding(NamedTuple):
 
     videos: list[str]
     text: str
+
+
+def require_own_masks(
+    result: str,
+    count: int,
+    open_video: Callable[[int], CheckedVideo | None],
+    confirmed: Collection[str],
+) -> None:
+    """Raise UnconfirmedError if several videos of a sample have masks that fit another's frames.
+
+    Callers pass the videos whose frames or masks they are about to write. So a repeated command
+    stops again, and a confirmation holds until these change.
+
+    Args:
+        result: The path of the dataset or store.
+        count: The number of videos.
+        open_video: Returns a video by its index, or None if it needs no check.
+        confirmed: The values of `--confirm`.
+    """
+    if count < MIN_SWAPPED:
+        return
+    owners = {}
+    with suppress(DataError), use_one_thread():  # the writer reports unreadable files
+        sample = map(SampledVideo, filter(None, map(open_video, _choose_numbers(count))))
+        owners = _find_owners([video for video in sample if video.contours], MAX_SUSPECTS)
+    if len(owners) >= MIN_SWAPPED:
+        reasons = {
+            video.name: f"has masks that fit the frames of {owner.name} better than its own"
+            for video, owner in owners.items()
+        }
+        require_confirmation(result, reasons, confirmed, lambda _: ())
 
 
 def warn_of_dataset(
@@ -99,8 +134,8 @@ def judge_each_video(count: int, open_video: Callable[[int], CheckedVideo]) -> I
         yield from (finding for finding in findings if finding.videos[0] in new_names)
 
 
-def _choose_sample(count: int, open_video: Callable[[int], CheckedVideo]) -> list[SampledVideo]:
-    """Return up to `SAMPLED_VIDEOS` of the `count` videos, within `PIXEL_BUDGET`.
+def _choose_numbers(count: int) -> list[int]:
+    """Return the indices of up to `SAMPLED_VIDEOS` of `count` videos.
 
     They form two groups of consecutive videos, since masks are mostly swapped between neighbours.
     """
@@ -110,10 +145,14 @@ def _choose_sample(count: int, open_video: Callable[[int], CheckedVideo]) -> lis
         if count <= SAMPLED_VIDEOS
         else (max(0, count // 3 - group_size), count // 2)
     )
-    numbers = [n for start in starts for n in range(start, min(start + group_size, count))]
+    return [n for start in starts for n in range(start, min(start + group_size, count))]
+
+
+def _choose_sample(count: int, open_video: Callable[[int], CheckedVideo]) -> list[SampledVideo]:
+    """Return the videos of `_choose_numbers` that are within `PIXEL_BUDGET`."""
     sample = []
     budget = PIXEL_BUDGET
-    for number in numbers:
+    for number in _choose_numbers(count):
         video = SampledVideo(open_video(number))
         if video.probes and video.cost <= budget:
             budget -= video.cost
@@ -127,8 +166,8 @@ def _hash_sample(sample: Sequence[SampledVideo]) -> str:
     for video in sample:
         files = video.files
         parts += [files.name, video.length, str(files.encoding)]
-        if files.stored:
-            parts.append(files.stored.fingerprint)
+        if files.pixels:
+            parts.append(files.pixels.fingerprint)
             continue
         paths = (file_list[n] for n in video.positions for file_list in (files.frames, files.masks))
         for path in filter(None, paths):
@@ -182,13 +221,25 @@ def _judge_shifts(videos: Sequence[SampledVideo], by_vote: bool) -> Iterator[Fin
 
 def _judge_swaps(videos: Sequence[SampledVideo], by_vote: bool) -> list[Finding]:
     """Return findings for masks that fit the frames of another video instead of their own."""
+    findings = []
+    for video, owner in _find_owners(videos, MAX_SUSPECTS if by_vote else None).items():
+        position = next(iter(video.contours))
+        text = (
+            f"the masks seem to belong to another video: {video.files.masks[position]} fits "
+            f"{owner.files.frames[position]} better than its own frame. Name each folder of masks "
+            "after its video."
+        )
+        findings.append(Finding([video.name], text))
+    return _apply_quorum(findings, MIN_SWAPPED, by_vote)
+
+
+def _find_owners(
+    videos: Sequence[SampledVideo], limit: int | None
+) -> dict[SampledVideo, SampledVideo]:
+    """Return video -> the other video whose frames its masks fit, for up to `limit` videos."""
     suspects = [video for video in videos if _fits_no_frame(video)]
     suspects.sort(key=lambda video: _compute_alignment(video.fits[0]))  # the worst fit first
-    top_suspects = suspects[:MAX_SUSPECTS] if by_vote else suspects
-    findings = [
-        finding for video in top_suspects if (finding := _find_swapped_masks(video, suspects))
-    ]
-    return _apply_quorum(findings, quorum=2, by_vote=by_vote)
+    return {video: owner for video in suspects[:limit] if (owner := _find_owner(video, suspects))}
 
 
 def _apply_quorum(findings: list[Finding], quorum: float, by_vote: bool) -> list[Finding]:
@@ -265,11 +316,13 @@ def _make_shift_finding(video: SampledVideo, offset: int) -> Finding:
 
 def _fits_no_frame(video: SampledVideo) -> bool:
     """Return whether the masks lie on edges of neither their own frames nor the adjacent ones."""
-    return max(map(_compute_alignment, video.fits.values())) < MAX_CHANCE_ALIGNMENT
+    # Right masks fit their own frames, so that no adjacent frame has to be decoded.
+    fits = (video.measure_fit(video, list(video.contours), offset) for offset in (0, -1, 1))
+    return all(_compute_alignment(fit) < MAX_CHANCE_ALIGNMENT for fit in fits)
 
 
-def _find_swapped_masks(video: SampledVideo, suspects: Sequence[SampledVideo]) -> Finding | None:
-    """Return a finding if the masks of `video` fit the frames of one of the other `suspects`."""
+def _find_owner(video: SampledVideo, suspects: Sequence[SampledVideo]) -> SampledVideo | None:
+    """Return the one of the other `suspects` whose frames the masks of `video` fit, if any."""
     probes = list(video.contours)[:MIN_CONTOURS]
     baseline_fit = video.measure_fit(video, probes)
     for candidate in suspects:
@@ -280,10 +333,5 @@ def _find_swapped_masks(video: SampledVideo, suspects: Sequence[SampledVideo]) -
             _compute_alignment(fit) >= MIN_ALIGNMENT
             and fit.across >= MIN_SINGLE_LEAD * baseline_fit.across
         ):
-            return Finding(
-                [video.name],
-                f"the masks seem to belong to another video: {video.files.masks[probes[0]]} fits "
-                f"{candidate.files.frames[probes[0]]} better than its own frame. Name each folder "
-                "of masks after its video.",
-            )
+            return candidate
     return None

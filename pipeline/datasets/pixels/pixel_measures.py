@@ -164,12 +164,13 @@ def count_levels(frame: Image) -> int | None:
     return 2 if has_one_colour and has_black else None
 
 
-class StoredVideo(NamedTuple):
-    """A video in a store."""
+class VideoPixels(NamedTuple):
+    """The frames and masks of a video that are no image files, as in a store."""
 
-    fingerprint: str
     read: Callable[[int, str], Image]
     """Returns `img` as RGB, or `gt` as 0 and 1, given the position of a frame."""
+    fingerprint: str = ""
+    """That of the store, under which warnings are cached."""
 
 
 @dataclass(frozen=True)
@@ -182,8 +183,8 @@ class CheckedVideo:
     masks: Sequence[str | None]
     """The mask of each frame, or None."""
     encoding: MaskEncoding = WHITE_ON_BLACK
-    stored: StoredVideo | None = None
-    """The store to read the pixels from, if any. `frames` and `masks` then only serve messages."""
+    pixels: VideoPixels | None = None
+    """What to read in place of files. `frames` and `masks` then only serve messages."""
     is_file: bool = False
     """Whether the stored frames are of one video file, whose order no name can confuse."""
 
@@ -218,17 +219,17 @@ class SampledVideo:
     def read_frame(self, position: int) -> Image:
         """Return the frame at `position`, reduced to the working size. It is read only once."""
         if position not in self._frames:
-            stored = self.files.stored
+            pixels = self.files.pixels
             self._frames[position] = (
-                reduce_image(stored.read(position, "img"))
-                if stored
+                reduce_image(pixels.read(position, "img"))
+                if pixels
                 else read_reduced(self.files.frames[position])
             )
         return self._frames[position]
 
     def _read_mask(self, position: int) -> Image:
-        if stored := self.files.stored:
-            return stored.read(position, "gt") * np.uint8(255)
+        if pixels := self.files.pixels:
+            return pixels.read(position, "gt") * np.uint8(255)
         return mask_decoding.read_soft_mask(str(self.files.masks[position]), self.files.encoding)
 
     @cached_property

@@ -31,6 +31,8 @@ class PackRequest[V: PackVideo]:
     """Whether the store is packed for a training, and so mirrors its dataset."""
     announce: Callable[[Sequence[ShardTask], ShardLayout[V]], None] | None = None
     """Called with the tasks of the missing shards before they start."""
+    check_masks: Callable[[PackSource[V], Sequence[V]], None] | None = None
+    """Called with the source and the videos that get new frames or masks, before any is written."""
     maps: Mapping[MapName, Path] = field(default_factory=dict)
     """The folders of `--map`."""
     arguments: Sequence[str] = ("*",)

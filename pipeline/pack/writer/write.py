@@ -138,6 +138,8 @@ def _update_store[V: PackVideo](
         table = plan_attributes(
             request, target.url, metadata, given, turnover, layout.arrays, reporter
         )
+        if request.check_masks is not None:
+            request.check_masks(update.source, _select_relabelled(stored_videos, layout))
     check_frame_count(layout.offsets[-1])
     sources = OldSources(request, metadata)
     outgoing = list_outgoing(sources, stored_videos, layout)
@@ -196,6 +198,17 @@ def _update_store[V: PackVideo](
         added=[video for video in new if video not in old],
         changed=[video for video in new if old.get(video, new[video]) != new[video]],
     )
+
+
+def _select_relabelled[V: PackVideo](stored_videos: Sequence[V], layout: ShardLayout[V]) -> list[V]:
+    """Return the videos of `layout` whose frames and masks the store does not have yet."""
+
+    def hash_pair(video: V) -> tuple[str, str | None]:
+        hashes = video.hash_arrays(layout.settings)
+        return hashes["img"], hashes.get("gt")
+
+    stored_pairs = set(map(hash_pair, stored_videos))
+    return [video for video in layout.videos if hash_pair(video) not in stored_pairs]
 
 
 def _has_unchecked_vectors[V: PackVideo](request: PackRequest[V], provenance: Provenance) -> bool:
