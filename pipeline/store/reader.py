@@ -619,7 +619,7 @@ class Store(StoreTables):
         if self.container == "zarr":
             file = self._get_array(key, group).files[shard]
             if file not in self._files.shard_contents:
-                content = self._describe_shard(self.name_source(key), group, shard)
+                content = self.describe_shard(self.name_source(key), group, shard)
                 self._files.shard_contents[file] = content
 
     def _load_shard_indices(self, chunks: Sequence[_Chunk]) -> None:

@@ -195,6 +195,22 @@ class ShardContent(NamedTuple):
                     checksums[row] = crc32c(file.read(length))
         return ShardContent(self.capacity, checksums)
 
+    def complete_shard(self, data: bytes | None, empty_chunk: bytes) -> bytes | None:
+        """Return this shard, given a file that lacks its empty frames; None if it lacks more.
+
+        `data` is None if the file does not exist. Raises CorruptError for a damaged index.
+        """
+        index = np.full((self.capacity, 2), ABSENT, "<u8")
+        if data is not None:
+            index = parse_index(data[-count_index_bytes(self.capacity) :], "a shard", len(data))
+        frames: list[Data | None] = []
+        for checksum, (start, length) in zip(self.checksums.tolist(), index.tolist(), strict=False):
+            chunk = data[start : start + length] if data and start != ABSENT else empty_chunk
+            if checksum and crc32c(chunk) != checksum:
+                return None
+            frames.append(chunk if checksum else None)
+        return build_shard(frames, self.capacity)
+
 
 class CorruptError(DataError):
     """A file of a store does not hold what the store's metadata says."""

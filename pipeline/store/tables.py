@@ -147,7 +147,8 @@ class StoreTables:
             fingerprints.append(hashlib.sha256(b"/".join(parts)).hexdigest()[:16])
         return fingerprints
 
-    def _describe_shard(self, array: str, group: int, shard: int) -> shards.ShardContent:
+    def describe_shard(self, array: str, group: int, shard: int) -> shards.ShardContent:
+        """Return the checksums of the frames in a shard of `array`."""
         capacity = self.groups[group].shard
         rows = slice(shard * capacity, (shard + 1) * capacity)
         order = self._orders[group]

@@ -2,6 +2,7 @@
 
 import json
 from contextlib import nullcontext
+from pathlib import Path
 
 import numpy as np
 import pytest
@@ -10,6 +11,8 @@ import zarr
 
 import vsodpipe as vp
 from helpers.growing import add_videos, check_video, make_video
+from helpers.moving_discs import render_discs, save_image
+from helpers.videos import write_file
 from vsodpipe.errors import DataError
 from vsodpipe.io.output import OutputFolder
 from vsodpipe.store import spare_metadata
@@ -148,3 +151,45 @@ def test_appending_a_whole_dataset_changes_no_pixel(vsodpipe, compression):
     code, _, err = vsodpipe("store", DISK, "--check")
     assert code == 0, err
     assert xarray.open_dataset(DISK, engine="zarr").equals(dataset)
+
+
+def append_to_sparse_masks(url, *, is_first_empty):
+    """Pack a video with two masks, of which the second is empty, and write all arrays back."""
+    write_file(Path("ant.mp4"), [frame for frame, _ in render_discs(0, 4, (32, 48))])
+    mask = render_discs(0, 4, (32, 48))[0][1] * (not is_first_empty)
+    save_image(Path("masks/ant/00000.png"), mask)
+    save_image(Path("masks/ant/00002.png"), mask * 0)
+    vp.commands.pack("ant.mp4", masks="masks", size="native", compression="lossless", out=url)
+    Path("ant.mp4").unlink()
+    shard = OutputFolder(url).read("gt/c/0/0/0")
+    xarray.open_dataset(url, engine="zarr").load().to_zarr(url, mode="a")
+    assert OutputFolder(url).read("gt/c/0/0/0") != shard
+    return shard
+
+
+@pytest.mark.parametrize(
+    ("url", "is_first_empty", "command"),
+    [
+        (DISK, False, ("store", DISK, "--check")),
+        pytest.param(DISK, True, ("store", DISK, "--check"), marks=pytest.mark.slow),
+        pytest.param(BUCKET, False, ("store", BUCKET, "--check"), marks=pytest.mark.slow),
+        pytest.param(DISK, False, ("pack", "bee.mp4", "--out", DISK), marks=pytest.mark.slow),
+    ],
+)
+def test_the_empty_masks_that_zarr_drops_are_restored(vsodpipe, url, is_first_empty, command):
+    shard = append_to_sparse_masks(url, is_first_empty=is_first_empty)
+    write_file(Path("bee.mp4"), [frame for frame, _ in render_discs(1, 4, (32, 48))])
+    code, _, err = vsodpipe(*command)
+    assert code == 0 and "restored the empty frames of gt/c/0/0/0" in err, err
+    store = vp.Store(url)
+    assert store.read("ant", 0, "gt").any() != is_first_empty
+    assert not store.read("ant", 2, "gt").any()
+    assert command[0] == "pack" or OutputFolder(url).read("gt/c/0/0/0") == shard
+
+
+@pytest.mark.slow
+def test_a_lost_mask_is_not_restored_as_an_empty_one(vsodpipe):
+    append_to_sparse_masks(DISK, is_first_empty=False)
+    Path(DISK, "gt/c/0/0/0").unlink()
+    code, _, err = vsodpipe("store", DISK, "--check")
+    assert code == 2 and "corrupt: missing" in err

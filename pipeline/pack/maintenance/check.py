@@ -48,10 +48,13 @@ class _TaskResult(CheckResult):
 
 
 def open_checked_store(url: str) -> Store:
-    """Open a store, and check the metadata that only other programs read, too."""
-    store = Store(url)
+    """Open a store. Raises DamagedMetadataError for all that can be repaired without sources."""
+    store = Store(url, allow_damage=True)
     spare_metadata.check_metadata(url)
-    return store
+    if store.container == "zarr" and not remote.is_web_url(url):
+        for file, _ in damage.complete_shards(OutputFolder(url)):
+            raise spare_metadata.DamagedMetadataError(url, file)
+    return Store(url)
 
 
 def check_store(store: Store, root: Path, reporter: Reporter) -> tuple[CheckResult, str]:

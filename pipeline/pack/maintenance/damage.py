@@ -2,19 +2,24 @@
 
 Reading a whole store would take too long. So `verify_shards` reads only the files that `store
 --check` has reported, and those that `find_wrong_sizes` returns. Damaged metadata needs no source:
-`restore_metadata` takes it from a spare copy in the store.
+`restore_metadata` takes it from a spare copy in the store. Nor do the empty frames that zarr drops
+when another program writes an array back; see `restore_empty_frames`.
 """
 
 from collections.abc import Callable, Collection, Iterator, Mapping
+from contextlib import suppress
+from itertools import product
 from typing import Any
 
-from vsodpipe.arrays import SOFT_MASKS
+import numpy as np
+
+from vsodpipe.arrays import SOFT_MASKS, get_array
 from vsodpipe.errors import DataError, few
 from vsodpipe.io.output import OutputFolder
 from vsodpipe.pack.transaction.journal import PackJournal
 from vsodpipe.pack.writer.layout import Damage, Shard, ShardLayout
 from vsodpipe.pack.writer.rows import list_copied_arrays
-from vsodpipe.store import spare_metadata, zarr_format
+from vsodpipe.store import schema, shards, spare_metadata, zarr_format
 from vsodpipe.store.reader import Store
 
 
@@ -24,6 +29,42 @@ def restore_metadata(output: OutputFolder, say: Callable[[str], None]) -> None:
         for name, data in repairs.items():
             output.write(name, data)
         say(f"{output.url}: restored {few(list(repairs))} from its spare copy.")
+
+
+def restore_empty_frames(output: OutputFolder, say: Callable[[str], None]) -> list[str]:
+    """Put the dropped empty frames back into the shards of a store; return the repaired files."""
+    names = []
+    for name, data in complete_shards(output):
+        output.write(name, data)
+        names.append(name)
+    if names:
+        say(f"{output.url}: restored the empty frames of {few(names)}.")
+    return names
+
+
+def complete_shards(output: OutputFolder) -> Iterator[tuple[str, bytes]]:
+    """Yield the name and the right content of each shard that lacks only frames of zeros.
+
+    zarr takes such a frame of a sparse array, like an empty mask, for an absent one, and drops it
+    when it writes the array. The store's checksums prove each restored frame.
+    """
+    store = Store(output.url, allow_damage=True)
+    sizes = output.measure_files()
+    for (group_number, group), array in product(enumerate(store.groups), store.arrays):
+        codec = schema.codec(array, store.metadata["compression"], "zarr")
+        if codec in shards.LOSSY_CODECS:
+            continue
+        role = get_array(array).role
+        for number, size in enumerate(group.bytes[array]):
+            name = zarr_format.name_shard_file(group.named(array), number)
+            if sizes.get(name, -1) in (None, size):
+                continue
+            empty_chunk = shards.encode(np.zeros(role.shape(group.size), role.dtype), codec)
+            content = store.describe_shard(array, group_number, number)
+            with suppress(shards.CorruptError):  # `pack` rebuilds it from the sources
+                data = content.complete_shard(output.read(name), empty_chunk)
+                if data is not None and len(data) == size:
+                    yield name, data
 
 
 def locate_shard_file(store: Store, index: int, array: str) -> str:

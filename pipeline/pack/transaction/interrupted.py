@@ -1,7 +1,9 @@
 """Before a command opens a store: finishing an interrupted update, and restoring its metadata."""
 
 from collections.abc import Callable
+from contextlib import suppress
 
+from vsodpipe.errors import DataError
 from vsodpipe.io import remote
 from vsodpipe.pack.maintenance import damage
 from vsodpipe.pack.transaction import commit, destination
@@ -31,4 +33,6 @@ def open_after_finishing[T](open_stores: Callable[[], T], say: Callable[[str], N
                 commit.finish_commit(PackJournal(destination.claim_store(target.output)))
                 say(f"{url}: finished its interrupted update.")
             damage.restore_metadata(target.output, say)
+            with suppress(DataError):  # `open_stores` reports what is wrong beyond this
+                damage.restore_empty_frames(target.output, say)
         repaired_urls.add(url)

@@ -361,6 +361,9 @@ class _StoreUpdate[V: PackVideo]:
         if compare_sizes:
             sizes = self._target.output.measure_files()
             wrong_size_files = damage.find_wrong_sizes(self.metadata, stored.layout, sizes)
+        if wrong_size_files and not self._target.is_hdf5:
+            restored = damage.restore_empty_frames(self._target.output, self._reporter.say)
+            wrong_size_files.difference_update(restored)
         suspects = self._journal.load_damaged() if journal_files.DAMAGED in self._files else set()
         faults = damage.verify_shards(stored.url, stored.layout, wrong_size_files, suspects)
         if faults.shards:
