@@ -12,7 +12,7 @@ import torch
 from torch import Tensor, nn
 
 from vsodpipe.errors import WeightsError
-from vsodpipe.models.networks import _hub
+from vsodpipe.models.networks import _downloads, _hub
 from vsodpipe.models.networks._hub import load_strictly, read_state_dict
 from vsodpipe.runtime.downloads import DownloadError
 
@@ -138,7 +138,7 @@ def fetch_timm(model: str) -> Path:
     Raises WeightsError with the cause and with alternatives.
     """
     try:
-        return _hub.fetch(model)
+        return _hub.fetch(model, _downloads.get_pin(model))
     except DownloadError as error:
         raise WeightsError(
             f"{error} Or use --backbone-weights FILE with its {_hub.HUB_FILE}, or start from "

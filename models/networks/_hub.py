@@ -12,7 +12,7 @@ from torch import Tensor, nn
 
 from vsodpipe.errors import WeightsError
 from vsodpipe.io import torch_file
-from vsodpipe.runtime.downloads import compute_sha256, report_download
+from vsodpipe.runtime.downloads import compute_sha256, redact_logs, report_download
 
 HUB_FILE = "model.safetensors"
 _SHA256 = re.compile("[0-9a-f]{64}")
@@ -79,7 +79,7 @@ def fetch(hub_id: str, pin: Pin | None = None) -> Path:
     if cached and is_intact(cached, pin):
         return cached
     name = f"{hub_id} ({pin.description})" if pin else hub_id
-    with report_download(name, huggingface_hub.constants.ENDPOINT):
+    with report_download(name, huggingface_hub.constants.ENDPOINT), redact_logs("huggingface_hub"):
         file = huggingface_hub.hf_hub_download(
             hub_id, HUB_FILE, revision=pin.commit if pin else None, force_download=bool(cached)
         )

@@ -92,7 +92,7 @@ def _fetch(item: str) -> Path:
     """Return the verified file in this machine's cache. Raises DownloadError."""
     if item in raft_weights.DEFAULT_WEIGHTS:
         return raft_weights.download_pretrained(raft_weights.DEFAULT_WEIGHTS[item])
-    return _hub.fetch(item, _downloads.get_pin(item) if item in _downloads.ALL else None)
+    return _hub.fetch(item, _downloads.get_pin(item))
 
 
 def _copy(item: str, file: Path, out: Path) -> Path:

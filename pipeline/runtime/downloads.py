@@ -3,7 +3,7 @@
 import hashlib
 import logging
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 from functools import lru_cache
 from pathlib import Path
 
@@ -35,6 +35,23 @@ def report_download(name: str, server: str) -> Iterator[None]:
             "vsodpipe download --out FOLDER on a machine with internet access, and copy the "
             "contents of that folder into ~/.cache."
         ) from error
+
+
+@contextmanager
+def redact_logs(package: str) -> Iterator[None]:
+    """Remove passwords from the URLs that the imported modules of a `package` log in the block."""
+
+    def redact_record(record: logging.LogRecord) -> bool:
+        record.msg, record.args = redact(record.getMessage()), None
+        return True
+
+    # The filter of a logger does not see the records of its children.
+    names = [name for name in [*logging.root.manager.loggerDict] if name.split(".")[0] == package]
+    with ExitStack() as stack:
+        for logger in map(logging.getLogger, names):
+            logger.addFilter(redact_record)
+            stack.callback(logger.removeFilter, redact_record)
+        yield
 
 
 def compute_sha256(file: Path) -> str:

@@ -7,6 +7,7 @@ import json
 import subprocess
 import sys
 import threading
+import time
 from pathlib import Path
 from types import SimpleNamespace
 
@@ -21,7 +22,7 @@ from vsodpipe import Predictor, models
 from vsodpipe.errors import WeightsError
 from vsodpipe.flows.engines.raft import weights as raft_weights
 from vsodpipe.io import images
-from vsodpipe.models.networks import _backbones, _downloads, _hub
+from vsodpipe.models.networks import _backbones, _downloads
 from vsodpipe.predict import download
 
 # The clients leave the connection of a refused request to the garbage collector.
@@ -79,7 +80,7 @@ def hub(tmp_path, monkeypatch):
     monkeypatch.setattr(constants, "HF_HUB_DISABLE_TELEMETRY", True)
     monkeypatch.setenv("TORCH_HOME", str(tmp_path / "torch"))
     monkeypatch.setenv("no_proxy", "127.0.0.1")
-    monkeypatch.setattr(_downloads, "SHA256", dict.fromkeys(_downloads.ALL, SHA256))
+    monkeypatch.setattr(_downloads, "SHA256", dict.fromkeys(_downloads.COMMITS, SHA256))
     records = {
         name: SimpleNamespace(name="V", url=f"{server.url}/models/{name}-{SHA256[:8]}.pth")
         for name in raft_weights.DEFAULT_WEIGHTS
@@ -118,7 +119,7 @@ def test_the_pinned_commit_is_asked_for(hub):
     assert _downloads.is_cached(DINO)
 
 
-@pytest.mark.parametrize("source", ["pinned", "raft"])
+@pytest.mark.parametrize("source", FETCH)
 def test_other_weights_are_refused(hub, source):
     hub.content = b"newer"
     for _ in range(2):  # also when they are in the cache
@@ -127,7 +128,7 @@ def test_other_weights_are_refused(hub, source):
     assert not _downloads.is_cached(DINO)
 
 
-@pytest.mark.parametrize("source", ["pinned", "raft"])
+@pytest.mark.parametrize("source", FETCH)
 def test_a_corrupt_file_in_the_cache_is_downloaded_again(hub, source):
     FETCH[source]().write_bytes(WEIGHTS.upper())
     assert FETCH[source]().read_bytes() == WEIGHTS
@@ -139,6 +140,15 @@ def test_a_failure_is_one_line_that_says_how_to_work_offline(hub, fetch):
     with pytest.raises(WeightsError, match=f"{hub.url}.*403.*vsodpipe download --out") as caught:
         fetch()
     assert "\n" not in str(caught.value) and caught.value.exit_code == 2
+
+
+def test_the_retries_of_the_client_do_not_show_a_password(hub, monkeypatch, caplog):
+    use_endpoint(monkeypatch, hub.url.replace("://", "://lab:secret@"))
+    monkeypatch.setattr(time, "sleep", lambda _: None)
+    hub.faults = [503] * 2
+    assert FETCH["backbone"]().read_bytes() == WEIGHTS
+    assert f"503 thrown while requesting HEAD {hub.url}" in caplog.text
+    assert "secret" not in caplog.text
 
 
 @every_source
@@ -206,7 +216,7 @@ def test_download_goes_on_after_a_failure(hub, vsodpipe):
     hub.faults = [403]
     code, _, err = vsodpipe("download", "raft_small", "ianet")
     assert code == 2 and "error: cannot download raft_small." in err and "403" in err
-    assert _hub.find_cached(TIMM) is not None
+    assert _downloads.is_cached(TIMM)
     code, _, err = vsodpipe("download", "raft")
     assert code == 2 and "Did you mean raft_" in err
 
@@ -233,6 +243,7 @@ def test_maps_name_their_downloads_and_older_maps_stay_valid(vsodpipe, tmp_path,
     assert vsodpipe(*call)[0] == 0
     (file,) = Path(tmp_path / "clip_maps").glob("*.json")
     record = json.loads(file.read_text())
-    assert record["made"].pop("pretrained_weights") == _downloads.SHA256
+    pins = {hub_id: _downloads.SHA256[hub_id] for hub_id in _downloads.ALL}
+    assert record["made"].pop("pretrained_weights") == pins
     file.write_text(json.dumps(record))
     assert "done before" in vsodpipe(*call)[2]
