@@ -6,8 +6,12 @@ import torch
 import torch.nn.functional as F
 from torch import Tensor
 
+from vsodpipe.models.networks._pooling import adaptive_avg_pool
+
 Tensors = Mapping[str, Tensor]
 """What a network returns, a batch, or a state dict."""
+VOID_LOGIT = -30.0
+"""Replaces the logit of a void pixel. With a mask of 0, it adds nothing to any loss."""
 
 
 def average_over_annotated(
@@ -21,16 +25,28 @@ def average_over_annotated(
     `criterion` maps logits and mask, (N, 1, H, W) both, to (N,). `logits` and `sample["gt"]` are
     (..., 1, H, W), `sample["valid"]` (...) marks the frames with a mask. The others get no
     gradient; a batch without masks gives 0. Frames are weighted, because indexing with `valid`
-    would block on the GPU.
+    would block on the GPU. Void pixels, which `sample["ignore"]` may mark, get no gradient either.
     """
     valid = sample["valid"].flatten()
     mask = valid[:, None, None, None]
     gt = sample["gt"].flatten(0, -4).where(mask, 0)
-    losses = [
-        factor * criterion(logits[name].flatten(0, -4).where(mask, 0), gt)
-        for name, factor in factors.items()
-    ]
+    maps = {name: logits[name].flatten(0, -4).where(mask, 0) for name in factors}
+    if "ignore" in sample:
+        ignore = sample["ignore"].flatten(0, -4)
+        gt = gt.masked_fill(_find_void(ignore, gt), 0)
+        for name, head in maps.items():
+            # The criterion resizes a coarse head, which would spread VOID_LOGIT to other pixels.
+            is_coarse = head.shape[-2:] != gt.shape[-2:]
+            maps[name] = torch.where(
+                _find_void(ignore, head), head.detach() if is_coarse else VOID_LOGIT, head
+            )
+    losses = [factor * criterion(maps[name], gt) for name, factor in factors.items()]
     return (torch.stack(losses) * valid).sum() / valid.sum().clamp_min(1)
+
+
+def _find_void(ignore: Tensor, like: Tensor) -> Tensor:
+    """Return which pixels of `like` are mostly void, given `ignore` (N, 1, H, W) of any size."""
+    return adaptive_avg_pool(ignore.float(), like.shape[-2:]) > 0.5
 
 
 def bce(logits: Tensor, mask: Tensor) -> Tensor:

@@ -295,7 +295,7 @@ def test_void_in_the_commands_that_keep_no_reading(lab):
     assert "without void pixels" in Path("report.html").read_text()
     lab.run(FLOW)
     said = lab.run("train dbsnet --manifest lab_train --stage debug --set epochs=1 --workers 0")
-    assert said.count("knows no void") == 1
+    assert "knows no void" not in said and "ignore for the loss: lab_train" in said
     Path("net.py").write_text(NETWORK)
     assert "knows no void" not in lab.run(f"train net.py --manifest lab_train {TRAINING}")
 

@@ -43,6 +43,8 @@ class Clip:
     residual: Tensor
     """The rest of the flow."""
     gt: Tensor
+    ignore: Tensor
+    """1 at void pixels."""
 
     def crop(self, top: int, left: int, rows: int, columns: int) -> Clip:
         """Return a window given in tokens; what lies outside the clip is 0."""
@@ -55,12 +57,14 @@ class Clip:
 def augment_clips(sample: Mapping[str, Tensor]) -> dict[str, Tensor]:
     """Return `img`, `flow`, `features`, `gt` and `valid` of a batch (B, T, ...), augmented.
 
-    The flow becomes vectors at half the size.
+    The flow becomes vectors at half the size. `ignore` is returned too, if the batch has it.
     """
     vectors = motion_cues.to_vectors(sample["flow"].flatten(0, 1))
     camera = camera_flow(vectors)
     camera, residual = (x.unflatten(0, sample["img"].shape[:2]) for x in (camera, vectors - camera))
-    parts = zip(sample["img"], sample["features"], camera, residual, sample["gt"], strict=True)
+    gt = sample["gt"]
+    ignore = sample["ignore"].to(gt.dtype) if "ignore" in sample else torch.zeros_like(gt)
+    parts = zip(sample["img"], sample["features"], camera, residual, gt, ignore, strict=True)
     originals = [Clip(*tensors) for tensors in parts]
     clips = []
     valid = sample["valid"].clone()
@@ -69,7 +73,8 @@ def augment_clips(sample: Mapping[str, Tensor]) -> dict[str, Tensor]:
             clip = _paste_object(clip, originals[number - 1])
             valid[number] &= sample["valid"][number - 1]
         clips.append(_jitter_colors(_vary_motion(_crop_randomly(clip))))
-    return {
+    void = {"ignore": torch.stack([clip.ignore for clip in clips])} if "ignore" in sample else {}
+    return void | {
         "img": torch.stack([clip.img for clip in clips]),
         "flow": torch.stack([clip.camera + clip.residual for clip in clips]),
         "features": torch.stack([clip.features for clip in clips]),
@@ -132,6 +137,7 @@ def _paste_object(clip: Clip, donor: Clip) -> Clip:
         camera=clip.camera,
         residual=torch.lerp(own_motion, pasted_motion, flow_weight),
         gt=gt,
+        ignore=clip.ignore * (1 - pasted),
     )
 
 

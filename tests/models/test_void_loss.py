@@ -1,0 +1,53 @@
+"""The losses of the published networks do not train void pixels as background."""
+
+import pytest
+import torch
+
+from vsodpipe import models
+from vsodpipe.models.networks._dbsnet import augment
+
+
+def compute_gradients(network, sample, side):
+    module = models.load(network)
+    generator = torch.Generator().manual_seed(0)
+    shape = (*sample["gt"].shape[:-2], side, side)
+    heads = {name: torch.randn(shape, generator=generator) for name in module.LOSSES}
+    loss = module.loss({name: head.requires_grad_() for name, head in heads.items()}, sample)
+    loss.backward()
+    return loss.item(), heads["saliency"].grad
+
+
+@pytest.mark.parametrize(
+    ("network", "side"),
+    [("dbsnet", 16), ("dbsnet", 8), ("ianet", 16), ("smcf", 16), ("dpa", 4), ("cornet", 16)],
+)
+def test_void_pixels_get_no_gradient(network, side):
+    leading = (2, 3) if network == "dbsnet" else (2,)
+    gt = torch.zeros(*leading, 1, 16, 16)
+    gt[..., 2:9, 1:6] = 1
+    sample = {"gt": gt, "valid": torch.ones(leading, dtype=torch.bool)}
+    plain_loss, plain = compute_gradients(network, sample, side)
+    ignore = torch.zeros_like(gt)
+    loss, gradients = compute_gradients(network, sample | {"ignore": ignore}, side)
+    assert loss == plain_loss and torch.equal(gradients, plain)
+
+    ignore[..., 8:] = 1
+    _, gradients = compute_gradients(network, sample | {"ignore": ignore}, side)
+    assert plain[..., side // 2 :].all() and not gradients[..., side // 2 :].any()
+    assert gradients[..., : side // 2].all()
+
+
+def test_void_pixels_move_with_the_crops_of_dbsnet(monkeypatch):
+    monkeypatch.setattr(augment, "PASTE_SHARE", 0)
+    torch.manual_seed(0)
+    gt = (torch.rand(2, 2, 1, 128, 224) > 0.5).float()
+    sample = {
+        "img": torch.rand(2, 2, 3, 128, 224),
+        "flow": torch.rand(2, 2, 2, 128, 224),
+        "features": torch.rand(2, 2, 4, 8, 14),
+        "gt": gt,
+        "ignore": 1 - gt,
+        "valid": torch.ones(2, 2, dtype=torch.bool),
+    }
+    cropped = augment.augment_clips(sample)
+    assert cropped["gt"].shape != gt.shape and torch.equal(cropped["ignore"], 1 - cropped["gt"])
