@@ -100,6 +100,11 @@ def test_a_store_changes_and_keeps_the_setting(monkeypatch):
     assert list_cuts() == {"a": [3], "b": [], "c": [4]}
     assert read_store("lab.zarr")["a"] == with_cuts["a"]
     Path("clips/c.mp4").unlink()
+    for _ in range(2):
+        with pytest.raises(vp.VsodpipeError, match=r"c would keep the old cuts.*confirm='c'"):
+            vp.commands.pack("clips", out="lab.zarr", cuts="none")
+    assert list_cuts() == {"a": [3], "b": [], "c": [4]}
+    succeed(f"{PACK} --cuts none --confirm c")
     assert "flow of c stay as they are" in succeed(f"{PACK} --cuts none").text
     assert list_cuts() == {"a": [], "b": [], "c": [4]}
 

@@ -5,13 +5,15 @@ store accounts for it, or its own metadata shows that it holds cached features.
 """
 
 import json
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from contextlib import suppress
 from typing import Any
 
 from vsodpipe import record_files
-from vsodpipe.errors import DataError
+from vsodpipe.errors import DataError, few
 from vsodpipe.io.output import OutputFolder
+from vsodpipe.pack.features import feature_index
+from vsodpipe.pack.source import PackVideo
 from vsodpipe.pack.writer.layout import ShardLayout
 from vsodpipe.store import features, pack_record, schema, video_attributes, zarr_format
 from vsodpipe.store.zarr_format import METADATA_FILE
@@ -38,14 +40,50 @@ def list_own_paths(metadata: Mapping[str, Any]) -> set[str]:
     return own_paths
 
 
-def select_user_nodes(nodes: Mapping[str, Any], metadata: Mapping[str, Any]) -> dict[str, Any]:
-    """Return the user's among the `nodes` that the root lists; none if its metadata is corrupt."""
+def select_user_nodes(
+    output: OutputFolder, nodes: Mapping[str, Any], metadata: Mapping[str, Any]
+) -> dict[str, Any]:
+    """Return the user's among the `nodes` that the root lists; none if its metadata is corrupt.
+
+    Nodes whose folders have left the store are omitted.
+    """
     own_paths = list_own_paths(metadata)
-    return {
-        path: node
+    paths = [
+        path
         for path, node in nodes.items()
         if own_paths and path not in own_paths and not features.read_layout(path, node)
-    }
+    ]
+    files = output.read_many(f"{path}/{METADATA_FILE}" for path in paths)
+    return {path: nodes[path] for path, data in zip(paths, files, strict=True) if data is not None}
+
+
+def check_rows_stay(
+    store: str,
+    output: OutputFolder,
+    metadata: Mapping[str, Any],
+    stored_videos: Sequence[PackVideo],
+    layout: ShardLayout[Any],
+) -> None:
+    """Raise DataError if the rows of a user's array along `frame` would get other frames."""
+
+    def identify(video: PackVideo) -> tuple[int, str]:
+        return video.count, video.hash_arrays(layout.settings)["img"]
+
+    leading_videos = layout.videos[: len(stored_videos)]
+    if [*map(identify, stored_videos)] == [*map(identify, leading_videos)]:
+        return
+    nodes = select_user_nodes(output, feature_index.read_nodes(output), metadata)
+    if folders := [f"{store}/{path}" for path, node in nodes.items() if _follows_frames(node)]:
+        raise DataError(
+            f"{store}: this update moves or replaces frames, so the rows of your own arrays would "
+            f"belong to other frames. Move {few(folders)} out of the store, and run again."
+        )
+
+
+def _follows_frames(node: Any) -> bool:
+    """Return whether `node` is an array along `frame`, and no table of an earlier version."""
+    names = node.get("dimension_names") if isinstance(node, dict) else None
+    return isinstance(names, list) and "frame" in names and not zarr_format.is_table(node)
 
 
 def select_user_files(

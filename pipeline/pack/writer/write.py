@@ -26,6 +26,7 @@ from vsodpipe.pack.features import feature_index
 from vsodpipe.pack.maintenance import damage, ledger
 from vsodpipe.pack.source import ListContext, Listing, PackVideo, Provenance
 from vsodpipe.pack.sources.added_maps import add_maps
+from vsodpipe.pack.sources.decoded.cut_rule import require_confirmed_cuts
 from vsodpipe.pack.sources.old_sources import OldSources
 from vsodpipe.pack.space_check import StoreContent, warn_of_full_disk
 from vsodpipe.pack.transaction import commit, destination, user_arrays
@@ -138,6 +139,7 @@ def _update_store[V: PackVideo](
         table = plan_attributes(
             request, target.url, metadata, given, turnover, layout.arrays, reporter
         )
+        require_confirmed_cuts(name, metadata, layout, request.confirm)
         if request.check_masks is not None:
             request.check_masks(update.source, _select_relabelled(stored_videos, layout))
     check_frame_count(layout.offsets[-1])
@@ -147,6 +149,7 @@ def _update_store[V: PackVideo](
     removed = [video.name for video in outgoing if video.name not in planned_names]
     if not request.is_disposable:
         review.check_lost_arrays(request, metadata, stored_videos, layout, outgoing, reporter)
+        user_arrays.check_rows_stay(name, target.output, metadata, stored_videos, layout)
 
     # At a URL, listing all shards takes many requests; so do it only if no video has changed.
     stored = update.find_damage(stored, compare_sizes=listing.is_stored or target.output.is_local)
@@ -469,7 +472,7 @@ class _StoreUpdate[V: PackVideo]:
         output = self._target.output
         nodes = feature_index.read_nodes(output)
         feature_arrays = feature_index.select_feature_arrays(nodes)
-        user_nodes = user_arrays.select_user_nodes(nodes, self.metadata)
+        user_nodes = user_arrays.select_user_nodes(output, nodes, self.metadata)
         entries, arrays = table.encode([video.name for video in layout.videos])
         if not self._target.is_hdf5:
             paths = [*video_attributes.list_paths(entries), *map(dirname, provenance.files)]

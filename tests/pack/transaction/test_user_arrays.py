@@ -100,3 +100,19 @@ def test_a_store_of_video_files_overwrites_no_added_array(vsodpipe, data_root, n
     write_file("a.mp4", render_shot(0, 3))
     code, _, err = vsodpipe("pack", "a.mp4", "--out", "s.zarr", "--force")
     assert code == 2 and f"has an array {name} that" in " ".join(err.split())
+
+
+@pytest.mark.parametrize("change", [{"a": {"img": FRAMES[::-1]}}, {"a": {"img": FRAMES[:2]}}])
+def test_rows_along_the_frames_never_get_other_frames(vsodpipe, change):
+    write(a={"img": FRAMES})
+    add_array("score", dimension_names=["frame"])
+    add_array("ratings", dimension_names=["rater"])
+    write(b={"img": FRAMES + 1})  # the rows keep their frames
+    fingerprint = vp.Store("s.zarr").fingerprint
+    with pytest.raises(DataError, match="Move s.zarr/score out of the store"):
+        write(**change)
+    assert vp.Store("s.zarr").fingerprint == fingerprint
+    Path("s.zarr/score").rename("score")
+    write(**change)
+    store = zarr.open_group("s.zarr", mode="r", use_consolidated=True)
+    assert "score" not in store and store["ratings"][:].tolist() == [5, 3, 4]
