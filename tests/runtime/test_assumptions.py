@@ -199,3 +199,20 @@ def test_a_user_who_may_only_read_a_lock_respects_it_and_leaves_it(tmp_path, mon
         with locks.hold_lock_or_raise(tmp_path, BlockingIOError):
             pass
     assert file.exists()
+
+
+def test_a_generator_takes_a_lock_while_the_interpreter_exits(tmp_path):
+    program = (
+        "import sys, pathlib\n"
+        "from vsodpipe.runtime.locks import hold_lock\n"
+        "def load(hold_lock=hold_lock, folder=pathlib.Path(sys.argv[1]), sys=sys):\n"
+        "    try:\n"
+        "        yield\n"
+        "    finally:\n"
+        "        with hold_lock(folder):\n"
+        "            print(sys.meta_path)\n"  # None once nothing can be imported
+        "batches = load()\n"
+        "next(batches)"
+    )
+    done = subprocess.run([sys.executable, "-c", program, tmp_path], capture_output=True, text=True)
+    assert (done.stdout, done.stderr) == ("None\n", "")
