@@ -96,6 +96,11 @@ class TableText:
                 skipped_rows.append(row)
         if skipped_rows:
             say(f"note: {self.file}: skipped {_list_lines(skipped_rows, 'above the header')}")
+        if joined_rows := [row for row in rows if _may_be_several(row, header)]:
+            say(
+                f"note: {self.file}: quotes join several lines into "
+                f"{_list_lines(joined_rows, 'of this table')}. If each line is a row, remove them"
+            )
         return rows
 
     def _join_quoted_lines(self, separator: str) -> Iterator[tuple[int, str]]:
@@ -104,13 +109,19 @@ class TableText:
         reader = csv.reader(lines, delimiter=separator, skipinitialspace=True, strict=True)
         while (start := reader.line_num) < len(self._lines):
             try:
-                cells = next(reader)
-                # Tab-separated tables often quote nothing, so a quotation may close in a later row.
-                is_one_row = separator != "\t" or not any("\n" in c and "\t" in c for c in cells)
+                next(reader)
+                is_one_row = True
             except csv.Error:
                 is_one_row = False
             row_lines = self._lines[start : reader.line_num]
             yield from enumerate(["\n".join(row_lines)] if is_one_row else row_lines, start + 1)
+
+
+def _may_be_several(row: Row, header: Header) -> bool:
+    """Return whether each line of a row has all cells, as in a table that quotes nothing."""
+    lines = row.text.split("\n")
+    widths = {len(line.split(header.separator)) for line in lines}
+    return len(lines) > 1 and widths == {len(header.row.cells)}
 
 
 def split_lines(content: str) -> Iterator[tuple[int, str]]:

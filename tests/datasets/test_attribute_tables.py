@@ -180,9 +180,7 @@ def test_what_csv_writes_is_read_exactly(separator):
     videos = ["#1", "'Til", "a,b", "c;d", 'e"f', "007", "g h", "-i"]
 
     def draw_text():
-        text = "".join(rng.choices(pieces, k=rng.randint(0, 5))).strip()
-        hides_rows = separator == "\t" and "\t" in text and "\n" in text
-        return draw_text() if hides_rows else text
+        return "".join(rng.choices(pieces, k=rng.randint(0, 5))).strip()
 
     for _ in range(150):
         names = [f"c{n}" for n in range(rng.randint(1, 3))]
@@ -210,12 +208,12 @@ def test_what_csv_writes_is_read_exactly(separator):
 @pytest.mark.parametrize(
     ("rows", "says"),
     [
-        ('cat.mp4\t"One.\ndog.mp4\tTwo."', {"cat": '"One.', "dog": 'Two."'}),
+        ('cat\t"Steps:\n\tOne."\ndog\tTwo.', {"cat": "Steps:\n\tOne.", "dog": "Two."}),
         ('cat\t"One 5" pie.\ndog\tTwo."', {"cat": '"One 5" pie.', "dog": 'Two."'}),
         ('cat\t"One.\nTwo."\ndog\t"a\tb"', {"cat": "One.\nTwo.", "dog": "a\tb"}),
     ],
 )
-def test_a_quotation_between_tabs_hides_no_row(rows, says):
+def test_quotes_between_tabs_enclose_a_cell_or_are_text(rows, says):
     assert read(f"video\tsays\n{rows}").columns == {"says": says}
 
 

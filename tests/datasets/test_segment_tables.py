@@ -82,13 +82,16 @@ def test_published_tables(tmp_path, form):
 
 
 @pytest.mark.parametrize("row", ["{video}\t{start}\t9\t{text}", "{video}\t{text}\t{start}\t9"])
-def test_a_quotation_over_several_rows_hides_none(tmp_path, row):
+def test_a_quotation_that_may_join_rows_is_noted(tmp_path, row):
     header = row.format(video="video", start="start", text="sentence").replace("9", "end")
     texts = ['"It begins.', "It goes on.", 'It ends."', '"One cell\nof two lines"', '"Open']
     rows = [row.format(video="a", start=n, text=text) for n, text in enumerate(texts)]
     (file := tmp_path / "table.tsv").write_text("\n".join([header, *rows]))
-    segments = [row.segment for row in read_table(str(file))]
-    assert segments == [Segment("a", n, 9, is_timed=True) for n in range(5)]
+    notes = []
+    segments = [row.segment for row in read_table(str(file), notes.append)]
+    assert len(segments) == 3
+    assert segments[1:] == [Segment("a", n, 9, is_timed=True) for n in (3, 4)]
+    assert "quotes join several lines into 1 row of this table: line 2. If" in "".join(notes)
 
 
 def test_a_line_with_a_hash_is_a_row_if_it_names_a_recording(tmp_path):
