@@ -154,9 +154,12 @@ def _read_source(
     near_names = VideoNames.from_videos(near, names.absent_paths, has_neighbours=not is_private)
     is_beside = path in (first.path, first.path.parent)
     try:
+        if path.suffix.lower() in annotation_masks.LABEL_SUFFIXES:
+            annotation_masks.check_other_versions(path)
         source = MaskSource(str(path), near, near_names, request, reporter, is_beside=is_beside)
     except DataError as error:
-        if is_private or not may_be_part:
+        is_overlap = isinstance(error, annotation_masks.OverlappingExportsError)
+        if is_private or is_overlap or not may_be_part:
             raise
         reporter.warn(f"no masks are taken from {shorten_location(str(path))}: {error}")
         return {}

@@ -9,15 +9,19 @@ that share a folder have the form `{video}_*` or `{video}.*`, and those of the o
 import os
 from collections import Counter
 from collections.abc import Callable, Collection, Container, Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from contextlib import suppress
+from dataclasses import dataclass, field
 from functools import cached_property
+from itertools import combinations
+from pathlib import Path
 from typing import NamedTuple
 
 from vsodpipe.datasets.discovery import advice, locations, patterns
 from vsodpipe.datasets.discovery.found import RecordedFolders, resolve_location
 from vsodpipe.datasets.discovery.video_names import VideoNames
 from vsodpipe.datasets.naming import flat
-from vsodpipe.errors import DataError, few
+from vsodpipe.datasets.pairing.forms import insert_video
+from vsodpipe.errors import DataError, UsageError, few, use_slashes
 from vsodpipe.io.files import shorten_location
 from vsodpipe.io.text import make_name_key
 from vsodpipe.redaction import redact
@@ -57,6 +61,8 @@ class SourceTree:
     """The key of the video that gets the files which name no video, if any."""
     takes_any_folder: bool = False
     """Whether the `owner` also gets a folder with another name."""
+    origins: Mapping[str, Path] = field(default_factory=dict)
+    """The path of each converted mask -> the file that it comes from."""
 
     def assign(self, recorded: RecordedFolders) -> tuple[str, dict[str, FileGroup]]:
         """Return the pattern of the folders, and the files of each video that has any.
@@ -77,7 +83,7 @@ class SourceTree:
             if any(group.form == pattern for group in groups):
                 fitting = [group for group in groups if group.form in rivals]
                 if len(fitting) > 1:
-                    raise self._make_choice_error(key, fitting)
+                    raise self._make_choice_error(key, fitting, groups_of)
                 assigned[key] = fitting[0]
         # What some video has beside its files, such as overlays, is something else in all videos.
         other_forms = {group.form for key in assigned for group in groups_of[key]}
@@ -246,30 +252,87 @@ class SourceTree:
 
     def _locate(self, group: FileGroup) -> str:
         path = group.folder + (group.files[0] if group.files else "")
-        return redact(shorten_location(f"{self.source}/{path}".rstrip("/")))
+        return redact(
+            shorten_location(self._find_origin(group) or f"{self.source}/{path}".rstrip("/"))
+        )
 
-    def _format_option(self, key: str, group: FileGroup) -> str:
-        """Return an option with a pattern for folders like that of a group; empty without one."""
-        parts = group.folder.split("/")[:-1]
-        is_flat = group.level == len(parts)
-        if self.source != self.root or "://" in self.root or (is_flat and not _is_series(group)):
-            return ""
-        if is_flat:
+    def _find_origin(self, group: FileGroup) -> str:
+        """Return the one file that all masks of a group were converted from; empty without one."""
+        files = self.list_files(group) if self.origins else ()
+        origins = {self.origins.get(os.path.normpath(f"{self.root}/{file}")) for file in files}
+        return str(origins.pop() or "") if len(origins) == 1 else ""
+
+    def _format_option(self, key: str, group: FileGroup, served: Collection[str] = ()) -> str:
+        """Return an option with a pattern for folders like that of a group; empty without one.
+
+        A pattern with {video} has to find files of all `served` videos, too.
+        """
+        aliases = {video: self.videos.aliases[video] for video in (key, *served)}
+        for text in self._list_patterns(key, group):
+            if not patterns.is_pattern(text):
+                return self.option + advice.quote_pattern(text)
+            base = f"{patterns.locate_base(text)}/"
+            paths = [path for path in self._paths if use_slashes(path).startswith(base)]
+            with suppress(DataError, UsageError):
+                pattern = patterns.PathPattern(text, among=paths)
+                if paths and len(pattern.assign_to_videos(aliases, lambda _: ()).files) == len(
+                    aliases
+                ):
+                    return self.option + advice.quote_pattern(text)
+        return ""
+
+    @cached_property
+    def _paths(self) -> list[str]:
+        """What a pattern may match: the folders of groups, and the files that they name."""
+        paths = [group.folder.rstrip("/") for group in self._groups]
+        flat_groups = (group for group in self._groups if not group.form.endswith("/*"))
+        paths += (file for group in flat_groups for file in self.list_files(group))
+        if self.source != self.root:
+            return [*{*map(str, self.origins.values())}]
+        return [f"{self.source}/{path}" for path in paths]
+
+    def _list_patterns(self, key: str, group: FileGroup) -> Iterator[str]:
+        """Yield patterns for the files of a group, with ever more `*` for the folders above."""
+        parts, level = group.folder.split("/")[:-1], group.level
+        origin = self._find_origin(group)
+        if group.name and origin and Path(origin).parent.is_relative_to(self.source):
+            parts = [*Path(origin).relative_to(self.source).parts]
+            level = len(parts) - 1
+            if not self._find_name(Path(origin).stem):  # an export may have several videos
+                return
+        elif self.source != self.root or "://" in self.root:
+            return
+        elif level == len(parts):
+            if not _is_series(group):
+                return
             parts.append(group.form.rpartition("/")[2].replace("*", "{frame}.*"))
-        elif group.name:
-            parents = self.videos.paths[key].parts if key in self.videos.paths else ()
-            parts[: group.level] = ["*" if p in parents else p for p in parts[: group.level]]
-            parts[group.level] = make_name_key(parts[group.level]).replace(group.name, VIDEO, 1)
-        return self.option + advice.quote_pattern("/".join([self.root, *parts]))
+        if not group.name:
+            yield "/".join([self.source, *parts])
+            return
+        parents = self.videos.paths[key].parts if key in self.videos.paths else ()
+        above = [insert_video(part, (group.name,)) for part in parts[:level]]
+        above = ["*" if part in parents else part for part in above]
+        if VIDEO not in parts[level]:
+            parts[level] = make_name_key(parts[level]).replace(group.name, VIDEO, 1)
+        for count in range(level + 1):
+            for starred in combinations(range(level), count):
+                folders = ["*" if depth in starred else part for depth, part in enumerate(above)]
+                yield "/".join([self.source, *folders, *parts[level:]])
 
-    def _make_choice_error(self, key: str, groups: Sequence[FileGroup]) -> DataError:
+    def _make_choice_error(
+        self, key: str, groups: Sequence[FileGroup], served: Collection[str]
+    ) -> DataError:
         noun = "files" if self.option.startswith("--map") else "masks"
-        options = [self._format_option(key, group) for group in groups[: advice.MAX_PROPOSED]]
+        options = [
+            self._format_option(key, group, served) for group in groups[: advice.MAX_PROPOSED]
+        ]
         remedy = "Move the wrong ones away."
         if all(options) and len(set(options)) == len(options):
             remedy = f"Say which, with {' or '.join(options)}"
         elif any(options) and len({group.folder for group in groups}) == 1:
             remedy += f" If each is of one frame, name them with {max(options)}"
+        elif any(options) and len({*filter(None, options)}) == sum(map(bool, options)):
+            remedy = f"Move the wrong ones away, or use {' or '.join(filter(None, options))}"
         places = few(list(map(self._locate, groups)))
         return DataError(f"{self.videos.aliases[key][0]}: has {noun} in {places}. {remedy}")
 

@@ -51,13 +51,15 @@ class FileSet:
     origins: Mapping[str, str] = field(default_factory=dict, hash=False)
     """For masks that were converted from labels: each mask -> the file of its labels."""
     label_files: frozenset[Path] = frozenset()
-    """All files that these masks were converted from; one mask may merge several."""
+    """All files that these masks were converted from, also those that name their classes."""
     archive: Path | None = None
     """The archive that the masks or their labels were unpacked from."""
     omits_empty: bool = False
     """Whether the label format cannot tell a frame without objects from an unlabelled frame."""
     has_class_names: bool = False
     """Whether the labels name their classes, so that their conversion has applied `--class`."""
+    is_cvat_video: bool = False
+    """Whether their export shows that CVAT has numbered them, from 0, as the frames of a video."""
     original_hash: str = field(default="", compare=False)
     """For masks that `pack` has saved under other names: the `hash_labels` of those it found."""
     listing: bytes = field(default=b"", compare=False, repr=False)

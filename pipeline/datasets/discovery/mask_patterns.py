@@ -4,7 +4,7 @@ The entry point is `find_masks`. Label files among the matches are rendered to t
 images. `make_no_masks_error` proposes a pattern for a folder in which none could be inferred.
 """
 
-from collections.abc import Collection, Sequence
+from collections.abc import Callable, Collection, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
@@ -14,7 +14,7 @@ from vsodpipe.datasets.discovery import advice, locations, patterns
 from vsodpipe.datasets.discovery.found import FileSet, FoundVideo
 from vsodpipe.datasets.discovery.mask_source import MaskRequest, MaskSource
 from vsodpipe.datasets.discovery.matching import Matcher
-from vsodpipe.datasets.discovery.patterns import PathPattern
+from vsodpipe.datasets.discovery.patterns import PathPattern, PatternFile
 from vsodpipe.datasets.discovery.video_names import VideoNames
 from vsodpipe.datasets.importing.annotations import annotation_masks, array_masks, label_files, yolo
 from vsodpipe.datasets.importing.annotations.label_review import LabelReview
@@ -71,31 +71,42 @@ def find_masks(
         if not pattern.has("frame"):  # then a video has exactly one match
             masks[video.url] = _read_whole_video(video, files[0].file, request, reporter)
             continue
-        mask_files = [entry for entry in files if locations.is_image_file(entry.file)]
-        labels = {entry.file: entry for entry in files if not locations.is_image_file(entry.file)}
-        if mask_files and labels and not pattern.has("object"):
+        has_both_kinds = len({locations.is_image_file(entry.file) for entry in files}) > 1
+        if has_both_kinds and not pattern.has("object"):
             reporter.warn(
                 f"{pattern}: {video.name} has both mask images and label files, which may give an "
                 "object different IDs. To read one kind, write its extension into the pattern."
             )
-        origins = {}
-        if labels:
-            origins = _convert_labels(labels, targets.read_size(video), request, review)
-        # A rendered mask takes over the frame and object of its label file.
-        mask_files += (labels[origin]._replace(file=mask) for mask, origin in origins.items())
-        if mask_files:
-            masks[video.url] = FileSet(
-                placed=tuple(mask_files),
-                source=pattern.text,
-                is_named=True,
-                origins=origins,
-                label_files=frozenset(map(Path, origins.values())),
-                omits_empty=review.omits_empty,
-                has_class_names=bool(review.seen_classes),
-            ).add_stamps({entry.file: pattern.stamps.get(entry.file) for entry in mask_files})
+        own = _read_frames(pattern, files, partial(targets.read_size, video), request, review)
+        if own.placed:
+            masks[video.url] = own
     if pattern.has("frame"):
         review.report(str(pattern), reporter)
     return masks
+
+
+def _read_frames(
+    pattern: PathPattern,
+    files: Sequence[PatternFile],
+    read_size: Callable[[], tuple[int, int]],
+    request: MaskRequest,
+    review: LabelReview,
+) -> FileSet:
+    """Return the masks of one video, whose `files` are the mask images or labels of frames."""
+    mask_files = [entry for entry in files if locations.is_image_file(entry.file)]
+    labels = {entry.file: entry for entry in files if not locations.is_image_file(entry.file)}
+    origins = _convert_labels(labels, read_size(), request, review) if labels else {}
+    # A rendered mask takes over the frame and object of its label file.
+    mask_files += (labels[origin]._replace(file=mask) for mask, origin in origins.items())
+    return FileSet(
+        placed=tuple(mask_files),
+        source=pattern.text,
+        is_named=True,
+        origins=origins,
+        label_files=frozenset(map(Path, origins.values())),
+        omits_empty=review.omits_empty,
+        has_class_names=bool(review.seen_classes),
+    ).add_stamps({entry.file: pattern.stamps.get(entry.file) for entry in mask_files})
 
 
 def _convert_labels(
@@ -106,7 +117,7 @@ def _convert_labels(
     masks = annotation_masks.read_frame_labels(list(map(Path, files)), size, review)
     origins = annotation_masks.write_masks(request.choose_work_folder(), masks)
     original_spelling = {Path(file): file for file in files}
-    return {str(mask): original_spelling[origin] for mask, (origin, *_) in origins.items()}
+    return {str(mask): original_spelling[origin] for mask, origin in origins.items()}
 
 
 def _read_whole_video(

@@ -8,7 +8,6 @@ import os
 import uuid
 from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from itertools import chain
 from pathlib import Path, PurePosixPath
 
 from vsodpipe.datasets.discovery import locations, roboflow
@@ -76,8 +75,8 @@ class MaskSource:
         self._review = LabelReview(request.classes)
         self._root = source
         """The folder with the mask images."""
-        self._origins: dict[str, list[Path]] = {}
-        """Each converted mask -> its label files."""
+        self._origins: dict[str, Path] = {}
+        """Each converted mask -> its label file."""
         self._class_files: list[Path] = []
         """The files that have told the colours of the selected classes."""
         self._archive: Path | None = None
@@ -126,7 +125,7 @@ class MaskSource:
         if not origins:
             return tree
         self._root = str(target)
-        self._origins = {str(mask): label_files for mask, label_files in origins.items()}
+        self._origins = {str(mask): origin for mask, origin in origins.items()}
         if self._request.classes:
             self._class_files = [f for f in files if f.name == annotation_masks.VOC_CLASS_FILE]
         return file_tree.scan_folder(target)
@@ -146,6 +145,7 @@ class MaskSource:
             _is_mask_folder,
             owner=owner,
             takes_any_folder=is_private or is_named_file,
+            origins=self._origins,
         )
         pattern, groups = tree.assign(recall_folders(self._request.conventions, self._source))
         return {url: self._make_file_set(tree, group, pattern) for url, group in groups.items()}
@@ -185,11 +185,12 @@ class MaskSource:
             masks,
             source=self._request.source or self._source,
             is_named=self._request.source is not None,
-            origins={file: str(label_files[-1]) for file, label_files in origins.items()},
-            label_files=frozenset(chain(self._class_files, *origins.values())),
+            origins={file: str(origin) for file, origin in origins.items()},
+            label_files=frozenset([*self._class_files, *origins.values()]),
             archive=self._archive,
             omits_empty=self._review.omits_empty,
             has_class_names=bool(self._review.seen_classes),
+            is_cvat_video=bool(origins) and self._review.cvat_videos.issuperset(origins.values()),
         )
 
 

@@ -17,6 +17,7 @@ from vsodpipe import record_files
 from vsodpipe.datasets.discovery import locations, patterns, positions
 from vsodpipe.datasets.discovery.found import FileSet, FoundVideo, derive_video_name
 from vsodpipe.datasets.discovery.patterns import PatternFile
+from vsodpipe.datasets.importing.annotations.annotation_masks import LABEL_SUFFIXES
 from vsodpipe.datasets.pairing.frame_pairing import FileMatch
 from vsodpipe.datasets.pairing.matcher import NamedFiles, index_frames, read_offset
 from vsodpipe.errors import DataError, UsageError, counted
@@ -102,19 +103,27 @@ class Matcher:
     def needs_names(self) -> bool:
         """Whether it takes a pattern of file names to tell the frames."""
         return not self.file_set.placed and not positions.has_positions(
-            self.location, set(self.frame_names), [*self.paths.values()]
+            self.location,
+            set(self.frame_names),
+            [*self.paths.values()],
+            self.file_set.is_cvat_video,
         )
 
     @cached_property
     def named_files(self) -> NamedFiles:
         """What the names of the files and of the frames say."""
+        originals = [self.file_set.origins.get(url, url) for url in self.paths]
+        names_images = any(file.lower().endswith(LABEL_SUFFIXES) for file in originals)
+        first_number = self._find_first_number()
         return NamedFiles(
             {url: make_name_key(path.stem) for url, path in self.paths.items()},
             self.frames,
             (self.name, derive_video_name(self.location)),
             read_offset(self.frame_pattern),
             self.is_partial,
-            first_number=self._find_first_number(),
+            first_number=first_number,
+            may_be_indices=self.noun == "mask" and first_number is None and not names_images,
+            is_from_cvat=all(positions.is_named_by_cvat(Path(file)) for file in originals),
         )
 
     def _find_first_number(self) -> int | None:
@@ -169,6 +178,11 @@ class Matcher:
         assert self.frames is not None
         names = _name_frames(self.frames) if isinstance(self.frames, int) else self.frames
         if self.file_set.placed:
+            if self.is_partial and self.file_set.placed[0].is_index:
+                raise DataError(
+                    f"{self.name}: is only a selection of frames, so {{index}} does not tell which "
+                    f"one is meant. Name the {self.noun}s like their frames, and use {{frame}}."
+                )
             match, extra = assign_pattern_files(self.file_set.placed, names)
             if extra and not self.is_partial:
                 raise UnfitFileError(
@@ -226,7 +240,8 @@ def assign_pattern_files(
     Returns:
         The match, and the files that belong to no frame.
 
-    Raises DataError if one file has the name of a frame, and another file its number.
+    Raises DataError if one file has the name of a frame, and another file its number, and for an
+    index that no frame has.
     """
     name_of = index_frames(names)
     match = FrameMatch({})
@@ -234,6 +249,14 @@ def assign_pattern_files(
     first_files: dict[tuple[str, str], str] = {}
     for entry in files:
         name = name_of.get(entry.frame) or name_of.get(patterns.strip_zeros(entry.frame))
+        if entry.is_index:
+            if not 0 <= (index := int(entry.frame)) < len(names):
+                raise DataError(
+                    f"{redact(shorten_location(entry.file))}: would have the index {index}, but "
+                    f"its video has the indices 0 to {len(names) - 1}. Correct the pattern: "
+                    "{index+1} is for files that count from 1."
+                )
+            name = names[index]
         if name is None:
             unmatched_files.append(entry)
             continue

@@ -20,7 +20,7 @@ from typing import NamedTuple
 from vsodpipe.datasets.discovery import locations
 from vsodpipe.datasets.masks import objects
 from vsodpipe.datasets.naming import file_tree, folders
-from vsodpipe.datasets.pairing.matcher import FRAME, read_offset
+from vsodpipe.datasets.pairing.matcher import FRAME, extract_form, has_index, read_offset
 from vsodpipe.errors import DataError, UsageError, counted, few, use_slashes
 from vsodpipe.io import images, remote
 from vsodpipe.io.files import shorten_location
@@ -28,9 +28,9 @@ from vsodpipe.io.remote import url_listing
 from vsodpipe.io.text import make_name_key
 from vsodpipe.redaction import redact
 
-_PLACEHOLDER = re.compile(r"\{(?:video|frame|object)[^{}/]*\}")
+_PLACEHOLDER = re.compile(r"\{(?:video|frame|index|object)[^{}/]*\}")
 """Anything that is meant as a placeholder, even if misspelt, such as {frames}."""
-_VALID_PLACEHOLDER = re.compile(r"\{(?:video|object|frame([+-][0-9]{1,9})?)\}")
+_VALID_PLACEHOLDER = re.compile(r"\{(?:video|object|(?:frame|index)([+-][0-9]{1,9})?)\}")
 _FLOW_FOLDER = re.compile(r"_FLOW(_[A-Z_]+)?$")
 _OVERLAY_MARK = ".vsod."
 """These two are in the names of what vsodpipe writes beside videos."""
@@ -46,6 +46,8 @@ class PatternFile(NamedTuple):
     object: str = ""
     object_id: int = 0
     """The ID of `object`, which is the same in all videos of the pattern."""
+    is_index: bool = False
+    """Whether `frame` is the position of the frame in its video, from 0."""
 
 
 class Assignment(NamedTuple):
@@ -95,22 +97,25 @@ class PathPattern:
             if not _VALID_PLACEHOLDER.fullmatch(placeholder):
                 raise UsageError(
                     f"{self}: unknown placeholder {placeholder}. Use {{video}}, {{frame}}, "
-                    "{frame+1} and {object}, and * for any other text."
+                    "{frame+1}, {index} and {object}, and * for any other text."
                 )
         if "**" in rest:
             raise UsageError(f"{self}: a pattern has no **. Write one * for each folder.")
-        offsets = {int(offset or 0) for offset in FRAME.findall(rest)}
-        if len(offsets) > 1:
+        if len({(name, int(offset or 0)) for name, offset in FRAME.findall(rest)}) > 1:
             raise UsageError(f"{self}: has two numbers for a frame. Replace one with *.")
         self.offset = read_offset(rest)
         """How much higher the number of a file is than that of its frame."""
-        self._template = FRAME.sub("{frame}", rest)
+        self._is_index = has_index(rest)
+        self._template = extract_form(rest)
 
     def __str__(self) -> str:
         return redact(shorten_location(self.text))
 
     def has(self, placeholder: str) -> bool:
-        """Return whether the pattern has the placeholder `video`, `frame` or `object`."""
+        """Return whether the pattern has the placeholder `video`, `frame` or `object`.
+
+        {index} counts as `frame`.
+        """
         return f"{{{placeholder}}}" in self._template
 
     @cached_property
@@ -287,7 +292,7 @@ class PathPattern:
         if not self._compile(numeric, is_lazy=False).fullmatch(self.files[file]):
             numeric = ("frame",)
         parses = self._list_known_parses(file, numeric, is_video_name)
-        if not parses and not self.offset:
+        if not (parses or self.offset or self._is_index):
             numeric_without_frame = tuple(name for name in numeric if name != "frame")
             name_parses = self._list_known_parses(file, numeric_without_frame, is_video_name)
             parses = list(filter(has_frame, name_parses))
@@ -338,6 +343,7 @@ class PathPattern:
                     make_name_key(values.get("video", video)),
                     str(int(frame) - self.offset) if self.offset else frame,
                     strip_zeros(values.get("object", "")),
+                    is_index=self._is_index,
                 )
         return list(parses.values())
 

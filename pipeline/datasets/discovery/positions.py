@@ -10,6 +10,7 @@ from pathlib import Path
 
 from vsodpipe.datasets.discovery.locations import VOC_CLASS_FOLDER
 from vsodpipe.datasets.importing.annotations import annotation_masks, label_studio
+from vsodpipe.datasets.importing.annotations.cvat import CVAT_FRAME_NAME
 from vsodpipe.datasets.naming import folders
 from vsodpipe.errors import DataError
 
@@ -21,15 +22,22 @@ _CVAT_FRAME = re.compile(r"frame_(\d{6})")
 """Names that CVAT gives to the frames of a video, by position."""
 
 
-def has_positions(location: str, names: Collection[str], masks: Sequence[Path]) -> bool:
-    """Return whether `masks` are named by position or task, and not after their frames."""
+def has_positions(
+    location: str, names: Collection[str], masks: Sequence[Path], is_cvat_video: bool
+) -> bool:
+    """Return whether `masks` are named by position or task, and not after their frames.
+
+    `is_cvat_video` is that of their `FileSet`.
+    """
+    if is_cvat_video and _are_named_by_ffmpeg(names):
+        return True
     stems = {mask.stem for mask in masks}
     if any(map(label_studio.LABEL_STUDIO_NAME.fullmatch, stems)):
         return True
     if all(map(_CVAT_POSITION.fullmatch, stems)) or all(map(_POSITION.fullmatch, stems)):
         return True
     is_first_mask = len(masks) == 1 and _is_named_like_video(masks[0], location)
-    return stems.isdisjoint(names) and (is_first_mask or all(map(_is_named_by_cvat, masks)))
+    return stems.isdisjoint(names) and (is_first_mask or all(map(is_named_by_cvat, masks)))
 
 
 def place_masks(
@@ -49,12 +57,17 @@ def place_masks(
         return {mask: len(names) for mask in masks if mask not in tasks} | positions, notes
     if all(_CVAT_POSITION.fullmatch(mask.stem) for mask in masks):
         return dict.fromkeys(masks, len(names)) | _find_cvat_positions(names, masks), []
-    is_cvat = all(map(_is_named_by_cvat, masks))
+    is_cvat = all(map(is_named_by_cvat, masks))
     notes = ["frame_000000 of CVAT is taken as the first frame"] if is_cvat else []
     return {mask: int(mask.stem[-6:]) for mask in masks}, notes  # both end with six digits
 
 
-def _is_named_by_cvat(mask: Path) -> bool:
+def _are_named_by_ffmpeg(names: Collection[str]) -> bool:
+    """Return whether frames have names like those of CVAT, but count from 1."""
+    return {*names} == {CVAT_FRAME_NAME.format(n + 1) for n in range(len(names))}
+
+
+def is_named_by_cvat(mask: Path) -> bool:
     """Return whether a mask is called like `frame_000007`, and comes from a labelling tool."""
     is_from_export = mask.parent.name == VOC_CLASS_FOLDER or annotation_masks.FOLDER in mask.parts
     return is_from_export and _CVAT_FRAME.fullmatch(mask.stem) is not None
@@ -98,7 +111,7 @@ def _find_cvat_positions(names: Sequence[str], masks: Sequence[Path]) -> dict[Pa
     """
     positions = {mask: int(mask.stem.removeprefix("cvat-")) for mask in masks}
     numbers = [int(match[1]) for name in names if (match := _CVAT_FRAME.fullmatch(name))]
-    if len(numbers) < len(names) or numbers == list(range(1, len(names) + 1)):  # as from FFmpeg
+    if len(numbers) < len(names) or _are_named_by_ffmpeg(names):
         return positions
     position_of = {number: position for position, number in enumerate(numbers)}
     return {

@@ -28,6 +28,7 @@ from vsodpipe.datasets.masks.mask_decoding import MaskEncoding
 from vsodpipe.datasets.masks.mask_options import MaskReading
 from vsodpipe.datasets.naming.frame_names import DIGITS
 from vsodpipe.datasets.pairing import inference
+from vsodpipe.datasets.pairing.matcher import has_index, read_offset, set_offset
 from vsodpipe.errors import DataError, counted, use_slashes
 from vsodpipe.io import video as video_files
 from vsodpipe.io.video.recording import count_dropped_frames, read_exact_times
@@ -242,7 +243,8 @@ def settle_names(
 ) -> str:
     """Return the pattern of the file names of one source; empty if no video needs one.
 
-    It is the one that fits the most videos; `match_files` refuses the others.
+    It is the one that fits the most videos; `match_files` refuses the others. If another pattern
+    would fit all, but nothing proves it, a DataError offers that.
 
     Args:
         videos: The videos with their files.
@@ -270,6 +272,8 @@ def settle_names(
         if rivals:
             raise source_patterns.make_choice_error(videos, [best, *rivals])
         names = best.pattern
+        if len(best.files) < len(videos) and not stored_frames:
+            _offer_other_patterns(videos, names)
     elif is_forced:
         kept, inferred = inference.read_videos(named, names), inference.infer_readings(named)
         if len(inferred[0].files) == len(videos) and all(r.files != kept.files for r in inferred):
@@ -283,11 +287,42 @@ def settle_names(
     return names
 
 
+def _offer_other_patterns(videos: Sequence[Matcher], names: str) -> None:
+    """Raise DataError if a file does not fit `names`, but another pattern fits all `videos`."""
+    options = source_patterns.format_fitting_options(videos)
+    if not options or (len(videos) == 1 and not has_index(options)):  # `match_files` offers them
+        return
+    for video in videos:
+        try:
+            video.match(names)
+        except UnfitFileError as error:
+            numbering = " The numbers may be the positions of frames." if has_index(options) else ""
+            raise DataError(
+                f"{error}{numbering or _describe_numbering(video, names)} If all {video.noun}s are "
+                f"named in this way, say so with {options}"
+            ) from error
+
+
+def _describe_numbering(video: Matcher, names: str) -> str:
+    """Return a sentence if the files of a video differ from `names` only in their first number."""
+    offsets = (0, 1, -1)
+    fitting = (n for n in offsets if inference.try_pattern(video.named_files, set_offset(names, n)))
+    if (offset := next(fitting, None)) is None:
+        return ""
+    first = 0
+    if video.frame_names and not has_index(names):
+        first = min(map(int, filter(str.isdecimal, video.named_files.frame_by_text)), default=0)
+    return (
+        f" The {video.noun}s of {video.name} seem to count from {first + offset}, but their source "
+        f"counts from {first + read_offset(names)}."
+    )
+
+
 def _check_stored_frames(video: Matcher, names: str, stored_frames: Mapping[str, str]) -> None:
     """Raise DataError if the pattern `names` would move a stored file of a video."""
     files = inference.try_pattern(video.named_files, names)
     if file := inference.find_moved_file(files, stored_frames):
-        options = source_patterns.format_fitting_options(video) or "a pattern"
+        options = source_patterns.format_fitting_options([video]) or "a pattern"
         raise DataError(
             f"{video.format_file(file)}: is stored as frame {stored_frames[file]}, but its "
             f"source is read as {names}. Give {video.name} a command of its own, with {options}"
@@ -330,10 +365,13 @@ def match_files(video: Matcher, names: str) -> FrameMatch:
             raise
         pattern = format_pattern([video], names)
         reading = f" Its source is read as {shorten_pattern(pattern)}." if pattern else ""
+        numbering = _describe_numbering(video, names)
         remedy = "Rename or remove it."
-        if options := source_patterns.format_fitting_options(video):
+        if options := source_patterns.format_fitting_options([video]):
             remedy = (
                 f"Rename or remove it, or give the videos whose {video.noun}s are named like this "
                 f"a command of their own, with {options}"
             )
-        raise UnfitFileError(f"{error}{reading} {remedy}") from error
+        if has_index(options):  # without this file, others would go to wrong frames
+            remedy = f"If the numbers are positions, read {video.name} by itself, with {options}"
+        raise UnfitFileError(f"{error}{numbering}{reading} {remedy}") from error

@@ -15,7 +15,7 @@ from vsodpipe.datasets.discovery.matching import Matcher, try_label_pattern
 from vsodpipe.datasets.naming import file_tree
 from vsodpipe.datasets.pairing.forms import insert_video
 from vsodpipe.datasets.pairing.inference import Reading, list_fitting_patterns
-from vsodpipe.datasets.pairing.matcher import read_offset, set_offset
+from vsodpipe.datasets.pairing.matcher import FRAME, has_index, read_offset, set_offset
 from vsodpipe.errors import DataError, shell, use_slashes
 from vsodpipe.io.files import shorten_location
 from vsodpipe.redaction import redact
@@ -37,7 +37,7 @@ def format_pattern(videos: Sequence[Matcher], names: str) -> str:
         folders_by_video.append(_describe_folders(video, map(locations.get_folder, files.values())))
     depth = len(folders_by_video[0])
     folder = "/".join(_unite([parts for parts in folders_by_video if len(parts) == depth], "*"))
-    offset = read_offset(names) + read_offset(videos[0].frame_pattern)
+    offset = read_offset(names) + (0 if has_index(names) else read_offset(videos[0].frame_pattern))
     suffix = suffixes.pop() if len(suffixes) == 1 else ".*"
     return f"{folder}/{set_offset(names, offset)}{suffix}"
 
@@ -68,9 +68,9 @@ def insert_video_in_path(path: str, name: str, location: str) -> str:
 def extract_names(pattern: str, frame_pattern: str = "") -> str:
     """Return the `names` for which `format_pattern` gives a user's `pattern`; empty for a path."""
     names = file_tree.split_extension(use_slashes(pattern).rpartition("/")[2])[0]
-    if not patterns.is_pattern(pattern) or "{frame" not in names:
+    if not patterns.is_pattern(pattern) or not FRAME.search(names):
         return ""
-    offset = read_offset(names) - read_offset(frame_pattern)
+    offset = read_offset(names) - (0 if has_index(names) else read_offset(frame_pattern))
     return set_offset(names, offset)
 
 
@@ -78,9 +78,10 @@ def shorten_pattern(pattern: str) -> str:
     return use_slashes(redact(shorten_location(pattern)))
 
 
-def format_fitting_options(video: Matcher) -> str:
-    """Return an option for each pattern by which one video can be read; empty without one."""
-    return format_options([video], list_fitting_patterns(video.named_files)[: advice.MAX_PROPOSED])
+def format_fitting_options(videos: Sequence[Matcher]) -> str:
+    """Return an option for each pattern by which all `videos` can be read; empty without one."""
+    choices = list_fitting_patterns([video.named_files for video in videos])
+    return format_options(videos, choices[: advice.MAX_PROPOSED])
 
 
 def format_options(videos: Sequence[Matcher], choices: Iterable[str]) -> str:

@@ -5,6 +5,8 @@ the source proves another count. What the names leave open is returned as severa
 """
 
 from collections.abc import Mapping, Sequence
+from dataclasses import replace
+from itertools import product
 from typing import NamedTuple
 
 from vsodpipe.datasets.naming.frame_names import DIGITS
@@ -41,6 +43,8 @@ def infer_readings(
             scores = [measure(reading, videos) for reading in distinct]
             best = {form for form, score in zip(forms, scores, strict=True) if score == max(scores)}
             distinct = [r for r, form in zip(distinct, forms, strict=True) if form in best]
+    if len(distinct) == 1 and not read_offset(distinct[0].pattern):
+        return _compare_with_index(videos, distinct[0], stored_frames)
     return distinct
 
 
@@ -56,14 +60,22 @@ def try_pattern(video: NamedFiles, pattern: str) -> FilesByFrame:
     return match.group_by_frame() if is_whole and not match.find_double() else {}
 
 
-def list_fitting_patterns(video: NamedFiles) -> list[str]:
-    """Return the patterns that fit one video, proven or not, and give it different pairs."""
+def list_fitting_patterns(videos: Sequence[NamedFiles]) -> list[str]:
+    """Return the patterns that fit all `videos`, proven or not, and give them different pairs."""
     fitting: dict[str, str] = {}
-    for form in list_forms([video]):
-        for offset in _list_offsets(video):
-            pattern = set_offset(form, offset)
-            if (files := try_pattern(video, pattern)) and not (offset == -1 and fitting):
-                fitting.setdefault(str(files), pattern)
+
+    def add_pattern(pattern: str) -> None:
+        if len(files := read_videos(videos, pattern).files) == len(videos):
+            fitting.setdefault(str(files), pattern)
+
+    forms = list_forms(videos)
+    for form in forms:
+        for offset in _list_offsets(videos[0]):
+            if not (offset == -1 and fitting):
+                add_pattern(set_offset(form, offset))
+    if not (fitting or any(video.is_partial for video in videos)):
+        for form, offset in product(forms, (0, 1)):
+            add_pattern(set_offset(_use_index(form), offset))
     return [*fitting.values()]
 
 
@@ -84,9 +96,7 @@ def _list_numberings(
     """Return the reading of one form that fits the most videos; two if its start is in doubt."""
 
     def read(offset: int) -> Reading:
-        pattern, files = read_videos(videos, set_offset(form, offset))
-        unmoved = (n for n in files if not find_moved_file(files[n], stored_frames))
-        return Reading(pattern, {n: files[n] for n in unmoved})
+        return _read_unmoved(videos, set_offset(form, offset), stored_frames)
 
     def is_proven(reading: Reading) -> bool:
         offset = read_offset(reading.pattern)
@@ -105,6 +115,60 @@ def _list_numberings(
         return [plain]
     shifted = filter(is_proven, map(read, _list_offsets(videos[0])[1:]))
     return [max([plain, *shifted], key=count_pairs)]
+
+
+def _read_unmoved(
+    videos: Sequence[NamedFiles], pattern: str, stored_frames: Mapping[str, str]
+) -> Reading:
+    """Return the reading of those videos in which the `pattern` moves no stored file."""
+    files = read_videos(videos, pattern).files
+    unmoved = (n for n in files if not find_moved_file(files[n], stored_frames))
+    return Reading(pattern, {n: files[n] for n in unmoved})
+
+
+def _compare_with_index(
+    videos: Sequence[NamedFiles], plain: Reading, stored_frames: Mapping[str, str]
+) -> list[Reading]:
+    """Return the `plain` reading, or that of the same numbers as positions, or both if in doubt."""
+    suspects = [n for n, video in enumerate(videos) if _may_be_shifted(video)]
+    # Without the names of the frames, each form has a number as its {frame}.
+    forms = list_forms([replace(video, frames=None) for video in videos]) if suspects else []
+    for form in (form for form in forms if read_videos(videos, form).files == plain.files):
+        by_index = _read_unmoved(videos, _use_index(form), stored_frames)
+        fitting = [n for n in suspects if n in by_index.files]
+        if not fitting or not by_index.files.keys() >= plain.files.keys():
+            continue
+        signs = max(_count_index_signs(videos[n], by_index.files[n]) for n in fitting)
+        if signs > 1:
+            return [by_index]
+        if signs and by_index.files.keys() == plain.files.keys():
+            return [plain, by_index]
+    return [plain]
+
+
+def _use_index(form: str) -> str:
+    return form.replace("{frame}", "{index}")
+
+
+def _may_be_shifted(video: NamedFiles) -> bool:
+    """Return whether files may count from 0, while the frames count from 1, as those of FFmpeg."""
+    if not video.may_be_indices or not isinstance(video.frames, Sequence):
+        return False
+    numbered = enumerate(video.frames, 1)
+    return all(video.frame_by_text.get(str(number)) == frame for number, frame in numbered)
+
+
+def _count_index_signs(video: NamedFiles, files: FilesByFrame) -> int:
+    """Return how many signs say that these `files`, as {index} pairs them, count from 0.
+
+    One sign is a reason to ask, and two decide. A tracker runs to the end of its video, so masks
+    whose numbers end one below that of the last frame are a sign.
+    """
+    assert isinstance(video.frames, Sequence)
+    reaches_end = video.frames[-1] in files
+    if video.is_from_cvat:
+        return 1 + (reaches_end or video.frames[0] in files)
+    return int(reaches_end)
 
 
 def _may_count_from_one(video: NamedFiles, files: FilesByFrame) -> bool:

@@ -1,7 +1,8 @@
 """Match the files of one video to its frames, by a pattern of their names. Nothing is guessed here.
 
 A pattern has no folders and no suffix, as in `{video}_{frame+1}_{object}`, and `*` is any text. Its
-*offset* is how much higher the number of a file is than that of its frame.
+*offset* is how much higher the number of a file is than that of its frame. In place of {frame},
+it may have {index}, the position of the frame in its video, from 0.
 """
 
 import os
@@ -16,7 +17,7 @@ from vsodpipe.datasets.naming import file_tree
 from vsodpipe.datasets.naming.frame_names import DIGITS, parse_frame_numbers
 from vsodpipe.io.text import make_name_key
 
-FRAME = re.compile(r"\{frame([+-][0-9]+)?\}")
+FRAME = re.compile(r"\{(frame|index)([+-][0-9]+)?\}")
 _DIGIT_SPAN = re.compile(r"[0-9]+[^0-9].*(?<=[0-9])")
 
 FilesByFrame = dict[str, tuple[str, ...]]
@@ -72,6 +73,10 @@ class NamedFiles:
     """Whether the frames are unrelated images, so that their numbers mean nothing."""
     first_number: int | None = None
     """The number from which the program that has named the files is known to count."""
+    may_be_indices: bool = False
+    """Whether the files may be named by the positions of their frames, as by SAM 2."""
+    is_from_cvat: bool = False
+    """Whether the files are named as CVAT names the frames of a video, which it counts from 0."""
 
     @property
     def is_video_file(self) -> bool:
@@ -94,10 +99,11 @@ class NamedFiles:
     def match(self, pattern: str) -> NameMatch:
         """Return the frame and the object of each file."""
         offset = read_offset(pattern)
+        is_index = has_index(pattern)
         match = NameMatch()
         for file, stem in self.stems.items():
             parses = _parse_stem(pattern, stem)
-            places = (Place(self._find_frame(text, offset), name) for text, name in parses)
+            places = (Place(self._find_frame(n, offset, is_index), name) for n, name in parses)
             if place := next((place for place in places if place.frame), None):
                 match.places[file] = place
             else:
@@ -108,13 +114,15 @@ class NamedFiles:
                 del match.places[file]
         return match
 
-    def _find_frame(self, text: str, offset: int) -> str:
-        """Return the frame for the `text` of {frame}; empty if there is none."""
-        if not offset and text in self.frame_by_text:
+    def _find_frame(self, text: str, offset: int, is_index: bool) -> str:
+        """Return the frame for the `text` of {frame} or {index}; empty if there is none."""
+        if not (offset or is_index) and text in self.frame_by_text:
             return self.frame_by_text[text]
         if self.are_stills or not (text.isascii() and text.isdecimal()):
             return ""
         number = int(text) - offset
+        if is_index and isinstance(self.frames, Sequence):
+            return self.frames[number] if 0 <= number < len(self.frames) else ""
         if not self.is_video_file:
             return self.frame_by_text.get(str(number), "")
         is_behind = isinstance(self.frames, int) and number >= self.frames
@@ -148,12 +156,21 @@ def index_frames(names: Sequence[str]) -> dict[str, str]:
 
 def read_offset(text: str) -> int:
     """Return the N of {frame+N} in a pattern; 0 for any other text."""
-    return min((int(offset or 0) for offset in FRAME.findall(text)), default=0)
+    return min((int(offset or 0) for _, offset in FRAME.findall(text)), default=0)
+
+
+def has_index(text: str) -> bool:
+    return any(name == "index" for name, _ in FRAME.findall(text))
+
+
+def extract_form(text: str) -> str:
+    """Return a pattern with a plain {frame} in place of its offset or its {index}."""
+    return FRAME.sub("{frame}", text)
 
 
 def set_offset(text: str, offset: int) -> str:
-    """Return a pattern with {frame+N} for this `offset`."""
-    return FRAME.sub(f"{{frame{offset:+}}}" if offset else "{frame}", text)
+    """Return a pattern with {frame+N} or {index+N} for this `offset`."""
+    return FRAME.sub(rf"{{\1{offset:+}}}" if offset else r"{\1}", text)
 
 
 def _parse_stem(pattern: str, stem: str) -> Iterator[tuple[str, str]]:
@@ -174,7 +191,7 @@ def _compile_pattern(pattern: str) -> list[list[re.Pattern[str]]]:
 
     The video is known already, so {video} matches any text.
     """
-    template = f"{set_offset(pattern, 0).replace('{video}', '*')}.png"
+    template = f"{extract_form(pattern).replace('{video}', '*')}.png"
     return [
         [
             re.compile(file_tree.pattern_to_regex(template, {}, numeric, is_lazy=is_lazy))

@@ -36,7 +36,7 @@ def check_masks(frames, video, numbers):
 
 
 @BOTH
-@pytest.mark.parametrize(("number", "frames"), [("{m}", [1, 2]), ("{n}", [0, 2])])
+@pytest.mark.parametrize(("number", "frames"), [("{m}", [1, 3]), ("{n}", [0, 2])])
 def test_files_of_one_number_stay_together_unless_no_frame_has_it(run, command, number, frames):
     write_frames_from_one()
     write_masks(f"gt/{{v}}/{number}.png", frames)

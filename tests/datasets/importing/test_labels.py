@@ -272,7 +272,6 @@ def test_numbers_of_tasks_are_no_numbers_of_frames(frames: Path) -> None:
 
 
 def test_cvat_counts_the_frames_of_a_video_from_0(frames: Path) -> None:
-    """Unless the frames have such names themselves."""
     export = frames.parent / "export/SegmentationClass"
     for n in (1, 2, 3):
         write_bytes(export / f"frame_{n:06d}.png", png(DOGS[n]))
@@ -284,7 +283,8 @@ def test_cvat_counts_the_frames_of_a_video_from_0(frames: Path) -> None:
         check(found[1:4], DOGS[1:4])
     for n, file in enumerate(sorted(frames.iterdir())):
         file.rename(frames / f"frame_{n + 1:06d}.png")
-    check(imported(frames, export.parent)[:3], DOGS[1:4])
+    with pytest.raises(DataError, match="may belong to frame frame_000001 or frame_000002"):
+        imported(frames, export.parent)
 
 
 def test_a_gif_for_each_mask(frames: Path) -> None:

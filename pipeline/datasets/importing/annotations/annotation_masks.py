@@ -45,7 +45,7 @@ from vsodpipe.datasets.masks import mask_decoding
 from vsodpipe.datasets.naming import folders
 from vsodpipe.errors import DataError
 from vsodpipe.io import images, text
-from vsodpipe.io.files import make_read_error, read_bytes
+from vsodpipe.io.files import make_read_error, read_bytes, shorten_location
 from vsodpipe.io.video import stacks
 
 FOLDER = "drawn"
@@ -63,6 +63,13 @@ CVAT_POSITION_NAME = "cvat-{:06d}"
 """Name of the mask for the frame with this number in CVAT, which counts a video from 0."""
 
 
+class OverlappingExportsError(DataError):
+    """Two `files` label the same `frame`, as an export and its correction do."""
+
+    files: tuple[Path, Path]
+    frame: str
+
+
 def convert_annotations(
     source: Path,
     files: Sequence[Path],
@@ -71,7 +78,7 @@ def convert_annotations(
     review: LabelReview,
     *,
     is_beside: bool,
-) -> dict[Path, list[Path]]:
+) -> dict[Path, Path]:
     """Convert the annotations among `files` to mask images. Raises DataError for a damaged file.
 
     Args:
@@ -84,7 +91,7 @@ def convert_annotations(
             exports of labelling tools count.
 
     Returns:
-        Each new mask -> its annotation files. Empty if the files are mask images, or no labels.
+        Each new mask -> its annotation file. Empty if the files are mask images, or no labels.
     """
     has_mask_images = not is_beside and any(map(is_mask_image, files))
     expects_labels = not is_beside and not has_mask_images
@@ -140,12 +147,43 @@ def read_frame_labels(
         yield from masks
 
 
-def write_masks(folder: Path, named_masks: Iterable[NamedMask]) -> dict[Path, list[Path]]:
-    """Write masks into `folder`; return each written file with the files that it comes from."""
-    origins: dict[Path, list[Path]] = {}
+def write_masks(folder: Path, named_masks: Iterable[NamedMask]) -> dict[Path, Path]:
+    """Write masks into `folder`; return each written file with the file that it comes from.
+
+    Raises OverlappingExportsError if two files have a mask of the same name.
+    """
+    origins: dict[Path, Path] = {}
     for mask in named_masks:
-        origins.setdefault(_write_mask(folder, mask), []).append(mask.origin)
+        origin = origins.setdefault(_write_mask(folder, mask), mask.origin)
+        if origin != mask.origin:
+            raise _make_overlap_error(origin, mask.origin, mask.name)
     return origins
+
+
+def check_other_versions(export: Path) -> None:
+    """Raise OverlappingExportsError if `labels (1).json` labels a frame of `labels.json` too."""
+    versions = [
+        file
+        for file in folders.list_entries(export.parent)
+        if file != export and file.suffix == export.suffix and file.stem.startswith(export.stem)
+    ]
+    if not versions:
+        return
+    frames = {name for name, _ in label_files.read_export(export, ())}
+    for version in versions:
+        for name, _ in label_files.read_export(version, ()):
+            if name in frames:
+                raise _make_overlap_error(version, export, str(name))
+
+
+def _make_overlap_error(first: Path, second: Path, frame: str) -> OverlappingExportsError:
+    error = OverlappingExportsError(
+        f"{shorten_location(str(first))} and {shorten_location(str(second))} both label the frame "
+        f"{frame}. Remove the one that does not count. If both count, merge them in the labelling "
+        "tool."
+    )
+    error.files, error.frame = (first, second), frame
+    return error
 
 
 def _explain_table(file: Path) -> str:

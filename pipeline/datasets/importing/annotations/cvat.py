@@ -4,8 +4,9 @@ An export has shapes on named images, or tracks: the shapes of one object throug
 objects of the given `classes` are foreground.
 """
 
-from collections.abc import Container
+from collections.abc import Container, Iterable
 from functools import partial
+from pathlib import PurePosixPath
 from xml.etree import ElementTree
 
 from vsodpipe.datasets.importing.annotations import image_names
@@ -20,13 +21,30 @@ from vsodpipe.datasets.importing.annotations.labelled_frame import LabelledFrame
 from vsodpipe.datasets.importing.annotations.rle import decode_rle
 
 CVAT_SHAPES = ("polygon", "ellipse", "mask")
+CVAT_FRAME_NAME = "frame_{:06d}"
+"""What CVAT calls the frame of a video at this position, from 0."""
+
+
+def are_video_frames(images: Iterable[tuple[object, str]], first_id: int) -> bool:
+    """Return whether the (ID, name) of each image of an export is that of a frame of a video.
+
+    Uploaded images may have such names too, but those of FFmpeg are one higher than their position.
+    """
+    return all(
+        str(number).isdecimal()
+        and PurePosixPath(name).stem == CVAT_FRAME_NAME.format(int(str(number)) - first_id)
+        for number, name in images
+    )
 
 
 def read_cvat(export: ElementTree.Element, classes: Container[str]) -> ExportFrames:
     """Yield the frames of `annotations.xml`: images by name, and tracks by position."""
     names = image_names.assign_frame_names(image.attrib["name"] for image in export.iter("image"))
+    ids_and_names = ((image.get("id"), image.attrib["name"]) for image in export.iter("image"))
+    is_cvat_video = are_video_frames(ids_and_names, first_id=0)
     for image in export.iter("image"):
         frame = LabelledFrame(int(image.attrib["height"]), int(image.attrib["width"]), classes)
+        frame.is_cvat_video = is_cvat_video
         for shape in sorted(image, key=_get_z_order):
             _add_cvat_shape(
                 frame, shape, make_object_name(shape.get("label", ""), shape.get("group_id"))

@@ -18,7 +18,7 @@ import numpy as np
 
 from vsodpipe.datasets.discovery import roboflow
 from vsodpipe.datasets.importing.annotations import image_names
-from vsodpipe.datasets.importing.annotations.cvat import read_cvat
+from vsodpipe.datasets.importing.annotations.cvat import are_video_frames, read_cvat
 from vsodpipe.datasets.importing.annotations.export_shapes import (
     ExportFrames,
     ellipse_to_polygon,
@@ -155,6 +155,8 @@ def _read_coco(export: dict[str, Any], classes: Container[str]) -> ExportFrames:
             objects.setdefault(entry["image_id"], []).append(entry)
     names = image_names.assign_frame_names(image["file_name"] for image in export["images"])
     annotated_ids = {entry["image_id"] for entry in export["annotations"]}
+    ids_and_names = ((image["id"], image["file_name"]) for image in export["images"])
+    is_cvat_video = are_video_frames(ids_and_names, first_id=1)
     for image in export["images"]:
         # Roboflow exports only finished images. Other tools also list those that nobody has seen.
         is_finished = roboflow.is_exported(names[image["file_name"]].rpartition("/")[2])
@@ -162,6 +164,7 @@ def _read_coco(export: dict[str, Any], classes: Container[str]) -> ExportFrames:
         if image["id"] not in objects and not is_empty:
             continue
         frame = LabelledFrame(image["height"], image["width"], classes)
+        frame.is_cvat_video = is_cvat_video
         for entry in objects.get(image["id"], ()):
             shape = entry["segmentation"]
             fields = {**entry, **(entry.get("attributes") or {})}

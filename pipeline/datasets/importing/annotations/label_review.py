@@ -38,6 +38,8 @@ class LabelReview:
     """Warnings on how ambiguous labels were read."""
     omits_empty: bool = False
     """Whether the format cannot tell a frame without objects from a frame without labels."""
+    cvat_videos: set[Path] = field(default_factory=set)
+    """The exports whose images CVAT has taken from a video."""
 
     def __contains__(self, label: object) -> bool:
         """Return whether a class is selected, and remember that the labels have this class."""

@@ -65,6 +65,8 @@ class LabelledFrame:
         """Whether there are any shapes, also of other classes."""
         self.has_holes = False
         """Whether there are shapes of the background."""
+        self.is_cvat_video = False
+        """Whether CVAT has taken the frame from a video, and so has numbered it from 0."""
         self._classes = classes
         self._shapes: list[_Shape] = []
 

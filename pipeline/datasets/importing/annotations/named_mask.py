@@ -63,6 +63,8 @@ def render_frame(
             f"{name}: its video has {len(id_of)} objects, which are too many. Split it."
         )
     review.omits_empty |= frame.omits_empty
+    if frame.is_cvat_video:
+        review.cvat_videos.add(file)
     if objects.have_overlap(list(regions.values())):
         review.overlapping_files.append(file.name)
     ids = objects.paint_objects([(id_of[key], regions[key]) for key in regions], frame.size)

@@ -316,7 +316,7 @@ def test_which_labels_are_read_among_other_files(targets):
         ([empty, unknown], True, [empty]),
         ([image, other, drawn, empty], False, [drawn, empty]),
     ]:
-        assert sum(convert(targets, files, is_beside=is_beside).values(), []) == expected, files
+        assert [*convert(targets, files, is_beside=is_beside).values()] == expected, files
 
 
 def test_the_selected_colours_of_voc_become_objects(targets):
