@@ -204,7 +204,12 @@ def _settle_part(
         earlier=earlier,
     )
     samples = [
-        source_encoding.VideoMasks(video.list_masks, stored.get(video.url, StoredMasks()).encoding)
+        source_encoding.VideoMasks(
+            video.name,
+            video.list_masks,
+            video.url in stored,
+            stored.get(video.url, StoredMasks()).encoding,
+        )
         for video in videos
         if not (video.masks and video.masks.is_drawn)
     ]

@@ -55,6 +55,8 @@ MIN_BACKGROUND_SHARE = 0.1
 """Fraction of the pixels of a noisy colour mask that must have exactly the background colour."""
 MIN_CENTRE_SHARE = 0.002
 """Fraction of the interior pixels that a colour needs to count as an object or the background."""
+HALF_CONTRAST = 0x808080
+"""XORed with a colour, it gives one that is 128 levels away."""
 DARK_BACKGROUND = "dark background"
 """Internal choice: detect the encoding, but assume a dark background."""
 MIN_USUAL_FOREGROUND = 0.001
@@ -240,6 +242,8 @@ def _detect_colour_encoding(
     if is_noisy:
         if not 0 < len(centres) <= MAX_CENTRES:
             raise _make_natural_image_error(stats)
+        if len(centres) == 1:
+            centres = np.append(centres, _find_small_object_colour(merged, int(centres[0])))
         histograms = [
             histogram.regroup(_snap_to_centres(histogram.codes, centres))
             for histogram in histograms
@@ -268,8 +272,9 @@ def _detect_colour_encoding(
         key=lambda code: int(mask_decoding.compute_colour_distance(np.array(code), background)),
         default=None,
     )
-    if is_noisy:
-        return MaskEncoding("colour", background, nearest, void), len(object_colours)
+    if is_noisy:  # without a colour of the foreground, the noise would count as objects
+        foreground = background ^ HALF_CONTRAST if nearest is None else nearest
+        return MaskEncoding("colour", background, foreground, void), len(object_colours)
     encoding = MaskEncoding("colour", background, None, void, _do_palettes_vary(stats))
     return encoding, len(object_colours)
 
@@ -328,6 +333,19 @@ def _find_colour_centres(histogram: Histogram) -> NDArray[np.int64]:
     return np.array(centres, np.int64)
 
 
+def _find_small_object_colour(histogram: Histogram, background: int) -> NDArray[np.int64]:
+    """Return the colour (1,) of objects that are too small to fill an area; (0,) without any.
+
+    Compression blurs such an object and rings around it. So this is the median of the pixels that
+    have at least half of the largest contrast.
+    """
+    contrast = mask_decoding.compute_colour_distance(histogram.codes, background)
+    order = np.argsort(contrast)
+    order = order[contrast[order] > max(2 * NOISE_LEVELS, contrast.max() / 2)]
+    counts = histogram.pixels[order].cumsum()
+    return histogram.codes[order[counts >= counts.max(initial=0) / 2][:1]]
+
+
 def _snap_to_centres(codes: NDArray[np.int64], centres: NDArray[np.int64]) -> NDArray[np.int64]:
     """Return the nearest of the colours `centres` for each of `codes`."""
     return centres[
@@ -359,8 +377,11 @@ def find_background(histograms: Sequence[Histogram], default: int, choice: str |
     ]
     if default not in merged.codes:
         return light_value if np.mean([share for share, _ in border_shares]) > 0.5 else default
-    # Each file that shows both values votes, by how much of its border is light.
-    voting_shares = [share for share, is_both in border_shares if is_both]
+    # Each file that shows both values votes, by how much of its border is light. Specks count
+    # only if all files have just specks, which are then the objects.
+    voting_shares = [share for share, rarer in border_shares if rarer > MIN_USUAL_FOREGROUND]
+    if not voting_shares and all(rarer for _, rarer in border_shares):
+        voting_shares = [share for share, _ in border_shares]
     if not voting_shares:
         return default
     light_vote = float(np.mean([_vote_for_light_background(share) for share in voting_shares]))
@@ -379,9 +400,11 @@ def _vote_for_light_background(border_share: float) -> float:
     return 0.5 if border_share > 0.7 else 0.0
 
 
-def _measure_border_share(histogram: Histogram, default: int, candidate: int) -> tuple[float, bool]:
-    """Return the share of `candidate` at the border, and whether the image has both values."""
+def _measure_border_share(
+    histogram: Histogram, default: int, candidate: int
+) -> tuple[float, float]:
+    """Return the share of `candidate` at the border, and that of the rarer value in the image."""
     least = min(histogram.pixels[histogram.codes == code].sum() for code in (default, candidate))
     border = histogram.border if histogram.border.any() else histogram.pixels  # it may be all void
     at_border = border[histogram.codes == candidate].sum() / border.sum()
-    return float(at_border), bool(least > MIN_USUAL_FOREGROUND * histogram.pixels.sum())
+    return float(at_border), float(least / histogram.pixels.sum())

@@ -3,8 +3,10 @@
 `settle_encoding` pools the masks of several videos, so that one without an object or with a large
 one needs no encoding of its own. `survey_video` and `check_video` compare a video with the result.
 What a video shows by itself is only evidence against the encoding, and never replaces it.
+If the videos disagree, the most usual kind of masks counts, so that errors name the others.
 """
 
+import math
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import replace
@@ -18,7 +20,7 @@ from vsodpipe.datasets.masks.mask_decoding import WHITE_ON_BLACK, MaskEncoding
 from vsodpipe.datasets.masks.mask_options import MaskReading
 from vsodpipe.datasets.masks.mask_survey import SAMPLE_SIZE, Survey, survey_masks
 from vsodpipe.datasets.masks.mask_values import MAX_MASK_COLOURS, MaskStats, compute_stats
-from vsodpipe.errors import DataError
+from vsodpipe.errors import DataError, few
 from vsodpipe.io import images
 from vsodpipe.io.files import shorten_location
 from vsodpipe.redaction import redact
@@ -28,6 +30,8 @@ SAMPLED_VIDEOS = 12
 """Videos with objects whose masks decide the encoding of a source."""
 FEW_MASKS = 4
 """Masks that are examined of each video, if there are many videos."""
+COMPARED_VIDEOS = 200
+"""Videos whose kinds of masks are counted, once two are seen to differ."""
 MAX_DIFFERENCE = 0.2
 """Fraction of the foreground by which two encodings of one video may differ, as at soft edges."""
 _WHITES = (255, 2**16 - 1)
@@ -36,9 +40,23 @@ _WHITES = (255, 2**16 - 1)
 class VideoMasks(NamedTuple):
     """The masks of one video of a source."""
 
+    name: str
     list_files: Callable[[], Sequence[str]]
+    is_new: bool = True
+    """Whether it has not been read from this source before."""
     stored_encoding: str = ""
     """The encoding by which a result has stored them, if it has no record of the source."""
+
+
+class MixedSourceError(mask_survey.MixedMasksError):
+    """Some videos of a source have another kind of masks, and one `--masks-as` reads all."""
+
+
+class _VideoSample(NamedTuple):
+    video: VideoMasks
+    stats: list[MaskStats]
+    encoding: MaskEncoding
+    """That which these masks have by themselves."""
 
 
 def settle_encoding(
@@ -50,7 +68,9 @@ def settle_encoding(
     Raises UnclearMasksError if it is ambiguous, or if it would change the masks of a stored video.
     """
     stored = {video.stored_encoding for video in videos} - {""}
-    encoding = recorded
+    is_named = is_official or (options and (options.masks_as or options.classes))
+    may_differ = len(videos) > 1 and not is_named
+    encoding, agreed = recorded, ""
     if not recorded:
         agreed = stored.pop() if len(stored) == 1 else ""
         try:
@@ -58,15 +78,94 @@ def settle_encoding(
         except UnclearMasksError as error:
             # The stored masks tell the background, but not what grey levels mean.
             if not agreed or isinstance(error.__cause__, mask_survey.MixedMasksError):
+                if may_differ:
+                    _follow_majority(videos, (), agreed, options)
                 raise
             inferred = None
         encoding = agreed or str(inferred or "")
+    new_videos = images.sample_evenly([v for v in videos if v.is_new], SAMPLED_VIDEOS)
+    if may_differ and (odd := [v for v in new_videos if _contradicts(v, encoding, options)]):
+        encoding = _follow_majority(videos, odd, recorded or agreed, options) or encoding
     for video in videos:
         if encoding and video.stored_encoding not in ("", encoding):
             sample = _read_sample(video.list_files(), SAMPLE_SIZE)
             own = MaskEncoding.parse(video.stored_encoding)
             _compare(sample, own, MaskEncoding.parse(encoding), options)
     return encoding
+
+
+def _contradicts(video: VideoMasks, encoding: str, options: MaskReading | None) -> bool:
+    try:
+        check_video(video.list_files(), encoding, options)
+    except DataError as error:  # the command reports a bad video when it reads it
+        return isinstance(error, UnclearMasksError)
+    return False
+
+
+def _follow_majority(
+    videos: Sequence[VideoMasks],
+    suspects: Sequence[VideoMasks],
+    known: str,
+    options: MaskReading | None,
+) -> str:
+    """Return the `known` encoding, or else that of the most usual kind of masks among `videos`.
+
+    It is empty if there is only one kind. Raises MixedSourceError if some videos do not fit it, but
+    one `--masks-as` reads all. The `suspects` are among the videos that are compared.
+    """
+    samples = []
+    for video in dict.fromkeys([*images.sample_evenly(videos, COMPARED_VIDEOS), *suspects]):
+        with suppress(DataError):
+            stats = _read_sample(video.list_files(), FEW_MASKS)
+            if any(map(_is_painted, stats)):
+                samples.append(_VideoSample(video, stats, _survey_stats(stats, options).encoding))
+    by_kind = _group_by_kind(samples)
+    encoding = known
+    if not known and len(by_kind) > 1:
+        with suppress(UnclearMasksError):
+            encoding = str(_infer_encoding(max(by_kind.values(), key=len), options, False) or "")
+    minority = [sample for sample in samples if _contradicts(sample.video, encoding, options)]
+    if minority and (choice := _find_common_choice(videos, samples, options)):
+        kinds = " and ".join(
+            f"those of {few([video.name for video in group])} are {kind}"
+            for kind, group in _group_by_kind(minority).items()
+        )
+        usual = mask_survey.describe_encoding(MaskEncoding.parse(encoding))
+        raise MixedSourceError(
+            f"{redact(shorten_location(minority[0].stats[0].file))}: the masks of this source are "
+            f"{usual}, but {kinds}. To read all of them, add {spell_options(masks_as=choice)}."
+        )
+    return encoding
+
+
+def _group_by_kind(samples: Sequence[_VideoSample]) -> dict[str, list[VideoMasks]]:
+    """Return the videos by the description of their encoding."""
+    by_kind: dict[str, list[VideoMasks]] = {}
+    for sample in samples:
+        by_kind.setdefault(mask_survey.describe_encoding(sample.encoding), []).append(sample.video)
+    return by_kind
+
+
+def _find_common_choice(
+    videos: Sequence[VideoMasks], samples: Sequence[_VideoSample], options: MaskReading | None
+) -> str:
+    """Return the `--masks-as` that keeps the objects of each sample; empty if there is none."""
+
+    def keeps_objects(sample: _VideoSample, encoding: MaskEncoding) -> bool:
+        own, common = (
+            sum(mask.measure_foreground(each) for mask in sample.stats)
+            for each in (sample.encoding, encoding)
+        )
+        has_soft_edges = sample.encoding.foreground is not None
+        return math.isclose(own, common, rel_tol=MAX_DIFFERENCE if has_soft_edges else 1e-9)
+
+    for choice in ("objects", "white", "black"):
+        with suppress(UnclearMasksError):
+            chosen = replace(options or MaskReading(), masks_as=choice)
+            encoding = _infer_encoding(videos, chosen, False)
+            if encoding and all(keeps_objects(sample, encoding) for sample in samples):
+                return choice
+    return ""
 
 
 def _infer_encoding(

@@ -77,6 +77,58 @@ def test_contradicting_videos_stop_with_a_remedy(
     assert count_rows(result) == {"a": 6, "b": rows}
 
 
+def repaint(name, convert):
+    for file in Path("masks", name).iterdir():
+        Image.fromarray(convert(np.array(Image.open(file)))).save(file)
+
+
+def paint_red(mask):
+    return np.dstack([mask, 0 * mask, 0 * mask])
+
+
+@pytest.mark.parametrize("result", COMMANDS)
+@pytest.mark.parametrize("is_update", [False, True])
+def test_the_minority_is_named_with_a_choice_that_reads_all(vsodpipe, result, is_update):
+    command = (*COMMANDS[result], "rec", "--masks", "masks")
+    write_video("bear", 0, (255, 3))
+    write_video("camel", 0, (255, 4))
+    if is_update:
+        assert vsodpipe(*command)[0] == 0
+    write_video("ant", 0, (255, 5))
+    repaint("ant", paint_red)
+    write_video("dog", 0, (1, 6))
+    code, _, said = vsodpipe(*command)
+    assert code == 2 and "bear" not in said and "camel" not in said, said
+    assert (
+        "are white on black, but those of ant are objects by colour and those of dog are objects "
+        "by number. To read all of them, add --masks-as objects."
+    ) in said
+    assert vsodpipe(*command, "--masks-as", "objects")[0] == 0
+    assert count_rows(result) == {"ant": 5, "bear": 3, "camel": 4, "dog": 6}
+
+
+def test_transparent_masks_beside_white_ones_get_one_choice(vsodpipe):
+    for rows, name in enumerate("abc", 3):
+        write_video(name, 0, (255, rows))
+    repaint("b", lambda mask: np.dstack([mask] * 4))
+    command = (*COMMANDS["mine"], "rec", "--masks", "masks")
+    said = vsodpipe(*command)[2]
+    assert "those of b are the opaque part" in said and "add --masks-as objects." in said, said
+    assert vsodpipe(*command, "--masks-as", "objects")[0] == 0
+    assert count_rows("mine") == {"a": 3, "b": 4, "c": 5}
+
+
+def test_without_such_a_choice_only_the_minority_is_bad(vsodpipe):
+    for rows, name in enumerate("abc", 3):
+        write_video(name, 0, (255, rows))
+    repaint("b", lambda mask: np.dstack([np.full_like(mask, 255), ~mask, ~mask]))
+    command = (*COMMANDS["mine.zarr"], "rec", "--masks", "masks")
+    said = vsodpipe(*command)[2]
+    assert "masks/b/" in said and "their source is read as white on black" in said, said
+    assert vsodpipe(*command, "--skip-bad")[0] == 0
+    assert count_rows("mine.zarr") == {"a": 3, "c": 5}
+
+
 @pytest.mark.parametrize("result", COMMANDS)
 def test_a_later_video_follows_the_earlier_ones(vsodpipe, result):
     write_video("a", 255, (0, 6))
