@@ -378,10 +378,11 @@ def find_background(histograms: Sequence[Histogram], default: int, choice: str |
     if default not in merged.codes:
         return light_value if np.mean([share for share, _ in border_shares]) > 0.5 else default
     # Each file that shows both values votes, by how much of its border is light. Specks count
-    # only if all files have just specks, which are then the objects.
+    # only if all files that are not blank have just specks, which are then the objects.
     voting_shares = [share for share, rarer in border_shares if rarer > MIN_USUAL_FOREGROUND]
-    if not voting_shares and all(rarer for _, rarer in border_shares):
-        voting_shares = [share for share, _ in border_shares]
+    with_specks = [share for share, rarer in border_shares if rarer]
+    if not voting_shares and len(with_specks) == sum(len(h.codes) > 1 for h in histograms):
+        voting_shares = with_specks
     if not voting_shares:
         return default
     light_vote = float(np.mean([_vote_for_light_background(share) for share in voting_shares]))

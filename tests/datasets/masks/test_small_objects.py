@@ -42,7 +42,7 @@ def measure_iou(masks, discs):
 @pytest.mark.parametrize("colours", COLOURS)
 @pytest.mark.parametrize("diameter", [8, 15])
 def test_a_small_object_in_jpeg_gets_no_noise(tmp_path, colours, diameter):
-    discs = draw_discs(diameter)
+    discs = np.concatenate([draw_discs(diameter), draw_discs(0)[:1]])
     files = save_jpegs(tmp_path / "masks", paint(discs, colours))
     encoding = mask_survey.survey_masks(files).encoding
     masks = np.array([mask_decoding.read_mask(file, encoding) for file in files])
