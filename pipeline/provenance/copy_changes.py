@@ -15,7 +15,7 @@ from vsodpipe.datasets import catalogue
 from vsodpipe.datasets.attributes import dataset_file
 from vsodpipe.datasets.importing import import_record
 from vsodpipe.datasets.lists.videos import is_list
-from vsodpipe.errors import DataError, UsageError, few, shell
+from vsodpipe.errors import DataError, UsageError, few
 from vsodpipe.io.files import shorten_location
 from vsodpipe.manifest import inheritance
 from vsodpipe.manifest.schema import Split, Video
@@ -35,7 +35,7 @@ from vsodpipe.resolve.differences import (
     find_store_differences,
     is_decoded,
 )
-from vsodpipe.resolve.store_inputs import get_input_kind, has_mapped_flow, list_removed_videos
+from vsodpipe.resolve.store_inputs import get_input_kind, has_mapped_flow
 from vsodpipe.store.reader import Store
 from vsodpipe.updates.plan import UpdatePlan
 
@@ -64,9 +64,10 @@ def compare_with_dataset(store: Store, origin: Dataset, update: Sequence[str]) -
             yield Change(f"{shorten_location(reference.url)} has changed since packing", update)
             return
     listed = {video.name for video in origin.videos}
+    listed -= _list_removed(store, _locate_folder(origin)) if origin.has_local_files else set()
     if removed := [video for video in store.videos if video not in listed]:
-        yield _describe_removal(store, name, removed, update, is_meant=True)
-    if shared := [video for video in origin.videos if video.name in store.video_numbers]:
+        yield _describe_removal(name, removed, update)
+    if shared := [v for v in origin.videos if v.name in store.video_numbers and v.name in listed]:
         differences = _compare_shared_videos(store, origin.select_videos(shared), bool(removed))
         yield from (_describe_difference(store, difference, update) for difference in differences)
         yield from _compare_attributes(store, origin.read_attributes(), listed, update)
@@ -82,9 +83,38 @@ def _compare_shared_videos(store: Store, shared: Dataset, has_more: bool) -> lis
         kinds.remove(Kind.OTHER_FLOW)
     # The store's file may be named differently from the dataset, which is no edit.
     split = shared.split.model_copy(update={"dataset": store.dataset})
-    inputs = source_files.read_inputs(store, shared)
+    try:
+        inputs = source_files.read_inputs(store, shared)
+    except DataError:
+        files = source_files.list_files(shared) if shared.has_local_files else {}
+        if all(map(_has_all_files, files.values())):
+            raise
+        # Users delete what they have packed.
+        hashes = _fingerprint_folder(store, _drop_deleted(files), _locate_folder(shared))
+        return list(compare_inputs(hashes))
     differences = find_store_differences(store, split, has_more, inputs, StoreRequirements())
     return [difference for difference in differences if difference.kind in kinds]
+
+
+def _locate_folder(dataset: Dataset) -> Path:
+    return Path(dataset.root, dataset.split.original_name)
+
+
+def _list_removed(store: Store, folder: Path) -> set[str]:
+    """Return the videos of a store that `import --remove` has taken out of a dataset folder."""
+    return import_record.read_removed_contents(folder).keys() & set(store.videos)
+
+
+def _drop_deleted(files: source_files.Files) -> source_files.Files:
+    """Return the `files` that exist, of the videos that have all their frames."""
+    return {
+        video: {
+            name: {kind: path for kind, path in paths.items() if os.path.exists(path)}
+            for name, paths in frames.items()
+        }
+        for video, frames in files.items()
+        if all(os.path.exists(paths["img"]) for paths in frames.values())
+    }
 
 
 def compare_with_folder(store: Store, folder: Path, update: Sequence[str]) -> Iterator[Change]:
@@ -96,12 +126,11 @@ def compare_with_folder(store: Store, folder: Path, update: Sequence[str]) -> It
         yield _describe_difference(store, difference, update)
     attributes = dataset_file.read_folder(folder, list(files))
     yield from _compare_attributes(store, attributes, files, update)
+    if removed := sorted(_list_removed(store, folder) - {*files, *unreadable}):
+        yield _describe_removal(shorten_location(str(folder)), removed, update)
     part = inheritance.read_part(store.metadata, store.url)
     if part.origin or not inheritance.only_lowers_frame_rate(part.selections or ()):
         return  # the store of a selection or split lacks frames on purpose
-    if lost := list_removed_videos(store, {*files, *unreadable}):
-        is_meant = not import_record.read_removed_contents(folder).keys().isdisjoint(lost)
-        yield _describe_removal(store, shorten_location(str(folder)), lost, update, is_meant)
     lengths = dict(zip(store.videos, store.offsets[1:] - store.offsets[:-1], strict=True))
     grown = [name for name in files if 0 < lengths.get(name, 0) < len(files[name])]
     if grown and not part.selections:
@@ -164,14 +193,8 @@ def _describe_difference(store: Store, difference: Difference, update: Sequence[
     return Change(str(difference), update, UpdatePlan(changed=changed))
 
 
-def _describe_removal(
-    store: Store, origin: str, videos: Sequence[str], update: Sequence[str], is_meant: bool
-) -> Change:
-    """Return the change for videos that the origin has lost, on purpose if `is_meant`."""
-    if len(videos) < len(store.videos):
-        options = (word for video in videos for word in ("--remove", video))
-        update = [shell("vsodpipe", "pack", shorten_location(store.url), *options)]
-    plan = UpdatePlan(changed=dict.fromkeys(videos if is_meant else (), ("img",)))
+def _describe_removal(origin: str, videos: Sequence[str], update: Sequence[str]) -> Change:
+    plan = UpdatePlan(changed=dict.fromkeys(videos, ("img",)))
     return Change(f"has {few(videos)}, which {origin} no longer has", update, plan)
 
 

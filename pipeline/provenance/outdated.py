@@ -1,10 +1,11 @@
 """`require_current`: the one check that keeps commands and loaders from reading outdated data.
 
 It finishes however large the data is. Only local sources are compared, and a source that is absent
-is no change, so a store loads without its sources or a network.
+is no change, so a store loads without its sources or a network. A comparison that fails is a stop.
 """
 
 from collections.abc import Callable, Collection, Container, Iterable, Iterator
+from contextlib import contextmanager
 from pathlib import Path
 
 from vsodpipe.arrays import find_array
@@ -65,7 +66,7 @@ def _check_sources(
 ) -> None:
     """Raise for the first change that outdates `usage`, and else warn of added videos."""
     result = graph.open(data)
-    changes = list(_walk_changes(result, usage, warn, visited=()))
+    changes = list(_walk_changes(result, usage, offer, visited=()))
     if isinstance(data, Dataset) and (deletion := stale_flow.find_deleted_frames(data)):
         changes.append((graph.open_frames(data), deletion, usage))
     for changed, change, changed_usage in changes:
@@ -78,18 +79,29 @@ def _check_sources(
 
 
 def _walk_changes(
-    result: Result, usage: Usage, warn: Warn, visited: tuple[Result, ...]
+    result: Result, usage: Usage, offer: str, visited: tuple[Result, ...]
 ) -> Iterator[tuple[Result, Change, Usage]]:
     """Yield the changes from the user's files up to `result`, each with what is read there."""
     if result in visited:  # two stores may be copies of each other
         return
+    with _stop_at_failure(result, offer):
+        inputs, input_usage = result.inputs, result.trace_usage(usage)
+    for source in inputs:
+        yield from _walk_changes(source, input_usage, offer, (*visited, result))
+    with _stop_at_failure(result, offer):
+        changes = result.changes
+    for change in changes:
+        yield result, change, usage
+
+
+@contextmanager
+def _stop_at_failure(result: Result, offer: str) -> Iterator[None]:
     try:
-        for source in result.inputs:
-            yield from _walk_changes(source, result.trace_usage(usage), warn, (*visited, result))
-        for change in result.changes:
-            yield result, change, usage
-    except (DataError, UsageError) as error:  # frames are readable without such records
-        warn(f"{result.location}: cannot be compared with its sources: {error}")
+        yield
+    except (DataError, UsageError) as error:
+        raise DataError(
+            f"{result.location}: cannot be compared with its sources: {error} {offer}".rstrip()
+        ) from error
 
 
 def _trace_keys(keys: Collection[str] | None) -> frozenset[str] | None:

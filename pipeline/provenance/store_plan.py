@@ -9,6 +9,7 @@ import os
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
+from functools import cache
 from pathlib import Path
 
 from vsodpipe.arrays import get_array
@@ -43,6 +44,7 @@ from vsodpipe.provenance.records.removed_videos import read_removed
 from vsodpipe.provenance.records.scanned import ScannedVideo
 from vsodpipe.runtime.progress import SilentReporter
 from vsodpipe.store.reader import Store
+from vsodpipe.updates.hashes import hash_all_pixels
 from vsodpipe.updates.plan import UpdatePlan, plan_update
 from vsodpipe.updates.record import MASKS, VideoEntry
 
@@ -119,6 +121,9 @@ class _SourceSearch:
         self._segments = {group[0].url: group for group in groups if group[0].segment}
         self.older_groups = {group[0].url: group for group in groups if not group[0].labels.hashes}
         """The recordings whose labels have no hash, by their URLs."""
+        self._mask_pixels: dict[str, str] = {}
+        """The `mask_pixels` of the stored videos whose masks have other hashes, by their URLs."""
+        self._fingerprint_export = cache(converted_labels.fingerprint_export)
         self.found: dict[str, VideoEntry] = {}
         self.unreadable: list[str] = []
         """The sources of which `pack` says what is wrong."""
@@ -149,12 +154,28 @@ class _SourceSearch:
 
     def _add_videos(self, source: RecordedSource, discovery: Discovery) -> None:
         entries = store_entries.describe_found(discovery.videos, self._recorded)
-        labels = self._read_labels(source, discovery)
+        has_same_export = self._has_same_export(source, entries)
+        labels = {} if has_same_export else self._read_labels(source, discovery)
         for entry, video in zip(entries, discovery.videos, strict=True):
             hashes = labels.get(video.url, {})
             is_read = entry.stamp and entry.path not in source.overruled
             if is_read and (entry.path not in self.found or hashes.get(MASKS)):
-                self.found[entry.path] = replace(entry, labels=hashes)
+                pixels = self._mask_pixels.get(entry.path, "")
+                self.found[entry.path] = replace(entry, labels=hashes, mask_pixels=pixels)
+
+    def _has_same_export(self, source: RecordedSource, entries: Sequence[VideoEntry]) -> bool:
+        """Return whether the videos and their export are unchanged, which saves converting it."""
+        in_place = {(video.path, video.content) for video in self._recorded}
+        if any(entry.content and (entry.path, entry.content) not in in_place for entry in entries):
+            return False
+        paths = {entry.path for entry in entries}
+        for video in (video for video in self._videos if video.url in paths):
+            convention = video.labels.convention
+            export = source.masks or (convention.source if convention else "")
+            is_all = video.export and not video.labels.fingerprints  # no maps lie beside the frames
+            if not (is_all and export and video.export == self._fingerprint_export(export)):
+                return False
+        return True
 
     def _read_labels(self, source: RecordedSource, discovery: Discovery) -> _Labels:
         """Return the labels of all videos, or of those that have them if another is in the way."""
@@ -174,7 +195,7 @@ class _SourceSearch:
         store, stored = self._store, self._videos
         listed = {video.url for video in discovery.videos}
         choices = mask_choices.read_choices(store.url, store.metadata)
-        if not _needs_search(source, [video for video in stored if video.url in listed], choices):
+        if not _needs_search(source, choices):
             return {}
 
         conventions = {v.url: v.labels.convention for v in stored if v.labels.convention}
@@ -182,15 +203,21 @@ class _SourceSearch:
         if absent_paths := list({video.url for video in stored} - listed):
             discovery = replace(discovery, absent_paths=absent_paths)
         all_labels = {}
+        comparable = {v.path: v.labels.get(MASKS) for v in self._recorded if v.mask_pixels}
         examples = {convention: url for url, convention in conventions.items()}
         with discovery.peek_masks(source.masks, classes, examples) as videos:
             read = list_mask_sources(videos)
             for video, labels in zip(videos, hash_found_labels(videos), strict=True):
+                if video.url in self.older_groups or video.url in self._segments:
+                    _encode_as_kept(video)
                 if group := self.older_groups.get(video.url):
                     labels = dict(_compare_older_labels(store, group, video, labels))
                 elif convention := conventions.get(video.url):
                     labels = drop_unread_labels(labels, {MASKS: convention.source}, read)
                     labels |= {MASKS: ""} if convention.source in video.searched else {}
+                if video.url in comparable and labels.get(MASKS) != comparable[video.url]:
+                    files = list_label_files(video).get(MASKS, ())
+                    self._mask_pixels[video.url] = hash_all_pixels(files)
                 segments = self._segments.get(video.url)
                 if segments and labels.get(MASKS) != dict(segments[0].labels.hashes).get(MASKS):
                     self.unaffected.update(segment_masks.list_unaffected(store, segments, video))
@@ -225,26 +252,18 @@ def _discover_videos(names: Sequence[str]) -> Discovery | None:
     return None
 
 
-def _needs_search(
-    source: RecordedSource,
-    videos: Sequence[ScannedVideo],
-    choices: Sequence[mask_choices.MaskChoice],
-) -> bool:
-    """Return False for masks that are remote or gone, and for unchanged labels to be converted."""
+def _needs_search(source: RecordedSource, choices: Sequence[mask_choices.MaskChoice]) -> bool:
+    """Return False for masks that are remote or gone."""
     if source.masks == mask_choices.NO_MASKS or "://" in (source.masks or ""):
         return False
     lost = (choice for choice in choices if choice.pattern or choice.export)
-    if source.masks is None and any(choice.covers(source.names[:1]) for choice in lost):
-        return False
-    first = next((video for video in videos if MASKS in video.labels.arrays), None)
-    if first is None or _find_converted(first) is None:
-        return True
-    return converted_labels.has_changed_export(filter(None, map(_find_converted, videos)))
+    return source.masks is not None or not any(c.covers(source.names[:1]) for c in lost)
 
 
-def _find_converted(video: ScannedVideo) -> Path | None:
-    mask = next(filter(None, video.labels.list_files().get(MASKS, ())), "")
-    return converted_labels.find_converted(mask if isinstance(mask, str) else mask[0])
+def _encode_as_kept(video: FoundVideo) -> None:
+    """Give the temporary, converted masks of a video the bytes whose checksums a store has."""
+    for mask in map(Path, video.masks.origins if video.masks else ()):
+        mask.write_bytes(converted_labels.encode_converted(mask))
 
 
 def _compare_older_labels(

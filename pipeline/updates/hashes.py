@@ -82,6 +82,28 @@ def _hash_image(file: str) -> str:
     return ""
 
 
+def hash_all_pixels(files: Sequence[str]) -> str:
+    """Return a hash of the numbers and pixels of local masks; empty if one is no readable image."""
+    with suppress(DataError):
+        return hash_texts(f"{_read_number(f)}/{_hash_mask(f)}" for f in files) if files else ""
+    return ""
+
+
+def _hash_mask(file: str) -> str:
+    """Return the same text for a grey mask in any format. The indices of a palette count."""
+    with images.opened(file, Path(file)) as image:
+        indices = zlib.crc32(image.tobytes()) if image.mode == "P" else 0
+        if image.mode.startswith(("I", "F")):
+            pixels = np.asarray(image.convert("F"))
+        elif image.mode in ("1", "L") and not image.has_transparency_data:
+            pixels = np.asarray(image.convert("L"))
+        else:
+            pixels = np.asarray(image.convert("RGBA"))
+            if pixels[..., 3].min() == 255 and (pixels[..., 1:3] == pixels[..., :1]).all():
+                pixels = pixels[..., 0]
+    return f"{pixels.shape} {indices} {zlib.crc32(pixels.tobytes())}"
+
+
 def hash_texts(texts: Iterable[str]) -> str:
     """Return a hash of some `texts`, whatever their order."""
     data = "\n".join(sorted(texts)).encode(errors="surrogateescape")

@@ -42,12 +42,26 @@ class NamePatterns:
             )
 
 
+def spell_for_removal(names: Iterable[str], paths: Mapping[str, str]) -> list[str]:
+    """Return stored `names` in a spelling that passes `check_removal` with these `paths`."""
+    file_names = _list_file_names(paths)
+    taken = {file for name, file in file_names.items() if file != name}
+    return [
+        file if name in taken and (file := file_names.get(name, name)) not in paths else name
+        for name in names
+    ]
+
+
+def _list_file_names(paths: Mapping[str, str]) -> dict[str, str]:
+    return {name: get_file_name(p) for name, p in paths.items() if p and not is_vacated(p)}
+
+
 def check_removal(is_removed: Callable[[str], bool], paths: Mapping[str, str]) -> None:
     """Raise UsageError if `--remove` has the stored name of one video and the file name of another.
 
     `paths` has the path of each stored name. A video that has no other name is removed.
     """
-    file_names = {name: get_file_name(p) for name, p in paths.items() if p and not is_vacated(p)}
+    file_names = _list_file_names(paths)
     by_file_name = {file: name for name, file in file_names.items() if file != name}
     for name, file_name in file_names.items():
         other = by_file_name.get(name)

@@ -1,6 +1,7 @@
 """`plan_update`: what an update does to each video of a dataset or store. It reads no file."""
 
 import os
+from collections import Counter, defaultdict
 from collections.abc import Collection, Container, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
@@ -38,7 +39,7 @@ class UpdatePlan:
     changed: dict[str, tuple[str, ...]] = field(default_factory=dict)
     """Name -> the arrays and attributes that are outdated, such as `img`, `gt` and `label`."""
     absent: list[str] = field(default_factory=list)
-    """The videos whose files are gone. They stay as they are."""
+    """The videos whose files are gone. They keep their frames."""
     parted: dict[str, str] = field(default_factory=dict)
     """Name -> why its frames and labels may have parted, so that it needs `--confirm`."""
     still_fitting: set[str] = field(default_factory=set)
@@ -46,6 +47,8 @@ class UpdatePlan:
     other recordings, so the stored frames and labels still hold."""
     files: list[str] = field(default_factory=list)
     """Changed sources that are only compared as a whole, such as archives."""
+    gone: list[str] = field(default_factory=list)
+    """The sources of masks and maps that are wholly gone. Their videos keep what they have."""
 
     @property
     def is_empty(self) -> bool:
@@ -82,6 +85,7 @@ class UpdatePlan:
             "changed files": list(map(shorten_location, self.files)),
             "to confirm": list(self.parted),
             "absent": self.absent,
+            "gone": list(map(shorten_location, self.gone)),
         }
         return [f"{kind}: {few(items)}" for kind, items in kinds.items() if items]
 
@@ -120,10 +124,34 @@ def compare_videos(
     `known_keys` are the labels and attributes that the result has. Others are new to all videos.
     """
     plan = UpdatePlan(list(entries), moves=dict(list_moves(recorded, entries).values()))
+    followed = _list_followed_by_masks(recorded, entries)
     for old, new in zip(recorded, entries, strict=True):
         if not old.is_removed:
-            _compare_video(old, new, known_keys, plan)
+            _compare_video(old, new, known_keys, old.name in followed, plan)
     return plan
+
+
+def _list_followed_by_masks(
+    recorded: Sequence[VideoEntry], entries: Sequence[VideoEntry]
+) -> set[str]:
+    """Return the moved videos whose new paths have more of their masks than of any other video.
+
+    One equal file among many proves nothing, since it may be blank.
+    """
+    moved = [(old, new) for old, new in zip(recorded, entries, strict=True) if has_moved(old, new)]
+    owners = defaultdict(list)
+    for video in recorded if moved else ():
+        for word in video.labels.get(MASKS, "").split():
+            owners[word].append(video.name)
+    followed = set()
+    for old, new in moved:
+        if (masks := new.labels.get(MASKS, "")) != old.labels.get(MASKS, ""):
+            shared = Counter(name for word in masks.split() for name in owners[word])
+            own = shared.pop(old.name, 0)
+            needed = min(2, len(old.labels.get(MASKS, "").split()) // 2)
+            if own >= needed and own > max(shared.values(), default=0):
+                followed.add(old.name)
+    return followed
 
 
 def list_moves(
@@ -160,20 +188,36 @@ def _inherit_labels(old: VideoEntry, found: VideoEntry) -> VideoEntry:
     kept = dict.fromkeys(old.labels, "") if is_renamed(old, found) else old.labels
     labels = {**kept, **found.labels}
     pixels = {key: words for key, words in old.pixels.items() if labels.get(key)} | {**found.pixels}
+    if labels.get(MASKS) == old.labels.get(MASKS):
+        found = replace(found, mask_pixels=found.mask_pixels or old.mask_pixels)
     return replace(found, name=old.name, labels=labels, pixels=pixels, is_removed=old.is_removed)
 
 
+def has_same_pixels(old: VideoEntry, new: VideoEntry) -> bool:
+    """Return whether the masks of two entries are known to differ at most in how they are saved."""
+    return bool(old.mask_pixels and new.labels.get(MASKS)) and old.mask_pixels == new.mask_pixels
+
+
 def _compare_video(
-    old: VideoEntry, new: VideoEntry, known_keys: Container[str], plan: UpdatePlan
+    old: VideoEntry,
+    new: VideoEntry,
+    known_keys: Container[str],
+    is_followed: bool,
+    plan: UpdatePlan,
 ) -> None:
-    """Enter into the `plan` what becomes of one video."""
+    """Enter into the `plan` what becomes of one video, which may be followed by its masks."""
     name = old.name
     differing = [
         *_list_differences(old.labels, new.labels),
         *_list_differences(old.values, new.values),
     ]
+    if MASKS in differing and has_same_pixels(old, new):
+        differing.remove(MASKS)
     if new.is_absent:
         plan.absent.append(name)
+        if MASKS in differing and new.labels.get(MASKS):
+            differing.remove(MASKS)
+            plan.changed[name] = (MASKS,)
         if lost := [key for key in differing if old.labels.get(key) or key in old.values]:
             plan.parted[name] = f"{IS_ABSENT}, but would get other {_name_labels(lost, old, new)}"
         return
@@ -203,7 +247,8 @@ def _compare_video(
     ):
         plan.parted[name] = f"has renumbered frames, but the same {_name_labels(kept, old, new)}"
     elif has_left:
-        if other := [key for key in differing if key in known_keys]:
+        other = [key for key in differing if key in known_keys]
+        if other := [key for key in other if not (key == MASKS and is_followed)]:
             plan.parted[name] = (
                 f"is now {shorten_location(new.path)}, and would get other "
                 + _name_labels(other, old, new)

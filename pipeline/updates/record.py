@@ -2,7 +2,7 @@
 
 import os
 import re
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 
 FRAMES = "img"
@@ -19,7 +19,7 @@ class VideoEntry:
     content: str = ""
     """A hash of the file, or of all images of the folder; empty if it was not read."""
     stamp: str = ""
-    """The size and time of the file. While they stay the same, so does `content`."""
+    """The size and time of the file. If no other file has them, they stand for `content`."""
     images: Mapping[str, str] = field(default_factory=dict)
     """For a folder: frame name -> a hash of that image. Some images may be missing."""
     labels: Mapping[str, str] = field(default_factory=dict)
@@ -30,6 +30,8 @@ class VideoEntry:
     """
     pixels: Mapping[str, str] = field(default_factory=dict)
     """The same keys -> the `hash_pixels` of these files, if that is known."""
+    mask_pixels: str = ""
+    """The `hash_all_pixels` of its masks, if that is known."""
     values: Mapping[str, str] = field(default_factory=dict)
     """Attribute -> a hash of its value."""
     written: str = ""
@@ -51,6 +53,12 @@ def shares_files(old: VideoEntry, new: VideoEntry, key: str) -> bool:
         return [*video.labels.get(key, "").split(), *video.pixels.get(key, "").split()]
 
     return not set(list_words(old)).isdisjoint(list_words(new))
+
+
+def list_ambiguous_stamps(stamps: Iterable[tuple[str, str]]) -> set[str]:
+    """Return the stamps that several files may have, given pairs of a stamp and its file."""
+    owners: dict[str, str] = {}
+    return {stamp for stamp, file in stamps if stamp and owners.setdefault(stamp, file) != file}
 
 
 def get_file_name(path: str) -> str:

@@ -45,11 +45,13 @@ def test_an_update_does_not_forget_a_damaged_option(store, record, capsys):
     succeed("pack clips --out s.zarr")
 
 
-def test_a_damaged_source_list_hides_neither_changes_nor_object_names(store, caplog):
+def test_a_damaged_source_list_hides_neither_changes_nor_object_names(store):
     (store / record_files.SOURCE_LIST).write_text("{}")
     source = open_source(store)
     assert "corrupt" in vp.commands.trace(store)["steps"][0]["fault"]
-    assert len(vp.VideoDataset(store)) == 2 and "cannot be compared" in caplog.text
+    with pytest.raises(DataError, match=r"cannot be compared.*allow_outdated=True"):
+        vp.VideoDataset(store)
+    assert len(vp.VideoDataset(store, allow_outdated=True)) == 2
     with pytest.raises(DataError, match="IDs of the objects"):
         read_object_names(*list_datasets(source))
 
@@ -63,11 +65,11 @@ def test_a_broken_video_does_not_make_a_part_the_whole(source, broken):
 
 
 @pytest.mark.parametrize("copy", ["c.zarr.zip", "c.h5", "c.zarr"])
-def test_a_copy_of_a_store_does_not_count_as_damaged(store, copy, trusted_hdf5, caplog):
+def test_a_copy_of_a_store_does_not_count_as_damaged(store, copy, trusted_hdf5):
     if copy.endswith(".zip"):
         shutil.make_archive("c.zarr", "zip", store)
     else:
         vp.commands.pack(store, out=copy, format="hdf5" if copy == "c.h5" else "zarr")
     source = open_source(copy)
-    assert vp.VideoDataset(copy) and "cannot be compared" not in caplog.text
+    assert vp.VideoDataset(copy)
     assert read_object_names(*list_datasets(source)) == {}

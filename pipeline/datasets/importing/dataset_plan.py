@@ -41,7 +41,7 @@ from vsodpipe.errors import DataError, UsageError
 from vsodpipe.io import archive, images
 from vsodpipe.runtime.option_fields import NONE
 from vsodpipe.runtime.progress import SilentReporter
-from vsodpipe.updates.hashes import hash_pixels
+from vsodpipe.updates.hashes import hash_all_pixels, hash_pixels
 from vsodpipe.updates.plan import UpdatePlan, compare_videos, list_moves, plan_update
 from vsodpipe.updates.recognition import has_same_frames, recognise_videos
 from vsodpipe.updates.record import MASKS, VideoEntry
@@ -100,7 +100,7 @@ def plan_import(
 
     Of the commands that find a video, the last one with masks for it or with `--masks none`
     imports it, or else the last.
-    A caller that `only_looks` trusts the stamps of video files, and decodes no label.
+    A caller that `only_looks` trusts the stamps of video files, and decodes only changed masks.
     """
     found: dict[str, FoundSource] = {}
     for finding in all_findings:
@@ -112,6 +112,7 @@ def plan_import(
     if not only_looks:
         known = {v.labels.get(key, ""): v.pixels[key] for v in recorded for key in v.pixels}
         found = {path: _add_pixels(source, known) for path, source in found.items()}
+    found = _add_mask_pixels(found, recorded, only_looks)
 
     entries = [source.entry for source in found.values()]
     recorded = older_records.adopt_paths(dataset, recorded, entries)
@@ -190,6 +191,23 @@ def _add_pixels(source: FoundSource, known: Mapping[str, str]) -> FoundSource:
         if files
     }
     return replace(source, entry=replace(source.entry, pixels=pixels))
+
+
+def _add_mask_pixels(
+    found: Mapping[str, FoundSource], recorded: Sequence[VideoEntry], only_looks: bool
+) -> dict[str, FoundSource]:
+    """Return the `found` videos with their `mask_pixels`, as far as these are needed."""
+    known = {v.labels.get(MASKS): v.mask_pixels for v in recorded if v.mask_pixels}
+    comparable = {video.content for video in recorded if video.mask_pixels}
+
+    def complete(source: FoundSource) -> FoundSource:
+        entry = source.entry
+        if not entry.labels.get(MASKS) or (only_looks and entry.content not in comparable):
+            return source
+        pixels = known.get(entry.labels[MASKS]) or hash_all_pixels(source.label_files[MASKS])
+        return replace(source, entry=replace(entry, mask_pixels=pixels))
+
+    return {path: complete(source) for path, source in found.items()}
 
 
 def plan_dataset(dataset: Path) -> UpdatePlan:

@@ -25,7 +25,7 @@ from vsodpipe.io.files import name_in_project, read_bytes, write_bytes
 from vsodpipe.io.fingerprints import compute_digests, read_time_stamp
 from vsodpipe.updates.hashes import hash_folders
 from vsodpipe.updates.recognition import has_same_frames
-from vsodpipe.updates.record import VideoEntry
+from vsodpipe.updates.record import VideoEntry, list_ambiguous_stamps
 
 _ENTRIES = TypeAdapter(list[VideoEntry])
 
@@ -80,18 +80,20 @@ def describe_found(
 ) -> list[VideoEntry]:
     """Return the entries of `videos`, without labels. Raises DataError for an unreadable file.
 
-    A file is not hashed if it has the path and stamp of a `trusted` entry. An empty file, as a
-    server has in place of a removed video, has no content.
+    A file is not hashed if it has the path of a `trusted` entry, and a stamp that only this has. An
+    empty file, as a server has in place of a removed video, has no content.
     """
     entries = _convert_folders(
         (VideoEntry(v.name, v.url, has_pattern=bool(v.pattern)) for v in videos), os.path.realpath
     )
-    contents = {(entry.path, entry.stamp): entry.content for entry in trusted}
     stamps = {
         entry.path: read_time_stamp(entry.path) or ""
         for entry, video in zip(entries, videos, strict=True)
         if not video.frames
     }
+    ambiguous = list_ambiguous_stamps((entry.stamp, entry.content) for entry in trusted)
+    ambiguous |= list_ambiguous_stamps((stamp, path) for path, stamp in stamps.items())
+    contents = {(v.path, v.stamp): v.content for v in trusted if v.stamp not in ambiguous}
     unknown = [item for item in stamps.items() if item not in contents and item[1][:2] != "0 "]
     contents |= zip(unknown, compute_digests(path for path, _ in unknown), strict=True)
     folder_hashes = iter(

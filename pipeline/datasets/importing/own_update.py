@@ -166,4 +166,6 @@ def _apply_removal(
     # A new file at the path of a deleted one is another video, unless a whole disk is missing.
     is_deleted = entry.is_absent and os.path.isdir(os.path.dirname(entry.path))
     path = vacate_path(entry.path, entry.name) if is_deleted else entry.path
-    return replace(entry, path=path, labels={}, pixels={}, written="", is_removed=True)
+    return replace(
+        entry, path=path, labels={}, pixels={}, mask_pixels="", written="", is_removed=True
+    )

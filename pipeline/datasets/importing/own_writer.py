@@ -49,7 +49,7 @@ from vsodpipe.io import video as video_files
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.runtime.python_call import spell_options
 from vsodpipe.updates.plan import is_renamed
-from vsodpipe.updates.record import VideoEntry, is_vacated
+from vsodpipe.updates.record import MASKS, VideoEntry, is_vacated
 
 
 @dataclass(frozen=True)
@@ -235,6 +235,7 @@ def _complete_entries(
                 entry,
                 labels={key: entry.labels[key] for key in keys},
                 pixels={key: entry.pixels[key] for key in keys if key in entry.pixels},
+                mask_pixels=entry.mask_pixels if MASKS in keys else "",
                 written=written,
             )
         yield replace(entry, values={})

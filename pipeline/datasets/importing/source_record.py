@@ -179,12 +179,6 @@ def _select_files_to_hash(prefix: str, entry: _FolderState) -> dict[str, str]:
     }
 
 
-def hash_record(dataset: Path) -> str:
-    """Return a hash of the recorded names and contents."""
-    values = _RECORD.dump_python(_read_record(dataset), exclude={"__all__": {"stamps", "sample"}})
-    return hashlib.sha256(json.dumps(values).encode()).hexdigest()[:16]
-
-
 def _list_new_folders(parent: Path, recorded_names: Collection[str], dataset: Path) -> list[Path]:
     """Return the unrecorded subfolders of `parent` that have files to import."""
     outputs = {os.path.realpath(path) for path in (dataset.parent, *_OUTPUT_FOLDERS)}

@@ -7,6 +7,7 @@ then has. While `hash_state` returns the same, the import would write the same a
 import os
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
+from dataclasses import replace
 from itertools import filterfalse
 from pathlib import Path
 
@@ -17,6 +18,7 @@ from vsodpipe.datasets.importing import import_record
 from vsodpipe.datasets.importing.dataset_plan import FoundSource, ImportPlan
 from vsodpipe.io.files import is_leftover
 from vsodpipe.updates.hashes import hash_texts
+from vsodpipe.updates.plan import has_same_pixels
 from vsodpipe.updates.record import MASKS
 
 
@@ -25,13 +27,19 @@ def find_unchanged(
 ) -> dict[str, str]:
     """Return name -> state, for those found videos that have their recorded state."""
     conventions = import_record.read_conventions(dataset).get(MASKS, {})
-    return {
-        video.name: video.written
-        for video in import_plan.recorded
-        if video.written and video.name in sources and video.name not in import_plan.plan.changed
-        if video.name in conventions or not video.labels.get(MASKS)
-        if video.written == hash_state(dataset, video.name, sources[video.name])
-    }
+    states = {}
+    for video in import_plan.recorded:
+        name = video.name
+        if not video.written or name not in sources or name in import_plan.plan.changed:
+            continue
+        source = before = sources[name]
+        if source.entry.labels != video.labels and has_same_pixels(video, source.entry):
+            labels = {**source.entry.labels, MASKS: video.labels[MASKS]}
+            before = replace(source, entry=replace(source.entry, labels=labels))
+        is_settled = name in conventions or not video.labels.get(MASKS)
+        if is_settled and video.written == hash_state(dataset, name, before):
+            states[name] = video.written if source is before else hash_state(dataset, name, source)
+    return states
 
 
 def hash_state(dataset: Path, name: str, source: FoundSource) -> str:

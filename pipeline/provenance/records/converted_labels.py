@@ -1,54 +1,65 @@
-"""Which export of a labelling tool a store's masks came from, and whether the export has changed.
+"""The mask images that `pack` converts from the export of a labelling tool, and keeps.
 
-`pack.sources.decoded.label_exports` converts exports to mask images, and keeps them below
-`CONVERTED_FOLDER`. EXPORT and VIDEO are hashes of the paths:
-
-    EXPORT/.sources.json          the digests of the export's files
-    EXPORT/VIDEO/.origin.json     a `LabelOrigin`
-    EXPORT/VIDEO/cat/00000.png    the masks of the video `cat`
+They lie below `CONVERTED_FOLDER`, as `EXPORT/VIDEO/cat/00000.png`, where EXPORT and VIDEO are
+hashes of the paths. Stores share these images, and a dry run writes them too. So a store is never
+compared with them, but with the user's own files.
 """
 
+import io
+import os
 from collections.abc import Iterable
 from contextlib import suppress
-from functools import cache
 from pathlib import Path
 
-from pydantic import BaseModel, ValidationError
+import numpy as np
+from PIL import Image
 
 from vsodpipe import record_files
-from vsodpipe.datasets.importing import source_record
+from vsodpipe.datasets import source_paths
+from vsodpipe.datasets.importing import mask_objects
 from vsodpipe.datasets.importing.annotations import annotation_masks
+from vsodpipe.datasets.masks import objects
 from vsodpipe.errors import DataError
 from vsodpipe.io.files import read_bytes
+from vsodpipe.io.fingerprints import compute_fingerprints
 
 CONVERTED_FOLDER = Path(record_files.SOURCES_FOLDER, ".labels", annotation_masks.FOLDER)
 """Where converted masks are kept, relative to the data root."""
+_VOID_ID = 255
+"""The entry of the palette for void pixels, as in DAVIS."""
 
 
-class LabelOrigin(BaseModel):
-    """What the masks of a video were converted from."""
+def fingerprint_export(source: str, label_files: Iterable[str] = ()) -> str:
+    """Return a hash of the names and contents of all files of a local source of masks.
 
-    version: str
-    """A hash of the export's `.sources.json` at the time of the conversion."""
-
-
-def has_changed_export(folders: Iterable[Path]) -> bool:
-    """Return whether the masks in any of some folders EXPORT/VIDEO are older than their export."""
-    read_version = cache(_read_version)
-    for folder in folders:
-        # Users may delete the converted masks after packing, so a missing record is ignored.
-        with suppress(DataError, ValidationError):
-            origin = LabelOrigin.model_validate_json(read_bytes(folder / record_files.LABEL_ORIGIN))
-            if origin.version != read_version(folder.parent):
-                return True
-    return False
+    It is empty if the source has no files, or lacks some of the `label_files` that were read.
+    """
+    files = list(source_paths.list_files(source))
+    if files and set(map(os.path.realpath, files)).issuperset(map(os.path.realpath, label_files)):
+        start = len(os.path.commonpath([source, *files]))
+        with suppress(DataError):  # the conversion reports it
+            return compute_fingerprints([{file[start:]: file for file in files}])[0]
+    return ""
 
 
-def _read_version(export: Path) -> str | None:
-    """Return the hash of `EXPORT/.sources.json`; None if the files in it were edited since."""
-    return None if source_record.list_changed(export) else source_record.hash_record(export)
+def encode_converted(mask: Path) -> bytes:
+    """Return a newly converted mask as it is kept: with a palette if it has object IDs."""
+    file = mask_objects.locate_object_ids(mask)
+    if not file.exists():
+        return read_bytes(mask)
+    ids = objects.decode_labels(file, read_bytes(file))
+    is_void = ids == mask_objects.SAVED_VOID
+    if ids[~is_void].max(initial=0) >= _VOID_ID:
+        raise DataError(
+            f"{mask.parent.name}: has {_VOID_ID} objects or more. Use vsodpipe import --own, then "
+            "pack its dataset."
+        )
+    image = Image.fromarray(np.where(is_void, _VOID_ID, ids).astype(np.uint8))
+    image.putpalette(objects.PALETTE.tobytes())
+    buffer = io.BytesIO()
+    image.save(buffer, "PNG")
+    return buffer.getvalue()
 
 
-def find_converted(mask: str) -> Path | None:
-    """Return the folder EXPORT/VIDEO of a mask file, or None if the mask was not converted."""
-    return Path(mask).parents[1] if str(CONVERTED_FOLDER) in mask else None
+def is_converted(mask: str) -> bool:
+    return str(CONVERTED_FOLDER) in mask

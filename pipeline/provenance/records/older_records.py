@@ -7,7 +7,7 @@ from pathlib import PurePath
 from vsodpipe.arrays import get_array
 from vsodpipe.io.images import sample_evenly
 from vsodpipe.provenance.records import label_checksums
-from vsodpipe.provenance.records.converted_labels import find_converted
+from vsodpipe.provenance.records.converted_labels import is_converted
 from vsodpipe.provenance.records.scanned import Frames, ScannedVideo, decompress
 from vsodpipe.store.reader import Store
 from vsodpipe.updates.hashes import hash_folders
@@ -35,7 +35,7 @@ def recall_mask_source(videos: Sequence[ScannedVideo]) -> str | None:
             continue
         first = next(filter(None, labels.list_files()["gt"]))
         mask = first if isinstance(first, str) else first[0]
-        if "://" in mask or find_converted(mask):
+        if "://" in mask or is_converted(mask):
             continue
         # The masks lie in `masks/VIDEO`, `masks/DAY/VIDEO` or `masks/VIDEO/OBJECT`.
         video_path = PurePath(video.url)

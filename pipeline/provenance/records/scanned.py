@@ -13,7 +13,7 @@ import json
 import os
 import zlib
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from itertools import accumulate, pairwise
 from typing import Any
 
@@ -198,6 +198,8 @@ class Labels:
     """`VideoEntry.labels` of the video or its whole recording. Earlier versions have none."""
     pixels: tuple[tuple[str, str], ...] = ()
     """(kind, `hash_pixels`) of the `files`."""
+    mask_pixels: str = ""
+    """`VideoEntry.mask_pixels` of the video or its whole recording."""
 
     @property
     def chosen_reading(self) -> MaskReading:
@@ -236,6 +238,11 @@ class ScannedVideo:
     """The row of `--segments`, if the video is only a part of the recording at `url`."""
     former_urls: tuple[str, ...] = ()
     """Where earlier releases have found it; see `VideoEntry.is_unchecked`."""
+    export: str = field(default="", compare=False)
+    """If its masks are converted: the `fingerprint_export` of their source when it was last read.
+
+    It only saves readers the conversion, so a new value alone is no reason to write a store.
+    """
 
     @property
     def size(self) -> Size:

@@ -32,7 +32,7 @@ _RARE_KEYS = {
     *("pattern", "object_ids", "is_filled", "has_overlap", "doubt", "shares"),
     *("options", "void_frames", "filling_values", "segment", "span", "dropped", "first_image"),
     *("has_nearest_bounds", "distortion", "times", "former_urls", "samples", "pixel_ratio"),
-    *("convention", "images", "hashes", "pixels"),
+    *("convention", "images", "hashes", "pixels", "mask_pixels", "export"),
 }
 """Fields that are written only if they are set, since every check reads the whole list."""
 

@@ -5,7 +5,7 @@ A *recording* is a video file or a folder of frames. The store has it as a whole
 
 import os
 from collections import defaultdict
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 
@@ -20,7 +20,7 @@ from vsodpipe.provenance.source_checksums import hash_file
 from vsodpipe.redaction import redact
 from vsodpipe.runtime.background import map_in_threads
 from vsodpipe.updates.hashes import hash_folders
-from vsodpipe.updates.record import VideoEntry
+from vsodpipe.updates.record import VideoEntry, list_ambiguous_stamps
 
 REMOVED_IMAGES = 16
 """The images by which a removed folder is recognised after it has gained or lost some."""
@@ -47,7 +47,12 @@ def describe_recording(videos: Sequence[ScannedVideo]) -> VideoEntry:
     # The stamp of a folder is the hash of all its images.
     content = first.stamp if first.frames.files else first.frames.content
     entry = VideoEntry(first.recording, redact(first.url), content, first.stamp, images)
-    return replace(entry, has_pattern=bool(first.pattern), is_unchecked=bool(first.former_urls))
+    return replace(
+        entry,
+        mask_pixels=first.labels.mask_pixels,
+        has_pattern=bool(first.pattern),
+        is_unchecked=bool(first.former_urls),
+    )
 
 
 def record_removal(video: ScannedVideo) -> RemovedVideo:
@@ -70,15 +75,18 @@ def describe_found(
 ) -> list[VideoEntry]:
     """Return the entries of `videos`, without labels and values.
 
-    A video file is read only if it has a new stamp, and the size of a `recorded` one that is not in
-    its place. Any other has an empty content, and so counts as another recording.
+    A video file is read only if it has a new or ambiguous stamp, and the size of a `recorded` one
+    that is not known to be in its place. Any other has an empty content, and so counts as another
+    recording.
     """
     folders = [{f.name: f.img for f in video.frames} for video in videos if video.frames]
     folder_hashes = iter(hash_folders(folders))
     with map_in_threads(_read_stamp, videos, STAMP_THREADS) as read:
         stamps = dict(zip((redact(video.url) for video in videos), read, strict=True))
-    contents = {old.path: old.content for old in recorded if stamps.get(old.path) == old.stamp}
-    sought_sizes = {_get_size(old.stamp) for old in recorded if stamps.get(old.path) != old.stamp}
+    ambiguous = find_ambiguous_stamps(recorded, stamps)
+    in_place = (old for old in recorded if stamps.get(old.path) == old.stamp)
+    contents = {old.path: old.content for old in in_place if old.stamp not in ambiguous}
+    sought_sizes = {_get_size(old.stamp) for old in recorded if old.path not in contents}
 
     entries = []
     for video in videos:
@@ -92,6 +100,15 @@ def describe_found(
                 entry = replace(entry, content=hash_file(locations.locate_file(video.url, stamp)))
         entries.append(replace(entry, stamp=stamp))
     return entries
+
+
+def find_ambiguous_stamps(recorded: Sequence[VideoEntry], stamps: Mapping[str, str]) -> set[str]:
+    """Return the stamps that tell no local video file from another. `stamps` are by found path."""
+    local = [video for video in recorded if "://" not in video.path and _is_of_file(video.stamp)]
+    known = {(video.path, video.stamp) for video in local}
+    unknown = ((stamp, path) for path, stamp in stamps.items() if (path, stamp) not in known)
+    pairs = [*((video.stamp, video.content) for video in local), *unknown]
+    return list_ambiguous_stamps(pairs) & {video.stamp for video in local}
 
 
 def list_unread(recorded: Iterable[VideoEntry], found: Iterable[VideoEntry]) -> set[str]:

@@ -30,6 +30,7 @@ from vsodpipe.provenance.records.store_record import DecodeSettings
 from vsodpipe.redaction import redact
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.updates.confirmation import describe_absent
+from vsodpipe.updates.name_patterns import spell_for_removal
 from vsodpipe.updates.record import is_vacated
 
 
@@ -88,10 +89,13 @@ def warn_of_lost_masks(
         reporter.warn(f"the new frames of {few(unlabelled)} have no masks. Name any with --masks.")
 
 
-def report_absent(url: str, names: Sequence[str], reporter: Reporter) -> None:
+def report_absent(
+    url: str, names: Sequence[str], videos: Sequence[ScannedVideo], reporter: Reporter
+) -> None:
     """Name the stored videos whose files are gone."""
     if names:
         store = redact(shorten_location(url))
+        names = spell_for_removal(names, {v.name: v.url for v in videos if not v.segment})
         reporter.say(f"note: {describe_absent(store, names, ('vsodpipe', 'pack', store))}")
 
 

@@ -17,6 +17,7 @@ from typing import Any, NamedTuple
 from vsodpipe import record_files
 from vsodpipe.attribute_table import AttributeTable
 from vsodpipe.datasets.attributes import dataset_file, matching, table_file
+from vsodpipe.datasets.discovery import settling
 from vsodpipe.datasets.discovery.found import FoundVideo, warn_of_conversion
 from vsodpipe.datasets.left_out import report_losses
 from vsodpipe.errors import DataError
@@ -59,6 +60,7 @@ from vsodpipe.pack.sources.kept_out import keep_out
 from vsodpipe.pack.writer.rows import ReadContext, RowReader
 from vsodpipe.provenance import video_places
 from vsodpipe.provenance.records import source_list
+from vsodpipe.provenance.records.converted_labels import fingerprint_export
 from vsodpipe.provenance.records.removed_videos import RemovedVideo
 from vsodpipe.provenance.records.scanned import Labels, ScannedVideo
 from vsodpipe.provenance.records.store_entries import record_removal
@@ -70,7 +72,7 @@ from vsodpipe.runtime.option_fields import NONE
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.store.settings import check_frame_count, check_video_count
 from vsodpipe.updates.name_patterns import check_removal
-from vsodpipe.updates.record import vacate_path
+from vsodpipe.updates.record import MASKS, vacate_path
 
 MAX_VIDEOS_PER_TASK = 64
 """Maximum videos that one task scans."""
@@ -175,6 +177,7 @@ class DecodedSource:
         )
 
         self._check_headers(context)
+        exports = _fingerprint_exports(self.videos)
         located, moves = self._follow_moves(context)
         videos, skipped, removed = self._collect_videos(located, moves)
         whole_videos = (video for video in (*located.stored, *videos) if not video.segment)
@@ -183,6 +186,9 @@ class DecodedSource:
         unread = _select_unread(videos, located.stored) if context.is_rebuilt else []
         failed = context.failed
         skipped += [BadVideo(v.url, failed[v.name]) for v in videos if v.name in failed]
+        for position, video in enumerate(videos):
+            if (found := (video.url, dict(video.labels.hashes).get(MASKS, ""))) in exports:
+                videos[position] = replace(video, export=exports[found])
         old_videos = {} if context.is_rebuilt else {video.name: video for video in context.stored}
         videos = [
             old_videos[video.name] if video.name in failed else video
@@ -224,7 +230,7 @@ class DecodedSource:
         if self.reviews_store:
             unlisted = (video for video in videos if video.url not in self._by_url)
             absent = [v.name for v in unlisted if v.url in self.gone_urls or v.place.is_gone]
-            checks.report_absent(context.journal.output.url, absent, context.reporter)
+            checks.report_absent(context.journal.output.url, absent, videos, context.reporter)
         return Listing(videos, skipped, is_stored, removed, moves, {v.name for v in unread})
 
     def _check_headers(self, context: ListContext[ScannedVideo]) -> None:
@@ -514,6 +520,24 @@ class DecodedSource:
 def decodes_whole_dataset(source: object) -> bool:
     """Return whether a source of any kind decodes the videos of a dataset, and no others."""
     return isinstance(source, DecodedSource) and not source.keep_unlisted
+
+
+def _fingerprint_exports(videos: Sequence[FoundVideo]) -> dict[tuple[str, str], str]:
+    """Return `ScannedVideo.export` by the URL of a video and the hash of its masks, if any."""
+    label_files: dict[str, set[str]] = {}
+    sources = {}
+    for video in videos:
+        if video.masks and video.masks.origins:
+            sources[video.url] = source = settling.find_source(video)
+            label_files.setdefault(source, set()).update(video.masks.origins.values())
+        elif len(video.searched) == 1:
+            (sources[video.url],) = video.searched
+    by_source = {source: fingerprint_export(source, files) for source, files in label_files.items()}
+    return {
+        (v.url, v.masks.original_hash if v.masks else ""): by_source[sources[v.url]]
+        for v in videos
+        if sources.get(v.url) in by_source
+    }
 
 
 def _select_unread(

@@ -6,7 +6,6 @@ these images into the data root. `provenance.records.converted_labels` describes
 """
 
 import hashlib
-import io
 import os
 import tempfile
 from collections import Counter
@@ -15,18 +14,13 @@ from dataclasses import replace
 from functools import partial
 from pathlib import Path
 
-import numpy as np
-from PIL import Image
-
-from vsodpipe import record_files
 from vsodpipe.datasets.discovery import patterns, search
 from vsodpipe.datasets.discovery.found import Convention, FileSet, FoundVideo
 from vsodpipe.datasets.discovery.mask_source import MaskRequest
-from vsodpipe.datasets.importing import mask_objects, source_record
+from vsodpipe.datasets.importing import mask_objects
 from vsodpipe.datasets.importing.annotations import annotation_masks
-from vsodpipe.datasets.masks import objects
 from vsodpipe.datasets.naming import folders
-from vsodpipe.errors import DataError, counted, few
+from vsodpipe.errors import counted, few
 from vsodpipe.io.files import (
     link_or_copy,
     name_in_project,
@@ -34,18 +28,11 @@ from vsodpipe.io.files import (
     shorten_location,
     write_bytes,
 )
-from vsodpipe.provenance.records.converted_labels import (
-    CONVERTED_FOLDER,
-    LabelOrigin,
-)
+from vsodpipe.provenance.records.converted_labels import CONVERTED_FOLDER, encode_converted
 from vsodpipe.provenance.records.mask_choices import NO_MASKS
 from vsodpipe.redaction import redact
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.updates.hashes import hash_labels
-
-USE_IMPORT = "Use vsodpipe import --own, then pack its dataset."
-_VOID_ID = 255
-"""The entry of the palette for void pixels, as in DAVIS."""
 
 
 def find_lasting_masks(
@@ -75,13 +62,11 @@ def find_lasting_masks(
         videos = discovery.find_masks(
             MaskRequest(source, work, unpack, classes, is_required, conventions)
         )
-        by_source: dict[str, list[tuple[FoundVideo, FileSet]]] = {}
-        for video in videos:
-            if video.masks is not None and _must_be_saved(video.masks):
-                by_source.setdefault(video.masks.source, []).append((video, video.masks))
-        saved_masks: dict[str, FileSet] = {}
-        for export, labelled_videos in by_source.items():
-            saved_masks |= _save_source_masks(export, labelled_videos, root, classes)
+        saved_masks = {
+            v.url: _save_video_masks(v.masks, _locate_mask_folder(v.masks.source, v, root, classes))
+            for v in videos
+            if v.masks is not None and _must_be_saved(v.masks)
+        }
     if source is None:
         _note_nearby_masks(videos, discovery.reporter)
     return [replace(v, masks=saved_masks[v.url]) if v.url in saved_masks else v for v in videos]
@@ -113,32 +98,6 @@ def _locate_mask_folder(source: str, video: FoundVideo, root: Path, classes: Seq
     """Return where a video's masks are saved: `CONVERTED_FOLDER/SOURCE_HASH/VIDEO_HASH/NAME`."""
     export = root / CONVERTED_FOLDER / _hash_path(source, root, *classes)
     return Path(os.path.abspath(export / _hash_path(video.url, root) / video.name))
-
-
-def _save_source_masks(
-    source: str,
-    labelled_videos: Sequence[tuple[FoundVideo, FileSet]],
-    root: Path,
-    classes: Sequence[str],
-) -> dict[str, FileSet]:
-    """Save the masks that videos have from one `source`, such as a labelling tool's export.
-
-    Records beside the masks have its version, so that later commands notice when it changes.
-    Returns the saved masks by the URL of their video.
-    """
-    targets = {
-        video.url: _locate_mask_folder(source, video, root, classes) for video, _ in labelled_videos
-    }
-    saved_masks = {
-        video.url: _save_video_masks(masks, targets[video.url]) for video, masks in labelled_videos
-    }
-    source_folder = next(iter(targets.values())).parents[1]  # SOURCE_HASH
-    source_paths = {path for _, masks in labelled_videos for path in masks.list_sources()}
-    source_record.scan_and_record(source_folder, sorted(source_paths))
-    origin = LabelOrigin(version=source_record.hash_record(source_folder))
-    for target in targets.values():
-        write_bytes(target.parent / record_files.LABEL_ORIGIN, origin.model_dump_json().encode())
-    return saved_masks
 
 
 def _save_video_masks(masks: FileSet, folder: Path) -> FileSet:
@@ -191,7 +150,7 @@ def _sync_mask_folder(
         stale.discard(file)
         copies[source] = str(file)
         if source in converted:
-            data = _encode_objects(mask) if has_ids else read_bytes(mask)
+            data = encode_converted(mask)
             if not file.is_file() or read_bytes(file) != data:
                 write_bytes(file, data)
         elif os.path.realpath(file) != os.path.realpath(mask):
@@ -200,17 +159,3 @@ def _sync_mask_folder(
     for file in stale:
         file.unlink()
     return copies
-
-
-def _encode_objects(mask: Path) -> bytes:
-    """Return the object IDs and void pixels of a converted mask as a PNG with a palette."""
-    file = mask_objects.locate_object_ids(mask)
-    ids = objects.decode_labels(file, read_bytes(file))
-    is_void = ids == mask_objects.SAVED_VOID
-    if ids[~is_void].max(initial=0) >= _VOID_ID:
-        raise DataError(f"{mask.parent.name}: has {_VOID_ID} objects or more. {USE_IMPORT}")
-    image = Image.fromarray(np.where(is_void, _VOID_ID, ids).astype(np.uint8))
-    image.putpalette(objects.PALETTE.tobytes())
-    buffer = io.BytesIO()
-    image.save(buffer, "PNG")
-    return buffer.getvalue()

@@ -1,13 +1,15 @@
 """Keep `Labels.hashes`, by which edited masks are noticed even if their size and time remain."""
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import replace
 
 from vsodpipe.datasets.discovery.found import FoundVideo
-from vsodpipe.datasets.found_labels import hash_found_labels
+from vsodpipe.datasets.found_labels import hash_found_labels, list_label_files
 from vsodpipe.errors import DataError
 from vsodpipe.provenance.records.scanned import Labels, ScannedVideo
+from vsodpipe.updates.hashes import hash_all_pixels
+from vsodpipe.updates.record import MASKS
 
 Hashes = tuple[tuple[str, str], ...]
 
@@ -29,7 +31,15 @@ def outdate_labels(video: ScannedVideo | None, hashes: Hashes) -> ScannedVideo |
     return replace(video, labels=replace(video.labels, stamp=""))
 
 
-def add_hashes(labels: Labels, hashes: Hashes, stored: ScannedVideo | None) -> Labels:
+def hash_mask_pixels(video: FoundVideo) -> str:
+    return hash_all_pixels(list_label_files(video).get(MASKS, ()))
+
+
+def add_hashes(
+    labels: Labels, hashes: Hashes, stored: ScannedVideo | None, hash_pixels: Callable[[], str]
+) -> Labels:
     """Return scanned `labels` with their hashes. Those of an earlier release stay as they are."""
     is_older = stored is not None and labels == stored.labels and not labels.hashes
-    return replace(labels, hashes=hashes) if hashes and not is_older else labels
+    if not hashes or is_older or hashes == labels.hashes:
+        return labels
+    return replace(labels, hashes=hashes, mask_pixels=hash_pixels())

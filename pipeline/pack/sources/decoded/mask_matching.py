@@ -34,7 +34,7 @@ from vsodpipe.pack.sources.decoded.label_reading import (
     read_labels,
     select_files,
 )
-from vsodpipe.provenance.records.converted_labels import find_converted
+from vsodpipe.provenance.records.converted_labels import is_converted
 from vsodpipe.provenance.records.scanned import Frames, Labels, ScannedVideo
 from vsodpipe.redaction import redact
 
@@ -274,7 +274,7 @@ def choose_reading(
         is_converted = (
             settings.reading_arguments
             and not earlier.classes
-            and all(find_converted(to_file_list(mask)[0]) for mask in masks)
+            and all(is_converted(to_file_list(mask)[0]) for mask in masks)
         )
         if has_names or names_classes or is_converted:
             return earlier, replace(earlier, classes=class_values.list_classes(stored.reading))

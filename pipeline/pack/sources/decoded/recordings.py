@@ -89,6 +89,10 @@ def locate_recordings(
     """Return where the `stored` and `removed` videos are among the `listed` ones."""
     known: list[RemovedVideo | ScannedVideo] = [*removed, *stored]
     stamps = {redact(video.url): video.stamp for video in known}
+    files = [VideoEntry(v.name, v.url, v.frames.content, v.stamp) for v in stored]
+    files += map(store_entries.describe_removed, removed)
+    ambiguous = store_entries.find_ambiguous_stamps(files, {v.url: v.stamp or "" for v in listed})
+    stamps = {url: stamp for url, stamp in stamps.items() if stamp not in ambiguous}
     sources = {redact(v.url): v for v in listed if not _has_stamp(v, stamps.get(redact(v.url)))}
     in_place = {redact(video.url) for video in listed} - sources.keys()
     displaced = [video for video in stored if redact(video.url) not in in_place]
@@ -108,7 +112,7 @@ def locate_recordings(
         video.name: _move_video(video, entry, sources.get(entry.path))
         for group, entry in zip(groups, entries, strict=False)
         for video in group
-        if entry.path != redact(video.url)
+        if entry.path != redact(video.url) or video.stamp in ambiguous
     }
     paths = {video: entry.path for video, entry in zip(lost, entries[len(groups) :], strict=True)}
     pairs = zip(recorded[: len(groups)], entries, strict=False)
@@ -195,8 +199,9 @@ def _move_video(video: ScannedVideo, entry: VideoEntry, source: FoundVideo | Non
             frames = replace(frames, files=compress(files))
         return replace(video, url=entry.path, frames=frames)
     moved = replace(video, url=source.url, pattern=source.pattern)
-    if not source.frames:  # the old stamp makes the scan read another recording
-        return replace(moved, stamp=entry.stamp) if entry.content == frames.content else moved
+    if not source.frames:  # a wrong stamp makes the scan read another recording
+        wrong_stamp = f"{video.stamp}?" if video.stamp == entry.stamp else video.stamp
+        return replace(moved, stamp=entry.stamp if entry.content == frames.content else wrong_stamp)
     file_by_name = {frame.name: str(frame.img) for frame in source.frames}
     files = [(name, file_by_name.get(name, "")) for name in video.list_names()]
     return replace(moved, frames=replace(frames, files=compress(files)))

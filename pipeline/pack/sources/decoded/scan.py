@@ -119,7 +119,8 @@ class Scanner:
             stored = replace(stored, frames=frames, labels=replace(stored.labels, stamp=""))
         source = replace(source, stamp=stamp)
         scanned_labels = mask_matching.scan_labels(source, frames, self.masks, stored, cached)
-        scanned_labels = label_hashes.add_hashes(scanned_labels, hashes, stored)
+        hash_pixels = partial(label_hashes.hash_mask_pixels, source)
+        scanned_labels = label_hashes.add_hashes(scanned_labels, hashes, stored, hash_pixels)
         return ScannedVideo(source.url, source.name, stamp, frames, scanned_labels, source.pattern)
 
 

@@ -5,6 +5,7 @@ The recording is indexed once, and its masks are matched once. Only the segments
 
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field, replace
+from functools import cache, partial
 from typing import Any, NamedTuple
 
 import numpy as np
@@ -110,13 +111,14 @@ class RecordingScanner:
             labels = RecordingLabels(source, frames_of[good_rows[0].segment], self.masks)
         stored_by_name = {video.name: video for video in stored}
         (hashes,) = label_hashes.hash_videos([source])
+        hash_pixels = cache(partial(label_hashes.hash_mask_pixels, source))
         for _, name, segment, _ in good_rows:
             frames = frames_of[segment]
             old = label_hashes.outdate_labels(stored_by_name.get(name), hashes)
             if old and old.frames.recording_hash not in ("", frames.recording_hash):
                 old = None  # the path holds another recording now, which must not inherit masks
             found = labels.scan_segment(frames, old, self.is_rebuilt)
-            found = label_hashes.add_hashes(found, hashes, old)
+            found = label_hashes.add_hashes(found, hashes, old, hash_pixels)
             videos.append(
                 ScannedVideo(source.url, name, stamp, frames, found, source.pattern, segment)
             )
