@@ -15,6 +15,7 @@ from vsodpipe.datasets.card import load_cards
 from vsodpipe.datasets.hints import next_step
 from vsodpipe.datasets.importing.attribute_import import AttributeImport
 from vsodpipe.datasets.importing.data_folder import lock_data_root
+from vsodpipe.datasets.importing.dataset_plan import list_gone_sources
 from vsodpipe.datasets.importing.import_record import ImportCall, is_imported
 from vsodpipe.datasets.importing.import_types import ImportedDataset, ImportSettings
 from vsodpipe.datasets.importing.official import import_dataset
@@ -23,10 +24,11 @@ from vsodpipe.datasets.lists.videos import is_list
 from vsodpipe.datasets.pixels import pixel_check, pixel_measures
 from vsodpipe.errors import UsageError, counted, few, shell, unknown
 from vsodpipe.io import images
+from vsodpipe.io.files import shorten_location
 from vsodpipe.runtime.option_fields import collect_given, format_flags, name_flag
 from vsodpipe.runtime.outcome import Outcome
 from vsodpipe.runtime.progress import Reporter
-from vsodpipe.updates.confirmation import propose_confirming
+from vsodpipe.updates.confirmation import describe_gone, propose_confirming
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -82,8 +84,10 @@ def _import_and_summarize(options: ImportOptions, root: Path, reporter: Reporter
 
     counts = {s.dataset: {"videos": s.videos, "frames": s.frames} for s in imported}
     lines = list(map(_format_line, imported))
+    if gone := list_gone_sources(root / name) if options.own else []:
+        lines[0] += f"; {describe_gone(list(map(shorten_location, gone)))}"
     if not (options.force or options.attributes or any(map(_has_changed, imported))):
-        return Outcome(counts, tuple(f"{line} (up to date)" for line in lines))
+        return Outcome(counts, tuple(line if gone else f"{line} (up to date)" for line in lines))
     for split in imported:
         if split.videos:  # the number of videos, which is 0 for still images
             _warn_of_pixels(split.folder, reporter)

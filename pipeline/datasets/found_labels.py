@@ -1,12 +1,17 @@
 """`VideoEntry.labels` of the videos that discovery has found."""
 
 from collections import defaultdict
-from collections.abc import Container, Mapping, Sequence
+from collections.abc import Container, Iterable, Mapping, Sequence
+from contextlib import suppress
 
 from vsodpipe.arrays import get_file_array
 from vsodpipe.datasets.discovery import locations, settling
-from vsodpipe.datasets.discovery.found import FileSet, FoundVideo
-from vsodpipe.errors import DataError
+from vsodpipe.datasets.discovery.found import FileSet, FoundVideo, list_masks_with_values
+from vsodpipe.datasets.masks import class_values
+from vsodpipe.datasets.masks.mask_options import MaskReading, are_values
+from vsodpipe.errors import DataError, UsageError, shell
+from vsodpipe.runtime.option_fields import format_flags
+from vsodpipe.updates.confirmation import require_own_class
 from vsodpipe.updates.hashes import hash_labels
 from vsodpipe.updates.record import MASKS
 
@@ -62,6 +67,35 @@ def drop_unread_labels(
     `recorded` has the source of each label that it has, and `read` those of the command.
     """
     return {key: files for key, files in labels.items() if files or recorded.get(key, "") in read}
+
+
+def require_same_class(
+    result: str,
+    videos: Sequence[FoundVideo],
+    reading: MaskReading,
+    earlier: Sequence[MaskReading],
+    confirmed: Iterable[str],
+) -> None:
+    """Raise UnconfirmedError if new `videos` get other classes than all `earlier` readings have.
+
+    A source may have its own if the earlier ones mean nothing in it, as in another encoding.
+    """
+    labelled = [video for video in videos if video.masks or video.has_masks]
+    if not labelled or any(set(old.classes) == set(reading.classes) for old in earlier):
+        return
+    masks = list_masks_with_values(labelled)
+    for old in earlier:
+        if set(old.classes).intersection(reading.classes) or _has_values(masks, old):
+            options = shell(*format_flags({"classes": old.classes}))
+            require_own_class(result, [video.name for video in labelled], options, confirmed)
+
+
+def _has_values(masks: Sequence[str], reading: MaskReading) -> bool:
+    with suppress(DataError, UsageError):
+        if masks and are_values(reading.classes):
+            class_values.require_inherited_class(reading, masks)
+            return True
+    return False
 
 
 def make_sharing_error(first: str, second: str, mask: str) -> DataError:

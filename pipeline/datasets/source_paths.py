@@ -2,7 +2,7 @@
 
 import glob
 import os
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 
 from vsodpipe.datasets.discovery import patterns
 
@@ -16,6 +16,17 @@ def has_any_file(source: str) -> bool:
     """Do the same, but return False for a folder whose last file was deleted."""
     files = list_files(source)
     return os.path.isfile(source) or any(os.path.basename(file)[0] != "." for file in files)
+
+
+def list_gone(sources: Iterable[str]) -> list[str]:
+    """Return the local `sources` without any file. {video} may also stand in a folder's name."""
+    return [
+        source
+        for source in dict.fromkeys(sources)
+        if source and "://" not in source
+        if not has_any_file(source)
+        if not glob.glob(glob.escape(source).replace("{video}", "*") + "/*")
+    ]
 
 
 def list_files(source: str) -> Iterator[str]:

@@ -279,17 +279,30 @@ def remove(path: Path) -> None:
         path.unlink(missing_ok=True)
 
 
-def name_in_project(path: str | Path, folder: str | Path) -> str:
-    """Return `path` relative to `folder` if both lie in the project, else as an absolute one.
+def locate_project(result: Path) -> Path | None:
+    """Return the project folder of a result, given its absolute path.
 
-    The project is the working directory, unless that is the home folder or above it.
+    That is the nearest folder above it that has `manifests`, or in which the user works. From a
+    subfolder, one works in the folder that has the result or its `datasets`. The home folder and
+    those above it are no projects.
     """
-    project = Path.cwd().resolve()
+    working, home = Path.cwd().resolve(), Path(os.path.expanduser("~")).resolve()
+    for folder in (result, *result.parents):
+        if home.is_relative_to(folder):
+            break
+        holds_result = folder == result.parent or result.is_relative_to(folder / "datasets")
+        is_in_use = folder == working or (holds_result and working.is_relative_to(folder))
+        if folder.name != "datasets" and (is_in_use or os.path.isdir(folder / "manifests")):
+            return folder
+    return None
+
+
+def name_in_project(path: str | Path, folder: str | Path) -> str:
+    """Return `path` relative to `folder` if both lie in one project, else as an absolute one."""
     real, start = Path(os.path.realpath(path)), Path(os.path.realpath(folder))
-    is_inside = real.is_relative_to(project) and start.is_relative_to(project)
-    if is_inside and not Path(os.path.expanduser("~")).resolve().is_relative_to(project):
-        return os.path.relpath(real, start)
-    return os.path.abspath(path)
+    project = locate_project(start)
+    is_inside = project is not None and real.is_relative_to(project)
+    return os.path.relpath(real, start) if is_inside else os.path.abspath(path)
 
 
 def link_or_copy(source: Path, target: Path, *, relative: bool = False) -> None:

@@ -9,12 +9,16 @@ from rich import filesize
 
 from vsodpipe.errors import counted, few, shell
 from vsodpipe.flows import shots
+from vsodpipe.io.files import shorten_location
 from vsodpipe.pack.estimate import PackEstimate
 from vsodpipe.pack.preview import UpdatePreview
+from vsodpipe.pack.sources.mapped_video import get_scan
 from vsodpipe.pack.writer.layout import ShardLayout
 from vsodpipe.pack.writer.request import PackResult
+from vsodpipe.provenance.store_plan import list_gone_sources
 from vsodpipe.runtime.progress import Reporter, format_duration
 from vsodpipe.store.settings import format_size
+from vsodpipe.updates.confirmation import describe_gone
 
 LISTED_FAULTS = 10
 """Skipped videos that the summary names; the store has all."""
@@ -50,15 +54,20 @@ def summarize_removal(url: str, update: UpdatePreview) -> Summary:
 def format_line(result: PackResult, manifest: Path | None) -> str:
     """Return what a store has, and what has changed. `manifest` was written for it, if any was."""
     layout = result.layout
+    scans = list(filter(None, map(get_scan, layout.videos)))
+    gone = list(map(shorten_location, list_gone_sources(result.path, result.metadata, scans)))
+    is_current = result.kept and not gone
     sizes = few([format_size(group.size) for group, _ in layout.groups], 3)
     parts = [
         f"{result.path}: {counted(result.frames, 'frame')} at {sizes} of "
-        f"{counted(len(layout.videos), 'video')}{' (already up to date)' if result.kept else ''}",
+        f"{counted(len(layout.videos), 'video')}{' (already up to date)' if is_current else ''}",
         f"{filesize.decimal(result.bytes)} of {', '.join(result.metadata['arrays'])}",
     ]
     added = result.added if len(result.added) < len(layout.videos) else ()
     changes = {"new": added, "changed": result.changed, "removed": result.removed}
     parts += [f"{kind}: {few(names)}" for kind, names in changes.items() if names]
+    if gone:
+        parts.append(describe_gone(gone))
     if manifest is not None and not result.kept:
         parts.append(f"wrote {manifest}")
     return "; ".join(parts)

@@ -7,6 +7,7 @@ depend on `pack`. Read `outdated` first.
     results             each result with its inputs, its changes, and the command that updates it
     store_plan          plans the update of a store, with `map_changes`, `table_changes` and
                         `segment_masks`
+    absent_masks        finds the corrected masks of a store's absent videos
     copy_changes        compares a store with its dataset, list or manifest; see `store_origin`
     manifest_changes    compares a manifest with what has decided its content
     stale_flow          compares the flow of a dataset with its frames

@@ -23,7 +23,7 @@ from vsodpipe.updates.plan import UpdatePlan
 
 def add_changed_maps(store: Store, videos: Sequence[ScannedVideo], plan: UpdatePlan) -> None:
     """Enter the changed maps into `plan`. `videos` are those of a store that has decoded them."""
-    maps = stored_maps.read_stored_maps(store.metadata)
+    maps = stored_maps.locate_stored_maps(store.url, store.metadata)
     if not maps:
         return
     # The files have the names of the recordings, also in a copy of the store.
@@ -64,18 +64,18 @@ def _open_folders(
     def list_frames(owner: str) -> Sequence[str]:
         return [frame for name in names_by_owner.get(owner, ()) for frame in store.frames(name)]
 
-    locate = Relocator(store.url).locate_argument
+    locate = Relocator(store.url).locate
     places = video_places.trace_store(store)
     key = MapName(get_array(array).key)
-    sources = {folder: list(map(locate, named)) for folder, named in stored_map.sources.items()}
+    sources = stored_map.sources
     removed = [video.relocate(locate) for video in read_removed(store.metadata)]
     folders = []
     for folder in stored_map.folders:
-        if source_paths.has_match(path := locate(folder)):
+        if source_paths.has_match(folder):
             names = stored_maps.index_names(owners, places, folder, sources, removed)
             form = RecordedFolders(stored_map.forms.get(folder, ""))
             owner = stored_maps.find_owner(owners, sources.get(folder, ()))
-            folders.append(MapFolder(key, Path(path), names, list_frames, form, owner))
+            folders.append(MapFolder(key, Path(folder), names, list_frames, form, owner))
     return folders
 
 

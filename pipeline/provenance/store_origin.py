@@ -16,7 +16,6 @@ from vsodpipe.io.files import shorten_path
 from vsodpipe.manifest import inheritance
 from vsodpipe.provenance import copy_changes
 from vsodpipe.provenance.records.mask_choices import contains
-from vsodpipe.provenance.records.relocation import Relocator
 from vsodpipe.provenance.records.segment_tables import read_tables
 from vsodpipe.provenance.records.source_arguments import read_arguments
 from vsodpipe.provenance.records.source_list import load_videos
@@ -110,7 +109,7 @@ def mirrors_folder(store: Store) -> bool:
     if not (arguments := read_arguments(store.url, store.metadata)):
         return True
     # These may have added video files, which leaves the folders of frames to the dataset.
-    videos = Relocator(store.url).locate_videos(load_videos(store.url))
+    videos = load_videos(store.url)
     folders = [video for video in videos if video.frames.files]
     are_named = (v.pattern or contains(name, v.url) for v in folders for name in arguments)
     return bool(folders) and not any(are_named)

@@ -7,13 +7,21 @@ It passes the entries of the store and of the files found to `updates.plan`. `ta
 import glob
 import os
 from collections.abc import Iterator, Mapping, Sequence
-from contextlib import suppress
+from contextlib import ExitStack, suppress
 from dataclasses import replace
 from functools import cache
 from pathlib import Path
+from typing import Any
 
 from vsodpipe.arrays import get_array
-from vsodpipe.datasets.discovery.found import FoundVideo, make_found_video, resolve_location
+from vsodpipe.datasets import source_paths
+from vsodpipe.datasets.discovery.absent_videos import MaskSearch
+from vsodpipe.datasets.discovery.found import (
+    Conventions,
+    FoundVideo,
+    make_found_video,
+    resolve_location,
+)
 from vsodpipe.datasets.discovery.locations import has_frames
 from vsodpipe.datasets.discovery.search import NOTHING_LOCAL, Discovery
 from vsodpipe.datasets.found_labels import (
@@ -25,6 +33,7 @@ from vsodpipe.datasets.found_labels import (
 from vsodpipe.errors import DataError, UsageError
 from vsodpipe.io import archive
 from vsodpipe.provenance import (
+    absent_masks,
     map_changes,
     segment_masks,
     table_changes,
@@ -42,6 +51,8 @@ from vsodpipe.provenance.records.recorded_sources import RecordedSource, list_so
 from vsodpipe.provenance.records.relocation import Relocator
 from vsodpipe.provenance.records.removed_videos import read_removed
 from vsodpipe.provenance.records.scanned import ScannedVideo
+from vsodpipe.provenance.records.source_arguments import read_arguments
+from vsodpipe.provenance.records.stored_maps import locate_stored_maps
 from vsodpipe.runtime.progress import SilentReporter
 from vsodpipe.store.reader import Store
 from vsodpipe.updates.hashes import hash_all_pixels
@@ -59,6 +70,7 @@ def plan_store(store: Store) -> UpdatePlan:
     plan = _plan_videos(store, videos) if videos else UpdatePlan()
     map_changes.add_changed_maps(store, videos, plan)
     table_changes.add_changed_rows(store, videos, plan)
+    plan.gone.extend(list_gone_sources(store.url, store.metadata, videos))
     return plan
 
 
@@ -99,10 +111,50 @@ def _plan_videos(store: Store, videos: Sequence[ScannedVideo]) -> UpdatePlan:
         if plan.changed.get(name) == (MASKS,):
             del plan.changed[name]
     absent = set(plan.absent)
+    if absent:
+        _add_corrections(store, videos, plan)
     for video in videos:  # it was absent when the reading of its masks changed
         if video.labels.convention and not video.labels.stamp and video.name not in absent:
             plan.add_change(video.name, MASKS)
     return plan
+
+
+def _add_corrections(store: Store, videos: Sequence[ScannedVideo], plan: UpdatePlan) -> None:
+    """Enter the absent videos whose masks have changed into `plan`."""
+    paths = {entry.name: entry.path for entry in plan.entries}
+    located = [replace(video, url=paths.get(video.recording, video.url)) for video in videos]
+    others = [*plan.added, *(entry.path for entry in plan.entries if entry.is_removed)]
+    choices = mask_choices.read_choices(store.url, store.metadata)
+    by_url: dict[str, list[ScannedVideo]] = {}
+    for video in located:
+        by_url.setdefault(video.url, []).append(video)
+    with ExitStack() as stack:
+
+        def peek(discovery: Discovery, search: MaskSearch, kept: Conventions) -> list[FoundVideo]:
+            return stack.enter_context(discovery.peek_masks(search.source, search.classes, kept))
+
+        for found, _ in absent_masks.find_corrections(located, others, choices, peek):
+            own, unaffected = by_url[found.url], []
+            if segments := [video for video in own if video.segment]:
+                _encode_as_kept(found)
+                unaffected = segment_masks.list_unaffected(store, segments, found)
+            for name in {video.name for video in own}.difference(unaffected):
+                plan.add_change(name, MASKS)
+
+
+def list_gone_sources(
+    url: str, metadata: Mapping[str, Any], videos: Sequence[ScannedVideo]
+) -> list[str]:
+    """Return `UpdatePlan.gone` of the store at `url`, which has decoded these `videos`."""
+    absent = [video for video in videos if video.place.is_gone]
+    sources = [
+        name
+        for name in (read_arguments(url, metadata) if absent else ())
+        if any(name == v.pattern or mask_choices.contains(name, v.url) for v in absent)
+    ]
+    sources += (video.labels.convention.source for video in videos if video.labels.convention)
+    sources += (entry.folders[0] for entry in locate_stored_maps(url, metadata).values())
+    return source_paths.list_gone(sources)
 
 
 class _SourceSearch:

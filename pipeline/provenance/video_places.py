@@ -80,7 +80,7 @@ def trace_store(store: Store, depth: int = 0) -> dict[str, VideoPlace]:
 
 def locate_decoded(store: Store) -> list[ScannedVideo]:
     """Return the videos of a store that has decoded them, at their present paths."""
-    return Relocator(store.url).locate_videos(source_list.load_videos(store.url))
+    return source_list.load_videos(store.url)
 
 
 def list_data_roots(store: Store) -> list[Path]:

@@ -79,6 +79,27 @@ def split_remedy(message: str) -> tuple[str, list[str]]:
     return start + lead, [value for flag, value in words if flag == "--confirm"]
 
 
+def require_own_class(
+    result: str, videos: Sequence[str], old: str, patterns: Iterable[str]
+) -> None:
+    """Raise UnconfirmedError for new `videos` whose `--class` differs from the `old` options."""
+    confirmed = NamePatterns(patterns)
+    if names := [name for name in videos if not confirmed.matches(name)]:
+        error = UnconfirmedError(
+            f"{result}: stays as it is, since its videos have {old}, and {few(names)} would get "
+            "other classes. Leave out --class, or first repeat the command of the earlier videos "
+            "with the new one."
+        )
+        error.videos = names
+        raise error
+
+
+def describe_gone(sources: Sequence[str]) -> str:
+    """Return the end of the line of an update that has not found some `sources`."""
+    verb = "is" if len(sources) == 1 else "are"
+    return f"keeps what it has from {few(sources)}, which {verb} gone"
+
+
 def describe_absent(result: str, names: Sequence[str], command: Sequence[object]) -> str:
     """Return the line that names absent videos, with the `command` completed to remove them."""
     words = [word for name in names[:MAX_NAMED] for word in ("--remove", name)]

@@ -48,7 +48,7 @@ class UpdatePlan:
     files: list[str] = field(default_factory=list)
     """Changed sources that are only compared as a whole, such as archives."""
     gone: list[str] = field(default_factory=list)
-    """The sources of masks and maps that are wholly gone. Their videos keep what they have."""
+    """The sources of videos, masks and maps that are wholly gone. The result keeps their data."""
 
     @property
     def is_empty(self) -> bool:

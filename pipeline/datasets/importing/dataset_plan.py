@@ -25,6 +25,7 @@ from vsodpipe.datasets.found_labels import (
     list_mask_sources,
 )
 from vsodpipe.datasets.importing import (
+    absent_masks,
     dataset_record,
     findings,
     import_record,
@@ -224,7 +225,12 @@ def plan_dataset(dataset: Path) -> UpdatePlan:
         import_plan, files = _plan_recorded(dataset, calls, recorded, Path(work_dir))
         if (followed := kept_settings.follow_videos(calls, import_plan.moves)) != calls:
             import_plan, files = _plan_recorded(dataset, followed, recorded, Path(work_dir))
-    plan = import_plan.plan
+        plan = import_plan.plan
+        corrections = list(
+            absent_masks.find_corrections(
+                dataset, plan.entries, plan.added, followed, Path(work_dir)
+            )
+        )
     if edited_tables or plan.moved or plan.replaced:
         try:
             attributes = AttributeImport(None, SilentReporter())
@@ -234,7 +240,25 @@ def plan_dataset(dataset: Path) -> UpdatePlan:
             files += edited_tables
     for name in _list_with_old_reading(dataset, import_plan):
         plan.add_change(name, MASKS)
-    return replace(plan, files=files)
+    for correction in corrections:
+        plan.add_change(correction.entry.name, MASKS)
+    return replace(plan, files=files, gone=list_gone_sources(dataset))
+
+
+def list_gone_sources(dataset: Path) -> list[str]:
+    """Return `UpdatePlan.gone` of a dataset of the user's videos."""
+    entries = dataset_record.read_entries(dataset)
+    absent = {v.name for v in entries if not (v.is_removed or os.path.exists(v.path))}
+    calls = (c for c in import_record.read_calls(dataset) if absent.intersection(c.videos or ()))
+    sources = [s for call in calls for s in call.sources if not locations.is_video_file(s)]
+    conventions = import_record.read_conventions(dataset)
+    sources += (
+        conventions[key][entry.name].source
+        for entry in entries
+        for key, files in entry.labels.items()
+        if files and entry.name in conventions.get(key, ())
+    )
+    return source_paths.list_gone(sources)
 
 
 def _list_with_old_reading(dataset: Path, import_plan: ImportPlan) -> Iterator[str]:

@@ -14,6 +14,7 @@ from vsodpipe.datasets import given_flow, user_maps
 from vsodpipe.datasets.discovery import matching, settling
 from vsodpipe.datasets.discovery.found import Convention, FoundVideo
 from vsodpipe.datasets.discovery.map_folders import MapFolder
+from vsodpipe.datasets.importing.annotations.label_targets import AbsentVideo
 from vsodpipe.datasets.importing.import_types import ImportFrame
 from vsodpipe.datasets.left_out import ArrayCount
 from vsodpipe.datasets.naming import frame_names
@@ -132,7 +133,8 @@ class FrameLabeller:
             names: The pattern of the file names in their source.
             title: The prefix of the notes.
         """
-        dropped = read_dropped_frames(video.path) if isinstance(all_frames, int) else 0
+        has_file = isinstance(all_frames, int) and not isinstance(video, AbsentVideo)
+        dropped = read_dropped_frames(video.path) if has_file else 0
         match = settling.match_files(replace(matcher, frames=all_frames, dropped=dropped), names)
         if match.notes:
             self._notes.append(f"{title}: {'; '.join(match.notes)}")

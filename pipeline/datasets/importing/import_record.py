@@ -272,6 +272,17 @@ def _dump_conventions(
     return {_CONVENTIONS_KEY: values} if values else {}
 
 
+def add_conventions(
+    folder: Path, masks: Mapping[str, Convention], object_names: Mapping[str, dict[str, int]]
+) -> None:
+    """Record how some videos have got their `masks`, if no call of `write_record` has them."""
+    record = read_json(folder / record_files.IMPORT, "Import the dataset again.")
+    record |= _dump_conventions(folder, {"gt": masks})
+    if any((all_names := {**read_object_names(folder), **object_names}).values()):
+        record["object_names"] = {video: ids for video, ids in all_names.items() if ids}
+    _write_calls(folder, record, read_calls(folder))
+
+
 def read_removed_contents(folder: Path) -> dict[str, RemovedContent]:
     """Return the contents of removed videos by name. Earlier versions recorded none."""
     with suppress(DataError, OSError, KeyError, TypeError, ValueError):

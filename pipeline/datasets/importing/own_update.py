@@ -5,17 +5,20 @@ from collections.abc import Collection, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
 
+from vsodpipe import record_files
+from vsodpipe.datasets.catalogue import data_option
 from vsodpipe.datasets.discovery import settling
 from vsodpipe.datasets.discovery.found import derive_video_name
 from vsodpipe.datasets.discovery.recognition import choose_name
-from vsodpipe.datasets.found_labels import make_sharing_error
+from vsodpipe.datasets.found_labels import make_sharing_error, require_same_class
 from vsodpipe.datasets.importing import import_record, update
+from vsodpipe.datasets.importing.absent_masks import Correction, find_corrections
 from vsodpipe.datasets.importing.attribute_import import AttributeImport, AttributeUpdate
 from vsodpipe.datasets.importing.dataset_plan import ImportPlan
 from vsodpipe.datasets.importing.import_record import ImportCall
 from vsodpipe.datasets.importing.import_types import ImportSettings
 from vsodpipe.datasets.importing.kept_settings import follow_videos
-from vsodpipe.errors import DataError
+from vsodpipe.errors import DataError, few, shell
 from vsodpipe.io.files import shorten_location
 from vsodpipe.io.text import make_name_key
 from vsodpipe.runtime.progress import Reporter
@@ -34,6 +37,7 @@ class OwnUpdate:
     attributes: AttributeUpdate
     calls: Sequence[ImportCall]
     """The earlier imports, with the paths that their videos have afterwards."""
+    corrections: Sequence[Correction] = ()
 
     @property
     def removed(self) -> set[str]:
@@ -82,7 +86,68 @@ def decide_update(
     )
     afterwards = [_apply_removal(entry, removed, returning) for entry in plan.entries]
     moves = list_moves(import_plan.recorded, afterwards)
-    return OwnUpdate(import_plan, entries, values, follow_videos(calls, moves, sources))
+    followed = follow_videos(calls, moves, sources)
+    commands = {id(s.finding): s.finding.command for s in import_plan.found.values()}.values()
+    new_calls = [ImportCall.from_settings(c.sources, c.settings) for c in commands]
+    _check_strides(dataset, import_plan, entries, calls)
+    _check_classes(dataset, import_plan, entries, calls, settings)
+
+    work_dir = dataset.parent / record_files.SOURCES_FOLDER / dataset.name
+    named = [call for call in new_calls if settings.masks or call.classes]
+    corrections = list(find_corrections(dataset, entries, (), [*followed, *named], work_dir))
+    corrected = {correction.entry.name: correction.entry for correction in corrections}
+    for name in corrected:
+        import_plan.plan.add_change(name, MASKS)
+    entries = [corrected.get(entry.name, entry) for entry in entries]
+    return OwnUpdate(import_plan, entries, values, followed, corrections)
+
+
+def _check_strides(
+    dataset: Path,
+    import_plan: ImportPlan,
+    entries: Sequence[VideoEntry],
+    calls: Sequence[ImportCall],
+) -> None:
+    """Raise DataError if the command gives some videos a stride that others would not have."""
+    old = {name: call.stride or 1 for call in calls for name in call.videos or ()}
+    kept = [entry for entry in entries if not entry.is_removed]
+    new = {
+        entry.name: import_plan.found[entry.path].finding.command.settings.require_stride()
+        for entry in kept
+        if entry.path in import_plan.found
+    }
+    strides = {stride for name, stride in new.items() if stride != old.get(name)}
+    for stride in strides - {old[v.name] for v in kept if v.name in old and v.name not in new}:
+        others = [v for v in kept if new.get(v.name, old.get(v.name, stride)) != stride]
+        if not others:
+            continue
+        command = ("vsodpipe", "import", "--own", dataset.name, "--stride", stride, "--force")
+        remedy = f"First change it for all: {shell(*command, *data_option(dataset.parent))}"
+        if absent := [entry.name for entry in others if entry.is_absent]:
+            remedy = f"Restore the file of {few(absent)}, or take it out with --remove."
+        raise DataError(
+            f"{dataset}: stays as it is, since {few([v.name for v in others])} would keep another "
+            f"stride than {stride}. {remedy}"
+        )
+
+
+def _check_classes(
+    dataset: Path,
+    import_plan: ImportPlan,
+    entries: Sequence[VideoEntry],
+    calls: Sequence[ImportCall],
+    settings: ImportSettings,
+) -> None:
+    """Raise UnconfirmedError if a further source would get another `--class` than the others."""
+    earlier = [call for call in calls if call.classes and call.videos]
+    added = set(import_plan.plan.added)
+    if settings.classes and added == import_plan.found.keys():
+        videos = [
+            replace(import_plan.found[v.path].video, name=v.name)
+            for v in entries
+            if v.path in added
+        ]
+        require_same_class(str(dataset), videos, settings, earlier, settings.confirm or ())
 
 
 def _list_with_old_class(

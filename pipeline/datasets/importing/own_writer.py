@@ -24,6 +24,7 @@ from vsodpipe.datasets.importing import (
     older_records,
     update,
 )
+from vsodpipe.datasets.importing.absent_masks import Correction
 from vsodpipe.datasets.importing.attribute_import import AttributeImport
 from vsodpipe.datasets.importing.dataset_plan import FoundSource
 from vsodpipe.datasets.importing.findings import Finding
@@ -131,6 +132,7 @@ def write_update(
     """Write the videos, attributes and record of a dataset. Return its absent videos."""
     plan = own_update.import_plan.plan
     force = any(batch.settings.force for batch in batches)
+    corrections = _pair_corrections(dataset_dir, own_update.corrections, reporter)
     sources = {v.name: list_source_files(v) for batch in batches for v in batch.videos}
     replaced = {*plan.replaced, *release_replaced(dataset_dir, sources, force, reporter)}
     kept = set() if force else set(dataset_record.list_videos(dataset_dir)) - replaced
@@ -152,6 +154,7 @@ def write_update(
         for batch, importer in zip(batches, importers, strict=True):
             returning |= importer.returning
             _record_call(dataset_dir, batch)
+        importers += (_write_corrections(batch, labels) for batch in corrections)
         attributes.write_update(own_update.attributes)
         entries = _complete_entries(dataset_dir, own_update.entries, batches)
         dataset_record.write_entries(dataset_dir, entries)
@@ -162,6 +165,38 @@ def write_update(
     pairs = zip(own_update.import_plan.recorded, plan.entries, strict=True)
     note_moved_videos([old.name for old, new in pairs if is_renamed(old, new)], reporter)
     return absent
+
+
+def _pair_corrections(
+    dataset_dir: Path, corrections: Sequence[Correction], reporter: Reporter
+) -> list[Batch]:
+    """Return a batch for the absent videos that share their settings. This writes nothing."""
+    batches = []
+    for settings in dict.fromkeys(correction.settings for correction in corrections):
+        own = [correction for correction in corrections if correction.settings == settings]
+        videos = conventions.settle_masks([c.video for c in own], dataset_dir, settings, reporter)
+        labeller = FrameLabeller({}, settings.unlabelled)
+        frames = {
+            video.name: labeller.label_decoded(
+                video, correction.length, folders.index_frames(dataset_dir / video.name / "RGB")
+            )
+            for video, correction in zip(videos, own, strict=True)
+        }
+        call = import_record.ImportCall()
+        batches.append(Batch(settings, call, {}, videos, {}, labeller, frames, names_masks=False))
+    return batches
+
+
+def _write_corrections(batch: Batch, labels: LabelFolders) -> VideoImporter:
+    dataset_dir, reporter = labels.dataset, labels.keeper.reporter
+    with reporter.task(f"import {dataset_dir.name}", len(batch.videos), "video") as counter:
+        importer = VideoImporter(batch.settings, batch.labeller, reporter, counter, labels)
+        for video in batch.videos:
+            importer.correct_masks(video, batch.frames[video.name], dataset_dir / video.name)
+            counter.advance()
+    masks = {video.name: video.convention for video in batch.videos}
+    import_record.add_conventions(dataset_dir, masks, batch.labeller.object_names)
+    return importer
 
 
 def _record_old_state(dataset_dir: Path, own_update: OwnUpdate) -> None:

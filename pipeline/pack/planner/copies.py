@@ -195,6 +195,7 @@ def plan_completion(command: PackCommand, options: PackOptions, flow_kind: Any) 
         return DecodedSource(
             dataset=options.name,
             split=None,
+            url=target.url,
             videos=listing.add_stamps(list(found.dataset_to_found_videos(files.videos))),
             settings=DecodeSettings(**vars(settings), engine=engine.fingerprint),
             get_engine=lambda: engine,

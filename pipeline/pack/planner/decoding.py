@@ -15,6 +15,7 @@ from vsodpipe.datasets.discovery import found, locations, split_folders
 from vsodpipe.datasets.discovery.recognition import clean_name
 from vsodpipe.datasets.discovery.search import Discovery
 from vsodpipe.datasets.file_model import FrameFiles
+from vsodpipe.datasets.found_labels import require_same_class
 from vsodpipe.errors import DataError, few
 from vsodpipe.pack.default_name import choose_store_name
 from vsodpipe.pack.options import PackOptions
@@ -31,8 +32,6 @@ from vsodpipe.pack.sources.decoded.watched_source import WatchedSource
 from vsodpipe.pack.transaction import destination
 from vsodpipe.provenance import readings, video_search
 from vsodpipe.provenance.records import mask_choices
-from vsodpipe.provenance.records.relocation import Relocator
-from vsodpipe.provenance.records.scanned import ScannedVideo
 from vsodpipe.provenance.records.segment_tables import read_tables
 from vsodpipe.provenance.records.source_arguments import merge_arguments, read_arguments
 from vsodpipe.provenance.records.source_list import SourceList
@@ -134,11 +133,11 @@ def _open_source(
         listed = {video.url for video in discovery.videos}
         absent_paths = [path for path in dict.fromkeys(entries.urls) if path not in listed]
         discovery = replace(discovery, absent_paths=absent_paths) if absent_paths else discovery
-    load_stored = cache(partial(_load_stored, entries, target))
+    load_stored = cache(entries.load_all if entries else list)
     moves = {} if has_tables or is_whole else mask_sources.find_moves(command, target, load_stored)
     earlier_arguments = read_arguments(target.url, target.metadata)
     stored_choices = mask_choices.follow_choices(stored_choices, earlier_arguments, moves)
-    conventions = _list_conventions(entries, target)
+    conventions = _list_conventions(entries)
     choice = command.choose_masks(target, stored_choices, conventions)
     if absent_paths and not has_tables:
         stored_choices = mask_sources.hand_over_choice(command, choice, stored_choices, load_stored)
@@ -154,6 +153,10 @@ def _open_source(
             command, choice, stored_choices, videos, load_stored, moves
         )
     review.check_classes(command, choice, stored_choices, videos)
+    if options.classes and not any(old.covers(choice.sources) for old in stored_choices):
+        earlier = [old.reading for old in stored_choices if old.reading.classes]
+        if earlier and entries and {video.url for video in videos}.isdisjoint(entries.urls):
+            require_same_class(target.url, videos, choice.reading, earlier, options.confirm)
     own_masks = (f.gt for video in videos if not video.masks for f in video.frames if f.gt)
     if is_whole and (mask := next(own_masks, None)):
         readings.check_mask_file(mask, choice.reading, target.url)
@@ -165,6 +168,8 @@ def _open_source(
     source = make_source(
         dataset=dataset,
         split=split,
+        url=target.url,
+        root=command.root,
         videos=listing.add_stamps(videos),
         masks=MaskSettings(
             is_official=is_official, for_new_masks=choice.reading, **inherited.mask_arguments
@@ -194,19 +199,15 @@ def _read_source_list(target: Target) -> SourceList | None:
     return None
 
 
-def _load_stored(entries: SourceList | None, target: Target) -> list[ScannedVideo]:
-    return Relocator(target.url).locate_videos(entries.load_all() if entries else [])
-
-
 def _list_gone_urls(unlisted: Sequence[str], names: Sequence[str]) -> set[str]:
     """Return those `unlisted` URLs that lie in the remote folders which a command has listed."""
     folders = [name for name in names if "://" in name and not locations.is_video_file(name)]
     return {url for url in unlisted if any(mask_choices.contains(f, url) for f in folders)}
 
 
-def _list_conventions(entries: SourceList | None, target: Target) -> found.Conventions:
+def _list_conventions(entries: SourceList | None) -> found.Conventions:
     """Return the convention that a store has recorded for each of its sources of masks."""
-    videos = Relocator(target.url).locate_videos(entries.sample_conventions() if entries else [])
+    videos = entries.sample_conventions() if entries else []
     return {video.labels.convention: video.url for video in videos if video.labels.convention}
 
 

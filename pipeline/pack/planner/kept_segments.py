@@ -27,7 +27,6 @@ from vsodpipe.pack.planner.command import PackCommand, Target
 from vsodpipe.pack.sources.decoded import recordings
 from vsodpipe.pack.sources.decoded.row_assignment import OpenTable
 from vsodpipe.provenance.records.mask_choices import NO_MASKS, contains
-from vsodpipe.provenance.records.relocation import Relocator
 from vsodpipe.provenance.records.segment_tables import SegmentTable, read_tables
 from vsodpipe.provenance.records.source_list import load_videos
 from vsodpipe.provenance.source_checksums import hash_file
@@ -143,7 +142,7 @@ def _recall_tables(command: PackCommand, target: Target) -> list[SegmentTable]:
     if all("://" in url or os.path.exists(url) for url in urls):
         return tables
     with suppress(DataError, UsageError):  # packing reports bad sources, and a damaged store
-        stored = Relocator(target.url).locate_videos(load_videos(target.url))
+        stored = load_videos(target.url)
         listed = PackCommand(command.options, None, SilentReporter()).discovery.videos
         moves = recordings.locate_recordings(stored, listed).moves
         return [table.follow_moves(moves) for table in tables]

@@ -50,7 +50,7 @@ from vsodpipe.provenance.records.stored_maps import (
     find_owner,
     fingerprint_folders,
     index_names,
-    read_stored_maps,
+    locate_stored_maps,
     select_videos,
 )
 from vsodpipe.provenance.source_checksums import list_paths
@@ -80,7 +80,7 @@ def add_maps(
         metadata: The metadata of the existing store, which records its earlier maps.
         reporter: Gets notes on how the files were matched.
     """
-    stored = mapped_flow.drop_replaced(read_stored_maps(metadata), source.context)
+    stored = mapped_flow.drop_replaced(locate_stored_maps(url, metadata), source.context)
     dropped_flow = set(dropped_keys).intersection(given_flow.KEYS)  # all videos have it, or none
     kept = {name: stored[name] for name in stored if get_array(name).key not in dropped_flow}
     if MapName("flow") in given or any(get_array(name).key == "flow" for name in kept):

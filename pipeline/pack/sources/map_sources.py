@@ -7,7 +7,6 @@ from typing import Any
 from vsodpipe.arrays import get_array
 from vsodpipe.datasets.discovery import patterns
 from vsodpipe.datasets.user_maps import MapName
-from vsodpipe.provenance.records.relocation import Relocator
 from vsodpipe.provenance.records.source_arguments import read_arguments
 from vsodpipe.provenance.records.stored_maps import StoredMap, select_paths, select_videos
 from vsodpipe.updates.arguments import follow_arguments, list_inner
@@ -25,12 +24,11 @@ class MapSources:
         url: str,
         metadata: Mapping[str, Any],
     ) -> None:
-        self._relocator = Relocator(url)
         self._stored = {get_array(name).key: entry for name, entry in stored.items()}
         self._named = arguments
         self._named_earlier = read_arguments(url, metadata)
         self._dropped_keys = dropped_keys
-        self._all_paths = _collect_search_paths(given, stored, self._relocator)
+        self._all_paths = _collect_search_paths(given, stored)
         self.given = {name.key: path for name, path in given.items()}
         self.paths: dict[MapName, list[str]] = {}
         """The `StoredMap.folders` of each map that the store is to have."""
@@ -40,9 +38,8 @@ class MapSources:
         """Its `StoredMap.without`, by its key."""
 
     def recall[T](self, key: str, get_values: Callable[[StoredMap], dict[str, T]]) -> dict[str, T]:
-        """Return something that a map records of its folders, by their present paths."""
-        by_folder = get_values(self._stored[key]) if key in self._stored else {}
-        return {self._relocator.locate_argument(folder): by_folder[folder] for folder in by_folder}
+        """Return something that a map records of its folders."""
+        return dict(get_values(self._stored[key])) if key in self._stored else {}
 
     def settle(self, videos: Mapping[str, object], moves: Mapping[str, str]) -> None:
         """Fill in the attributes for all `videos` of the store, some of which have new paths."""
@@ -73,8 +70,7 @@ class MapSources:
     ) -> dict[str, list[str]]:
         """Return the recorded arguments of each folder, with the new places of their videos."""
         recorded = self.recall(key, lambda entry: entry.sources)
-        locate = self._relocator.locate_argument
-        arguments = {path: list(map(locate, recorded[path])) for path in paths if path in recorded}
+        arguments = {path: recorded[path] for path in paths if path in recorded}
         commands = [*arguments.values(), *([name] for name in self._named_earlier)]
         for path, is_inner in zip(arguments, list_inner(commands) if moves else (), strict=False):
             names = arguments[path]
@@ -86,13 +82,10 @@ class MapSources:
 
 
 def _collect_search_paths(
-    given: Mapping[MapName, Path], stored: Mapping[str, StoredMap], relocator: Relocator
+    given: Mapping[MapName, Path], stored: Mapping[str, StoredMap]
 ) -> dict[MapName, list[str]]:
     """Return the folders or patterns of each map: first this command's, then the recorded ones."""
-    earlier_paths_by_key = {
-        get_array(name).key: list(map(relocator.locate_argument, entry.folders))
-        for name, entry in stored.items()
-    }
+    earlier_paths_by_key = {get_array(name).key: entry.folders for name, entry in stored.items()}
     paths_by_map = {}
     for name, folder in given.items():
         earlier_paths = earlier_paths_by_key.pop(name.key, [])

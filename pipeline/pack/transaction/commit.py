@@ -37,10 +37,12 @@ from vsodpipe.pack.writer.layout import (
 )
 from vsodpipe.pack.writer.rows import list_copied_arrays
 from vsodpipe.provenance.records import attribute_sources
+from vsodpipe.provenance.records.relocation import Relocator
 from vsodpipe.store import (
     features,
     hdf5_format,
     optional_tables,
+    pack_record,
     schema,
     shards,
     spare_metadata,
@@ -100,6 +102,8 @@ def commit_store(commit: Commit) -> None:
             stored_rows = _read_unchanged_tables(old_store, stored.layout, layout)
     notes = _collect_notes(commit, old_store)
     metadata, tables = store_metadata.describe_store(layout, commit.provenance, notes, stored_rows)
+    record = metadata[pack_record.KEY]
+    record["made"] = Relocator(commit.journal.output.url).shorten_values(record["made"])
     metadata |= commit.attribute_entries
     for key, value in commit.old_metadata.items():
         if key not in schema.OPTIONAL_KEYS:

@@ -110,7 +110,8 @@ def plan_attributes(
         of_segments=list_columns(earlier.of_segments, *(rows.table for rows in given.segments)),
         present_names=present_names,
     )
-    return AttributeUpdate(stored, new, sources, (stored, earlier) == (new, sources))
+    is_stored = (stored, earlier) == (new, sources)
+    return AttributeUpdate(stored, new, attribute_sources.shorten_paths(url, sources), is_stored)
 
 
 def _follow_renaming(

@@ -1,6 +1,5 @@
 """What a store remembers of the sources of its attributes."""
 
-import os
 from collections.abc import Mapping
 from typing import Any
 
@@ -32,6 +31,11 @@ class AttributeSources(BaseModel):
         return {RECORD_KEY: values} if values else {}
 
 
+def shorten_paths(url: str, sources: AttributeSources) -> AttributeSources:
+    """Return `sources` as the store at `url` records them."""
+    return AttributeSources.model_validate(Relocator(url).shorten_values(sources.model_dump()))
+
+
 def read_sources(url: str, metadata: Mapping[str, Any]) -> AttributeSources:
     """Return the sources of the store at `url`, with their current paths."""
     try:
@@ -40,5 +44,5 @@ def read_sources(url: str, metadata: Mapping[str, Any]) -> AttributeSources:
         return AttributeSources()
     locate = Relocator(url).locate
     for table in (*sources.tables, *sources.dataset_files):
-        table.file = locate(table.file) if os.path.isabs(table.file) else table.file
+        table.file = locate(table.file)
     return sources

@@ -50,7 +50,7 @@ def list_sources(
     """
     if type(parse_settings(metadata, url)) is not DecodeSettings:
         return []
-    videos = Relocator(url).locate_videos(load_videos(url)) if videos is None else videos
+    videos = load_videos(url) if videos is None else videos
     if tables := read_tables(url, metadata):
         return _list_segment_sources(tables, videos)
     stored_choices = mask_choices.read_choices(url, metadata)

@@ -15,6 +15,7 @@ import numpy as np
 from vsodpipe import record_files
 from vsodpipe.errors import DataError
 from vsodpipe.io.output import OutputFolder
+from vsodpipe.provenance.records.relocation import Relocator
 from vsodpipe.provenance.records.scanned import VIDEOS, ScannedVideo
 from vsodpipe.provenance.records.store_record import DecodeSettings, parse_settings
 from vsodpipe.runtime.python_call import spell_options
@@ -37,9 +38,9 @@ _RARE_KEYS = {
 """Fields that are written only if they are set, since every check reads the whole list."""
 
 
-def encode_videos(videos: Sequence[ScannedVideo]) -> bytes:
-    """Serialise `videos` as the JSON content of the source list."""
-    entries = VIDEOS.dump_python(list(videos))
+def encode_videos(videos: Sequence[ScannedVideo], url: str) -> bytes:
+    """Serialise `videos` as the JSON content of the source list of the store at `url`."""
+    entries = VIDEOS.dump_python(Relocator(url).shorten_videos(list(videos)))
     for entry in entries:
         for values in (entry, entry["frames"], entry["labels"]):
             for key in _RARE_KEYS & values.keys():
@@ -51,13 +52,14 @@ def encode_videos(videos: Sequence[ScannedVideo]) -> bytes:
 
 
 def load_videos(url: str) -> list[ScannedVideo]:
-    """Return the scanned videos of a finished store. Raises DataError if they are unreadable."""
+    """Return the videos of a finished store at their present paths. Raises DataError."""
     with _raise_as_corrupt(url):
-        return _decode_videos(OutputFolder(url).read(record_files.SOURCE_LIST) or b"")
+        return _decode_videos(OutputFolder(url).read(record_files.SOURCE_LIST) or b"", url)
 
 
-def _decode_videos(data: bytes) -> list[ScannedVideo]:
-    return VIDEOS.validate_python(json.loads(data)["attributes"]["videos"])
+def _decode_videos(data: bytes, url: str) -> list[ScannedVideo]:
+    videos = VIDEOS.validate_python(json.loads(data)["attributes"]["videos"])
+    return Relocator(url).locate_videos(videos)
 
 
 class SourceList:
@@ -72,7 +74,7 @@ class SourceList:
         self._data = OutputFolder(url).read(record_files.SOURCE_LIST) or b""
         if not _ENTRY_START.search(self._data) or not self._data.endswith(_FILE_END):
             # Another program has reformatted the JSON. Restore the spacing that the regexes expect.
-            self._data = encode_videos(load_videos(url))
+            self._data = encode_videos(load_videos(url), url)
         self._entry_offsets: list[int] = []
         """The byte at which each entry starts, and finally the end of the last entry."""
         urls = []
@@ -82,20 +84,20 @@ class SourceList:
         self._entry_offsets.append(len(self._data) - len(_FILE_END))
         with _raise_as_corrupt(url):
             # Join the raw JSON strings to an array, to decode all of them in one call.
-            self.urls: list[str] = json.loads(b"[%b]" % b",".join(urls))
+            self.urls = list(map(Relocator(url).locate, json.loads(b"[%b]" % b",".join(urls))))
             if len(urls) != len(names):
                 raise ValueError("it lists other videos than the store has")
 
     def load_all(self) -> list[ScannedVideo]:
         """Return all videos, as `load_videos` did when the list was read."""
         with _raise_as_corrupt(self._url):
-            return _decode_videos(self._data)
+            return _decode_videos(self._data, self._url)
 
     def sample_conventions(self) -> list[ScannedVideo]:
         """Return one video for each source of masks that has a recorded convention."""
         offsets = {match[0]: match.start() for match in _CONVENTION.finditer(self._data)}
         numbers = np.searchsorted(self._entry_offsets, list(offsets.values())) - 1
-        return list(map(self._load_video, numbers.tolist()))
+        return Relocator(self._url).locate_videos(list(map(self._load_video, numbers.tolist())))
 
     def _load_video(self, number: int) -> ScannedVideo:
         start, end = self._entry_offsets[number : number + 2]
@@ -105,6 +107,13 @@ class SourceList:
             if video.name != self._names[number]:
                 raise ValueError("it lists other videos than the store has")
         return video
+
+
+def has_absolute_paths(url: str) -> bool:
+    """Return whether an earlier release has recorded the absolute path of the first video."""
+    match = _ENTRY_START.search(OutputFolder(url).read(record_files.SOURCE_LIST) or b"")
+    path = json.loads(match[1]) if match else ""
+    return bool(Relocator(url).shorten_values(path) != path)
 
 
 @contextmanager

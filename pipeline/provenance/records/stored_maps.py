@@ -20,6 +20,7 @@ from vsodpipe.datasets.owners import VideoPlace
 from vsodpipe.io.fingerprints import compute_fingerprints
 from vsodpipe.io.text import make_name_key
 from vsodpipe.provenance.records.mask_choices import contains
+from vsodpipe.provenance.records.relocation import Relocator
 from vsodpipe.provenance.records.removed_videos import RemovedVideo
 from vsodpipe.provenance.records.scanned import ScannedVideo
 from vsodpipe.store import pack_record
@@ -59,6 +60,13 @@ def read_stored_maps(metadata: Mapping[str, Any]) -> dict[str, StoredMap]:
     """Return array name -> its record, for each `--map`; empty if missing or corrupt."""
     maps = pack_record.read_record(metadata).read_detail(RECORD_KEY, dict[str, StoredMap]) or {}
     return {name: entry for name, entry in maps.items() if find_array(name)}
+
+
+def locate_stored_maps(url: str, metadata: Mapping[str, Any]) -> dict[str, StoredMap]:
+    """Do the same, with the present paths of the folders of the store at `url`."""
+    locate = Relocator(url).locate_values
+    maps = read_stored_maps(metadata).items()
+    return {name: StoredMap.model_validate(locate(entry.model_dump())) for name, entry in maps}
 
 
 def index_names(

@@ -1,6 +1,7 @@
 """`LabelTargets`: the videos for which labels are rendered, with their names and sizes."""
 
 from collections.abc import Collection, Iterable, Sequence
+from dataclasses import dataclass
 from functools import cached_property
 
 from vsodpipe.datasets.discovery import locations, patterns, roboflow
@@ -9,6 +10,13 @@ from vsodpipe.datasets.discovery.video_names import VideoNames
 from vsodpipe.io import images
 from vsodpipe.io import video as video_files
 from vsodpipe.io.text import make_name_key
+
+
+@dataclass(frozen=True, slots=True)
+class AbsentVideo(FoundVideo):
+    """A video whose files are gone, with the `size` that a dataset or store knows of its frames."""
+
+    size: tuple[int, int] = (0, 0)
 
 
 class LabelTargets:
@@ -69,6 +77,8 @@ class LabelTargets:
 
     def read_size(self, video: FoundVideo) -> tuple[int, int]:
         """Return (height, width) of the frames of a video. Raises DataError if it is damaged."""
+        if isinstance(video, AbsentVideo):
+            return video.size
         if video.url not in self._sizes:
             if video.frames:
                 size = images.image_size(video.frames[0].img)

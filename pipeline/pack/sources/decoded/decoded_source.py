@@ -93,6 +93,8 @@ class DecodedSource:
 
     dataset: str
     split: str | None
+    url: str
+    """The store, relative to which the paths are recorded."""
     videos: Sequence[FoundVideo]
     settings: DecodeSettings
     get_engine: Callable[[], Engine] | None = None
@@ -200,6 +202,9 @@ class DecodedSource:
             for v in videos
         ]
         videos = cut_rule.apply_cut_rule(videos, self.settings, self._by_url, context.reporter)
+        if self.reviews_store:
+            others = [*self._by_url, *(video.url for video in removed)]
+            videos = self._correct_absent(videos, others, context)
         videos = label_arrays.complete_arrays(videos)
 
         if not self.videos and not self.unreadable:  # `pack STORE --remove` keeps the old list
@@ -232,6 +237,12 @@ class DecodedSource:
             absent = [v.name for v in unlisted if v.url in self.gone_urls or v.place.is_gone]
             checks.report_absent(context.journal.output.url, absent, videos, context.reporter)
         return Listing(videos, skipped, is_stored, removed, moves, {v.name for v in unread})
+
+    def _correct_absent(
+        self, videos: list[ScannedVideo], others: Sequence[str], context: ListContext[ScannedVideo]
+    ) -> list[ScannedVideo]:
+        """Give the absent `videos` their present masks. The videos of a dataset have no others."""
+        return videos
 
     def _check_headers(self, context: ListContext[ScannedVideo]) -> None:
         """Raise UsageError if the headers of the videos promise more frames than a store holds."""
@@ -478,7 +489,7 @@ class DecodedSource:
             skipped=listing.skipped,
             files={
                 record_files.SOURCE_LIST: source_list.encode_videos(
-                    list(map(redact_video, listing.videos))
+                    list(map(redact_video, listing.videos)), self.url
                 )
             },
         )

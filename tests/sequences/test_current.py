@@ -1,0 +1,283 @@
+"""A reader stops exactly if an update would change what it reads."""
+
+import json
+import os
+import re
+import shutil
+from contextlib import suppress
+from pathlib import Path
+
+import cv2
+import numpy as np
+import pytest
+
+import vsodpipe as vp
+from sequences.numbered import (
+    IMPORT,
+    PACK,
+    ROADS,
+    SEGMENTS,
+    move,
+    paint,
+    read_widths,
+    record,
+    save,
+    write_table,
+)
+from sequences.shell import refuse, succeed
+from vsodpipe.cli.main import main
+from vsodpipe.errors import DataError
+from vsodpipe.provenance.records import source_list
+
+OLD = {1: [2, 2, 2], 2: [4, 4, 4]}
+CORRECTED = {1: [2, 9, 2], 2: [4, 4, 4]}
+
+
+@pytest.fixture(autouse=True)
+def project(tmp_path, monkeypatch):
+    (tmp_path / "project").mkdir()
+    monkeypatch.chdir(tmp_path / "project")
+    record("a", 1), record("b", 2)
+
+
+def update(command):
+    return succeed("import --own lab" if command == IMPORT else "pack lab.zarr")
+
+
+def assert_outdated(command=PACK):
+    with pytest.raises(DataError, match=r"differs from its sources; .*a\S* \(gt\)"):
+        read_widths(command)
+
+
+def export_masks(form):
+    """Write the masks to `labels` in another form."""
+    shutil.rmtree("labels", ignore_errors=True), os.mkdir("labels")
+    files = {file: cv2.imread(str(file), 0) for file in sorted(Path("masks").glob("*/*.png"))}
+    for video in {file.parent for file in files} if form == "npy" else ():
+        np.save(f"labels/{video.name}.npy", [files[f] > 0 for f in files if f.parent == video])
+    for file, mask in files.items():
+        name, width = file.parent.name, int(mask[4].astype(bool).sum())
+        if form == "shared":
+            save(f"labels/{name}_{file.name}", mask)
+        elif form == "yolo":
+            Path("labels", name).mkdir(exist_ok=True)
+            corners = (0, 0, width / 48, 0, width / 48, 0.5, 0, 0.5)
+            Path("labels", name, f"{file.stem}.txt").write_text(f"0 {' '.join(map(str, corners))}")
+
+
+@pytest.mark.parametrize("form", ["shared", pytest.param("npy", marks=pytest.mark.slow)])
+def test_no_other_command_hides_a_corrected_mask(form):
+    pack = PACK.replace("masks masks", "masks labels")
+    export_masks(form), succeed(pack)
+    paint("a", 1, 9), export_masks(form)
+    assert_outdated()
+    succeed(f"{pack} --dry-run"), succeed(pack.replace("lab.zarr", "other.zarr"))
+    assert_outdated()
+    update(PACK)
+    assert read_widths() == CORRECTED
+
+
+@pytest.mark.slow
+def test_an_unchanged_export_is_not_converted_by_a_reader(monkeypatch):
+    export_masks("npy"), succeed(PACK.replace("masks masks", "masks labels"))
+    monkeypatch.delattr("vsodpipe.datasets.discovery.search.Discovery.peek_masks")
+    assert read_widths() == OLD
+
+
+@ROADS
+def test_masks_that_were_saved_again_stop_no_reader(command):
+    succeed(command)
+    for file in Path("masks/a").iterdir():
+        cv2.imwrite(str(file), cv2.imread(str(file)), [cv2.IMWRITE_PNG_COMPRESSION, 9])
+    assert read_widths(command) == OLD
+    assert "warning" not in update(command).text
+    paint("a", 1, 9)
+    assert_outdated(command)
+
+
+@pytest.mark.slow
+@ROADS
+def test_videos_of_equal_size_and_time_keep_their_masks(command):
+    def write_raw(name, number):
+        frame = b"FRAME\n" + bytes([round(16 + 20 * number * 219 / 255)] * 1536 + [128] * 768)
+        Path(f"clips/{name}.mp4").write_bytes(b"YUV4MPEG2 W48 H32 F10:1 C420jpeg\n" + frame * 3)
+        os.utime(f"clips/{name}.mp4", (1e9, 1e9))
+
+    write_raw("a", 1), write_raw("b", 2), succeed(command)
+    move("a", "c"), move("b", "a"), move("c", "b")
+    assert read_widths(command) == OLD
+    update(command)
+    assert read_widths(command) == OLD
+    write_raw("a", 3)
+    assert "has other frames" in refuse(command).error
+    succeed(f"{command} --confirm b")
+    assert read_widths(command) == {1: OLD[1], 3: OLD[2]}
+
+
+@pytest.mark.slow
+@ROADS
+def test_a_renamed_video_takes_its_corrected_masks(command):
+    succeed(command)
+    move("a", "c"), paint("c", 1, 9)
+    assert_outdated(command)
+    update(command)
+    assert read_widths(command) == CORRECTED
+
+
+@pytest.mark.slow
+@ROADS
+def test_one_blank_mask_does_not_tie_masks_to_a_video(command):
+    paint("a", 1, 0), paint("b", 1, 0), succeed(command)
+    for old, new in ("ac", "ba", "cb"):
+        move(old, new, "clips")
+    assert "would get other masks" in refuse(command).error
+
+
+@pytest.mark.parametrize(
+    ("command", "form"),
+    [
+        (PACK, ""),
+        (IMPORT, ""),
+        *(
+            pytest.param(command, form, marks=pytest.mark.slow)
+            for command in (PACK, IMPORT)
+            for form in ("shared", "npy", "yolo", "nearby", "one")
+        ),
+        pytest.param(PACK, "frames", marks=pytest.mark.slow),
+        pytest.param(SEGMENTS, "", marks=pytest.mark.slow),
+    ],
+)
+def test_masks_are_corrected_while_the_footage_is_archived(command, form):
+    write_table("a,0,3", "b,0,3", header="video,start_frame,end_frame")
+    if form == "frames":
+        shutil.rmtree("clips"), record("a", 1, True), record("b", 2, True)
+    export_masks(form)
+    option = "--masks labels" if form in ("shared", "npy", "yolo") else "--masks masks"
+    succeed(command.replace("--masks masks", "" if form == "nearby" else option))
+    os.rename("clips/a.mp4" if form == "one" else "clips", "../archive")
+    assert read_widths(command) == OLD
+    paint("a", 1, 9), export_masks(form)
+    assert_outdated(command)
+    update(command)
+    assert read_widths(command) == CORRECTED
+
+
+@pytest.mark.slow
+@ROADS
+def test_an_absent_video_leaves_the_masks_to_a_later_one_of_its_name(command):
+    move("a", "old/a"), move("b", "old/b"), succeed(command)
+    os.remove("clips/old/a.mp4"), record("old/a", 3), succeed(f"{command} --confirm a")
+    os.remove("clips/old/b.mp4"), record("new/b", 4), paint("old/b", 1, 9)
+    update(command)
+    assert read_widths(command) == {2: OLD[2], 3: [6] * 3, 4: [8] * 3}
+
+
+@pytest.mark.slow
+@ROADS
+@pytest.mark.parametrize("source", ["clips", "masks"])
+def test_an_update_names_a_source_that_is_gone(command, source, monkeypatch, capsys):
+    succeed(command)
+    os.rename(source, "../away")
+    line = "vsodpipe pack lab.zarr" if command == PACK else "vsodpipe import --own lab"
+    monkeypatch.setattr("sys.argv", line.split())
+    with suppress(SystemExit):
+        main()
+    said = "".join(capsys.readouterr())
+    assert f"from {source}, which is gone" in said and "up to date" not in said
+    assert read_widths(command) == OLD
+
+
+@pytest.mark.parametrize("command", [PACK, pytest.param(IMPORT, marks=pytest.mark.slow)])
+def test_a_copy_of_a_project_never_reads_from_its_original(command, monkeypatch):
+    original = Path.cwd()
+    write_table("a,1", "b,2"), shutil.copytree("masks", "depth"), os.mkdir("notebooks")
+    succeed(f"{command} --attributes t.csv --map depth=depth")
+    again = "pack ../lab.zarr" if command == PACK else "import --own lab --data ../datasets"
+    paint("b", 0, 5), monkeypatch.chdir("notebooks"), succeed(again)
+    if command == PACK:
+        texts = [file.read_text() for file in (original / "lab.zarr").rglob("zarr.json")]
+        assert str(original) not in "".join(texts)
+    shutil.copytree(original, original.with_name("copy"), ignore=shutil.ignore_patterns("clips"))
+    monkeypatch.chdir(original), paint("a", 1, 20), write_table("a,5", "b,2")
+    monkeypatch.chdir("../copy")
+    assert read_widths(command) == {1: [2, 2, 2], 2: [5, 4, 4]}
+    paint("a", 1, 9), monkeypatch.chdir("notebooks"), succeed(again), monkeypatch.chdir("..")
+    assert read_widths(command) == {1: [2, 9, 2], 2: [5, 4, 4]}
+
+
+@pytest.mark.slow
+def test_a_store_with_absolute_paths_gets_relative_ones(monkeypatch):
+    with monkeypatch.context() as patch:
+        patch.setattr("vsodpipe.provenance.records.relocation.locate_project", lambda _: None)
+        succeed(PACK)
+    files = [Path("lab.zarr/zarr.json"), Path("lab.zarr/sources/zarr.json")]
+    assert all(os.getcwd() in file.read_text() for file in files)
+    update(PACK)
+    assert not any(os.getcwd() in file.read_text() for file in files)
+    assert source_list.load_videos("lab.zarr")[0].url == os.path.abspath("clips/a.mp4")
+    assert json.loads(files[1].read_text())["attributes"]["videos"][0]["url"] == "../clips/a.mp4"
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("packed", ["manifests/split.json", "lab"])
+def test_a_store_does_not_serve_a_removed_video(packed):
+    record("c", 3), succeed(IMPORT)
+    succeed("manifest lab --hold-out \"video == 'c'\" --name split")
+    succeed(f"pack {packed} --size native")
+    store = next(s for s in Path("datasets").glob("*.zarr") if "a" in vp.Store(str(s)).videos)
+    succeed("import --own lab --remove a")
+    with pytest.raises(DataError, match="no longer has"):
+        vp.VideoDataset(store)
+    for line in succeed("trace").value["commands"]:
+        succeed(line.removeprefix("vsodpipe "))
+    assert vp.VideoDataset(store) and "a" not in vp.Store(str(store)).videos
+
+
+@pytest.mark.slow
+def test_a_store_of_a_split_loads_without_some_files_and_notices_the_others():
+    record("c", 3), succeed(IMPORT), succeed("manifest lab --where \"video != 'c'\" --name part")
+    store = succeed("pack manifests/part.json --size native").value["path"]
+    shutil.rmtree("datasets/lab/b/RGB")
+    assert len(vp.VideoDataset(store)) == 6
+    paint("a/GT", 1, 9, folder="datasets/lab")
+    with pytest.raises(DataError, match="a/gt"):
+        vp.VideoDataset(store)
+
+
+@pytest.mark.slow
+def test_a_dataset_gets_no_second_stride():
+    succeed(IMPORT)
+    os.rename("clips/a.mp4", "a.mp4")
+    assert "Restore the file of a" in refuse(f"{IMPORT} --stride 2 --force").error
+    os.rename("a.mp4", "clips/a.mp4"), record("../more/c", 3)
+    further = "import --own lab more --masks none --stride 2"
+    succeed(refuse(further).error.rpartition(": vsodpipe ")[2]), succeed(further)
+    assert {file.stem for file in Path("datasets/lab").glob("*/RGB/*.jpg")} == {"00000", "00002"}
+
+
+@pytest.mark.slow
+@ROADS
+def test_a_further_source_gets_no_other_class_unasked(command):
+    for folder, name in (("masks", "a"), ("masks", "b"), ("further", "c")):
+        for frame in range(3):
+            mask = np.full((32, 48), 7, np.uint8)
+            mask[4:9, :6], mask[4:9, 10:13] = 26, 24
+            save(f"{folder}/{name}/{frame:05d}.png", mask)
+    succeed(f"{command} --class 26")
+    record("../more/c", 3)
+    further = command.replace("clips --masks masks", "more/c.mp4 --masks further")
+    error = refuse(f"{further} --class 26 --class 24").error
+    assert "its videos have --class 26, and c would get other classes" in error
+    succeed(error.rpartition(": vsodpipe ")[2])
+    assert read_widths(command) == {1: [6] * 3, 2: [6] * 3, 3: [9] * 3}
+
+
+@pytest.mark.slow
+@ROADS
+def test_a_printed_removal_works_after_two_renamings(command):
+    record("c", 3), succeed(command)
+    move("a", "d"), move("b", "a"), succeed(command)
+    os.remove("clips/d.mp4")
+    (removal,) = re.findall(r"To remove them: vsodpipe (.*)", succeed(command).text)
+    succeed(removal)
+    assert read_widths(command).keys() == {2, 3}
