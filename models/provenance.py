@@ -94,6 +94,8 @@ class TrainingProvenance(ManifestHashes, FlowProvenance, total=False):
     """Dataset -> the image size and lossy compression of the store that it was read from."""
     has_lanes: bool
     """Whether the samples have the order of `shuffle_in_lanes`. Older runs keep theirs."""
+    skips_void: bool
+    """Set if a loss reads the void pixels. Older runs of built-in networks go on without them."""
     keeps_bars: bool
     """Whether the network was trained on frames with letterbox bars, so inference keeps them."""
     stages_from_files: list[str]
@@ -136,3 +138,13 @@ def read_run_json(run: Path) -> RunRecord:
     The content is not validated: a damaged file may not even hold a dict.
     """
     return cast(RunRecord, read_json(run / record_files.RUN))
+
+
+def find_run_checkpoint(run: Path) -> Path | None:
+    """Return the best checkpoint of a run's last stage, or the latest if it has no validation."""
+    files = [run / "checkpoints" / "last.pt"]
+    metadata = read_run_json(run) if (run / record_files.RUN).is_file() else {}
+    stages = metadata.get("stages") if isinstance(metadata, dict) else None
+    if isinstance(stages, list) and stages:
+        files.insert(0, files[0].with_name(f"{Path(str(stages[-1])).name[:200]}-best.pt"))
+    return next(filter(Path.is_file, files), None)

@@ -7,11 +7,11 @@ from typing import Any
 
 import torch
 
-from vsodpipe import models, record_files
+from vsodpipe import models
 from vsodpipe.errors import WeightsError, check_local
 from vsodpipe.io import torch_file
 from vsodpipe.io.files import replace_atomically
-from vsodpipe.models.provenance import read_run_json
+from vsodpipe.models.provenance import find_run_checkpoint
 
 SHIPPED = Path(models.networks.__path__[0])
 """The folder of the pretrained weights that come with vsodpipe, named like their networks."""
@@ -40,16 +40,9 @@ def locate(path: Path) -> Path:
     """
     check_local("checkpoint", path)
     if path.is_dir():
-        last = path / "checkpoints" / "last.pt"
-        metadata = read_run_json(path) if (path / record_files.RUN).is_file() else {}
-        stages = metadata.get("stages") if isinstance(metadata, dict) else None
-        if isinstance(stages, list) and stages:
-            best = last.with_name(f"{Path(str(stages[-1])).name[:200]}-best.pt")
-            if best.is_file():
-                return best
-        if last.is_file():
-            return last
-        raise WeightsError(f"{path} is not a run folder: expected {last}.")
+        if file := find_run_checkpoint(path):
+            return file
+        raise WeightsError(f"{path} is not a run folder: expected {path / 'checkpoints/last.pt'}.")
     shipped = SHIPPED / f"{path.name}.pt"
     if not path.exists() and str(path) == path.name and shipped.is_file():
         return shipped
