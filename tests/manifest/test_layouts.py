@@ -463,7 +463,7 @@ def test_images_of_other_sizes(
     mask(folder / "E/segmentations/b.png", 1, (8, 16))
     made = layouts_read.read_layout(folder, "a2s", Reporter())
     assert places(made) == {"E": {"a": ["E/images/a.jpg"]}}
-    assert "E: 1 image is skipped: image and mask differ in size" in capsys.readouterr().err
+    assert "E: 1 image is skipped: image and mask differ in size for b" in capsys.readouterr().err
     published(folder, "vsod/V/JPEGImages/v/1.jpg")
     mask(folder / "vsod/V/Annotations/v/1.png", 1, (8, 16))
     with pytest.raises(DataError, match="expected 16x16 like the first frame of v, got 16x8"):
