@@ -181,7 +181,9 @@ def _check_start(job: Job, resume: bool) -> None:
 def _select_data(job: Job, reporter: Reporter, resume: bool) -> list[StageData]:
     """Return the data of each stage. Raises DataError if it is outdated, or does not fit."""
     stages = [apply_training_inputs(job.model, stage) for stage in job.stages]
-    stages = [add_ignored_pixels(job.model, stage, job.source) for stage in stages]
+    is_older_run = resume and not job.ranks.run_on_main(lambda: run_provenance.skips_void(job))
+    if not is_older_run or models.is_own(job.model):  # a run keeps the loss that it began with
+        stages = [add_ignored_pixels(job.model, stage, job.source) for stage in stages]
 
     def select_all(held_out: Mapping[str, HeldOut]) -> list[StageData]:
         return [

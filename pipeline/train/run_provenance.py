@@ -28,6 +28,7 @@ from vsodpipe.models.provenance import (
     TrainingProvenance,
     VideoHashes,
     WeightsFile,
+    read_run_json,
 )
 from vsodpipe.models.recipe import Stage
 from vsodpipe.predict.flow import settings as flow_settings
@@ -86,8 +87,11 @@ def build_provenance(
 
     network_code = models.code(job.model)  # empty for a built-in network
     network_entry: TrainingProvenance = {"network": network_code} if network_code else {}
+    reads_void = any("ignore" in data.stage.data.aux_inputs for data in data_by_stage)
+    void_entry: TrainingProvenance = {"skips_void": True} if reads_void else {}
     return {
         **network_entry,
+        **void_entry,
         "manifest": _name_manifest(job),
         **build_hash_entries(job.source, job.stages),
         **flow_entries,
@@ -107,6 +111,12 @@ def build_provenance(
         "best_chosen_on": validation_videos,
         "not_validated_on": not_validated_on,
     }
+
+
+def skips_void(job: Job) -> bool:
+    """Return whether a run that has begun leaves void pixels out of its loss."""
+    is_recorded = (job.run / record_files.RUN).is_file()
+    return is_recorded and bool(read_run_json(job.run).get("skips_void"))
 
 
 def _name_manifest(job: Job) -> str:

@@ -128,7 +128,8 @@ def _replay_gradients(
     data = state.stage.data
     sample = move_to_device(batch, state.device, model, data, graphs.copy_stream)
     sample = scale_batch(sample, size, state.stage)
-    return graphs.run(backpropagate, {key: sample[key] for key in (*data.inputs, "gt", "valid")})
+    keys = (*data.inputs, *data.aux_inputs, "gt", "valid")
+    return graphs.run(backpropagate, {key: sample[key] for key in keys})
 
 
 def _compute_loss(model: str, state: TrainState, sample: Sample, epoch: int) -> Tensor:

@@ -9,6 +9,7 @@ import re
 import shlex
 from dataclasses import fields
 from pathlib import Path
+from unittest.mock import Mock
 
 import cv2
 import numpy as np
@@ -298,6 +299,21 @@ def test_void_in_the_commands_that_keep_no_reading(lab):
     assert "knows no void" not in said and "ignore for the loss: lab_train" in said
     Path("net.py").write_text(NETWORK)
     assert "knows no void" not in lab.run(f"train net.py --manifest lab_train {TRAINING}")
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("skips_void", [True, False])
+def test_a_run_resumes_with_the_loss_that_it_began_with(lab, monkeypatch, skips_void):
+    lab.add_video("a")
+    lab.run(FLOW)
+    lab.run(f"manifest lab_train {READINGS['void'][0]}")
+    command = "train dbsnet --manifest manifests/lab.json --workers 0"
+    with monkeypatch.context() as patch:
+        if not skips_void:  # as up to release 0.10
+            patch.setattr("vsodpipe.train.job.add_ignored_pixels", lambda _, stage, __: stage)
+        patch.setattr("vsodpipe.train.epoch_loop.train_step", Mock(side_effect=KeyboardInterrupt))
+        lab.run(f"{command} --stage debug --set epochs=1 --run run", code=130)
+    assert ("ignore for the loss" in lab.run(f"{command} --resume run")) == skips_void
 
 
 def test_txt_rows_come_with_a_way_to_plain_masks(lab):

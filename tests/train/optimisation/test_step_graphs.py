@@ -93,6 +93,8 @@ def train_steps(name, stage, count, device="cpu", compiled=True):
     model = models.load(name)
     batches = [make_debug_batch(stage, model.SAMPLING) | {"key": "ab"} for _ in range(count)]
     batches[4]["valid"][:] = False
+    for batch in batches if "ignore" in stage.data.aux_inputs else ():
+        batch["ignore"] = (torch.rand(batch["gt"].shape) < 0.3).to(batch["gt"].dtype)
     network = model.build(stage.network)
     state = create_state(
         network, stage, device, Distributed(), compiled=compiled, is_capturable=True
@@ -112,7 +114,7 @@ def assert_same_training(*results, tolerance=0.0):
 
 @pytest.mark.parametrize("name", slow_except(["dpa"], step_graphs.GRAPHED_NETWORKS))
 def test_replayed_steps_are_the_plain_ones(name, graphs):
-    stage = make_stage(name, "scales=[1.0,2.0]", "ema=0.5")
+    stage = make_stage(name, "scales=[1.0,2.0]", "ema=0.5", 'data.aux_inputs=["ignore"]')
     replayed = train_steps(name, stage, 6)
     assert [graph.replays for graph in graphs] == [2, 2]
     assert_same_training(replayed, train_steps(name, stage, 6, compiled=False))
