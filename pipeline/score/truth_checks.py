@@ -10,6 +10,7 @@ from vsodpipe.datasets.discovery import advice, patterns
 from vsodpipe.errors import DataError, few
 from vsodpipe.io import images
 from vsodpipe.runtime.progress import Reporter
+from vsodpipe.runtime.python_call import spell_options
 from vsodpipe.score.match_maps import Folder
 
 SAMPLED_FRAMES = 8
@@ -35,11 +36,11 @@ def check_maps(folder: Folder, reporter: Reporter) -> None:
         unmatched = sorted(by_series.keys() - set(series_of.values()))
         if names := [stem or parent.name for parent, stem in unmatched]:
             reporter.warn(f"{folder.path}: no masks, so not in the scores: {few(names)}.")
-    if _seem_swapped(folder):
+    if not folder.dataset.split.chosen_reading.masks_as and _seem_swapped(folder):
         raise DataError(
             f"{folder.path} is binary, whereas {folder.dataset.source.file} is soft like saliency "
             "maps, so the two seem to be swapped. Pass the masks as --truth. If they really are "
-            "soft, threshold them first."
+            f"soft, add {spell_options(masks_as='white')}."
         )
 
 

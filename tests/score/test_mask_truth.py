@@ -85,6 +85,8 @@ def test_soft_masks_with_binary_maps_may_be_swapped(vsodpipe, blur, is_swapped):
     assert (code, "swapped" in said) == (2 * is_swapped, is_swapped)
     if is_swapped:
         assert vsodpipe("eval", "masks", "--truth", "maps")[0] == 0
+        option = said.strip().removesuffix(".").split()[-2:]
+        assert vsodpipe("eval", "maps", "--truth", "masks", *option)[0] == 0
 
 
 def test_a_flat_folder_has_still_images_in_any_encoding(vsodpipe):
