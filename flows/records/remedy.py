@@ -4,8 +4,8 @@ from collections.abc import Collection
 from contextlib import suppress
 from pathlib import Path
 
-from vsodpipe.datasets.catalogue import data_option, data_root
-from vsodpipe.datasets.hints import flow_hints, manifest_commands, next_step
+from vsodpipe.datasets.catalogue import data_option, data_root, find
+from vsodpipe.datasets.hints import flow_hints, manifest_commands
 from vsodpipe.datasets.lists.videos import is_list
 from vsodpipe.errors import DataError, shell
 from vsodpipe.io.remote import STORE_SCHEME
@@ -60,16 +60,22 @@ def format_flow_remedy(
 
 
 def explain_unlisted_flow(dataset: str, root: str | Path, manifest: Path | None) -> str | None:
-    """Return advice if a dataset has flow images that its JSON `manifest` lacks; else None."""
-    if manifest is None or manifest.suffix != ".json" or not Path(root, dataset).is_dir():
+    """Return advice if a dataset has flow images that its `manifest` lacks; else None."""
+    if manifest is None or not has_unlisted_flow(dataset, root, manifest):
         return None
+    return f"Its flow is newer than the manifest. {manifest_commands.format_remedy(manifest)}"
+
+
+def has_unlisted_flow(dataset: str, root: str | Path, manifest: Path) -> bool:
+    """Return whether a JSON `manifest` without flow would have flow if it were written again."""
+    if manifest.suffix != ".json" or not Path(root, dataset).is_dir():
+        return False
     if "converted_by" in manifest_commands.read_head(manifest):  # its txt lists name the flow
-        return None
+        return False
     with suppress(DataError):  # `flow` will name the faulty file
-        if next_step.inspect_folder(dataset, Path(root)).flow == "images":
-            command = manifest_commands.format_command(manifest)
-            return f"Its flow is newer than the manifest. Run: {command}"
-    return None
+        videos = find(dataset, Path(root)).videos
+        return all(any(frame.flow for frame in video.frames) for video in videos)
+    return False
 
 
 def _propose_settings(dataset: str, root: Path, overridden_options: Collection[str]) -> list[str]:

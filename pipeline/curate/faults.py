@@ -64,7 +64,8 @@ class Fault:
     def describe(self) -> str:
         """Return a description in one line."""
         file = f"{self.file}: " if self.file else ""
-        return f"{self.kind}: {self.place}: {file}{self.text}. {self.remedy}".rstrip()
+        line = f"{self.kind}: {self.place}: {file}{self.text}"  # it may end with a command
+        return f"{line}. {self.remedy}" if self.remedy else line
 
 
 @dataclass(frozen=True)

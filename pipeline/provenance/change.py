@@ -4,6 +4,7 @@ from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 from typing import NamedTuple
 
+from vsodpipe.updates import remedy
 from vsodpipe.updates.plan import UpdatePlan
 
 
@@ -30,6 +31,8 @@ class Change:
     """The shell commands of the update. Empty if the result has not recorded them."""
     plan: UpdatePlan | None = None
     """The videos and keys that it concerns; None for all."""
+    lost: Sequence[str] = ()
+    """The videos that the commands remove, although the user has not asked for that."""
 
     def outdates(self, usage: Usage) -> bool:
         """Return whether the update would alter the data of `usage`."""
@@ -44,9 +47,6 @@ class Change:
         """Whether videos were added, or may have taken the place of stored ones."""
         return self.plan is not None and bool(self.plan.added or self.plan.still_fitting)
 
-
-def format_remedy(commands: Sequence[str]) -> str:
-    """Return the last sentence of a message about an outdated result."""
-    if not commands:
-        return "To update it, repeat the command that has made it."
-    return f"To update it, run: {' && '.join(commands)}"
+    def format_remedy(self, location: str) -> str:
+        """Return the end of a message about the result at `location`, which this outdates."""
+        return remedy.format_remedy(location, self.lost) if self.commands else remedy.UNRECORDED

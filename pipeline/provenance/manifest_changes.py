@@ -8,6 +8,7 @@ from pathlib import Path
 
 from vsodpipe.datasets.hints import manifest_commands
 from vsodpipe.errors import DataError, few
+from vsodpipe.flows.records.remedy import has_unlisted_flow
 from vsodpipe.manifest import freshness
 from vsodpipe.manifest.source import Source
 from vsodpipe.provenance import readings, stale_flow
@@ -19,9 +20,17 @@ from vsodpipe.updates.plan import UpdatePlan
 from vsodpipe.updates.remedy import drop_remedy
 
 
+def list_commands(dataset: Dataset) -> list[str]:
+    """Return the commands that write the manifest of a dataset again, with its options."""
+    manifest = dataset.source.manifest
+    # Earlier releases did not record the command for a list or a published layout.
+    is_recorded = manifest.made_by or manifest.converted_by or manifest.store or dataset.split.files
+    return manifest_commands.list_commands(Path(dataset.source.file)) if is_recorded else []
+
+
 def find_changes(dataset: Dataset) -> Iterator[Change]:
     """Yield why the command of a manifest would now list other frames of a dataset."""
-    rewrite = manifest_commands.list_commands(Path(dataset.source.file))
+    rewrite = list_commands(dataset)
     for frame_list in source_files.open_lists(dataset.source):
         if dataset.split.original_name in frame_list.names():
             yield from _compare_with_list(dataset, frame_list, rewrite)
@@ -33,11 +42,11 @@ def find_changes(dataset: Dataset) -> Iterator[Change]:
 
 def find_faults(dataset: Dataset) -> list[Change]:
     """Return a change if a dataset of a manifest no longer matches its files or its store."""
-    if dataset.is_remote:
+    if dataset.is_remote and not dataset.is_stored:
         return []
     source = dataset.source
     file = Path(source.file)
-    rewrite = manifest_commands.list_commands(file)
+    rewrite = list_commands(dataset)
     try:
         dataset.open_store()
         fault = freshness.find_fault(source, [dataset.name]) if dataset.is_available() else None
@@ -49,6 +58,10 @@ def find_faults(dataset: Dataset) -> list[Change]:
                 lists = (Path(frame_list.file) for frame_list in source_files.open_lists(source))
                 rewrite[:0] = (c for path in lists for c in stale_flow.list_flow_commands(path))
         return [Change(fault.reason.removeprefix(f"{file}: "), rewrite)]
+    if dataset.split.flow is None and has_unlisted_flow(
+        dataset.split.original_name, source.root, file
+    ):
+        return [Change("its flow is newer than the manifest", rewrite)]
     if any(compact.describe_grown_stores(source.manifest, file)):
         return [Change("it is still valid, but its store has videos that it lacks", rewrite)]
     return []

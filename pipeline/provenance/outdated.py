@@ -12,8 +12,8 @@ from vsodpipe.arrays import find_array
 from vsodpipe.errors import DataError, UsageError
 from vsodpipe.manifest import freshness
 from vsodpipe.provenance import stale_flow
-from vsodpipe.provenance.change import Change, Usage, format_remedy
-from vsodpipe.provenance.results import Result, ResultGraph, list_updates
+from vsodpipe.provenance.change import Change, Usage
+from vsodpipe.provenance.results import Result, ResultGraph
 from vsodpipe.resolve.dataset import Dataset
 from vsodpipe.runtime.python_call import spell_options
 from vsodpipe.store.reader import Store
@@ -34,7 +34,7 @@ def require_current(
     allow_outdated: bool,
     unused: Container[tuple[str, str]] = (),
 ) -> None:
-    """Raise DataError, with the commands of the update, if data in use has changed at its source.
+    """Raise DataError, with the command `update`, if data in use has changed at its source.
 
     Args:
         datasets: The data that is about to be read.
@@ -71,11 +71,11 @@ def _check_sources(
         changes.append((graph.open_frames(data), deletion, usage))
     for changed, change, changed_usage in changes:
         if change.outdates(changed_usage):
-            remedy = format_remedy(list_updates(result))
+            remedy = change.format_remedy(result.location)
             raise DataError(f"{changed.location}: {change.reason}. {offer}{remedy}")
     for changed, change, _ in changes:
         if change.has_new_videos:
-            warn(f"{changed.location}: {change.reason}. {format_remedy(change.commands)}")
+            warn(f"{changed.location}: {change.reason}. {change.format_remedy(result.location)}")
 
 
 def _walk_changes(

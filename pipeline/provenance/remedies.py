@@ -1,7 +1,7 @@
 """The advice in messages about a store that is missing, outdated, or lacks a kind of flow.
 
 `resolve.choice` finds out why a store cannot serve a dataset. The functions here turn that reason
-into text with a `vsodpipe pack` command that the user can run as printed. They change no file.
+into text with a command that the user can run as printed. They change no file.
 
 - Missing or outdated store: `require_store`, which uses `explain_refusal`.
 - Missing flow: `propose_vectors` and `explain_missing_backward_flow`.
@@ -22,7 +22,7 @@ from vsodpipe.io.files import shorten_location, shorten_path
 from vsodpipe.manifest import inheritance
 from vsodpipe.provenance.records.removed_videos import list_removed_names
 from vsodpipe.provenance.records.store_record import has_computed_flow, read_metadata
-from vsodpipe.provenance.results import ResultGraph, list_updates
+from vsodpipe.provenance.results import ResultGraph, find_updates
 from vsodpipe.resolve.choice import Candidate, StoreChoice
 from vsodpipe.resolve.dataset import Dataset
 from vsodpipe.resolve.differences import Difference, Kind, is_decoded
@@ -30,6 +30,7 @@ from vsodpipe.resolve.store_inputs import has_vector_files
 from vsodpipe.runtime.python_call import name_option, spell_options
 from vsodpipe.store import schema
 from vsodpipe.store.reader import Store
+from vsodpipe.updates.remedy import format_remedy
 
 
 def _format_pack(name: object, root: str | Path, **options: Any) -> str:
@@ -60,10 +61,10 @@ def explain_refusal(refused: Candidate, dataset: Dataset) -> str:
     ):
         names = few(sorted(removed))
         remedy = f"--remove has taken out {names}. To read it, name it in place of {dataset.name}."
-    else:
-        # A store that fits its own sources was packed with other options than the manifest has.
-        commands = list_updates(ResultGraph().open(store))
-        remedy = f"Run: {' && '.join(commands) or _format_manifest_pack(dataset)}"
+    elif any(update.commands for update in find_updates([ResultGraph().open(store)]).values()):
+        remedy = format_remedy(store.url)
+    else:  # it fits its own sources, but was packed with other options than the manifest has
+        remedy = f"Run: {_format_manifest_pack(dataset)}"
     return f"{shorten_location(store.url)}: {difference}. {remedy}"
 
 

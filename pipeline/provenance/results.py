@@ -3,7 +3,7 @@
     user's files -> imported dataset with its flow -> manifest -> store -> manifest -> copy
 
 A `Result` knows its `inputs`, how it differs from them, and the commands that update it.
-`list_updates` puts these commands in order, for `trace` and for the error of `require_current`.
+`find_updates` puts these commands in order, which `trace` prints and `update` runs.
 """
 
 import os
@@ -31,6 +31,7 @@ from vsodpipe.resolve.names import open_source
 from vsodpipe.store.reader import Store
 from vsodpipe.store.updates import UnfinishedUpdateError
 from vsodpipe.store.view import StoreView
+from vsodpipe.updates.confirmation import describe_gone
 from vsodpipe.updates.plan import UpdatePlan
 from vsodpipe.updates.remedy import drop_remedy
 
@@ -85,6 +86,8 @@ class Result:
             details += self._list_contents()
             if self.plan.absent and self.plan.is_empty:
                 details.append(f"without the sources of {few(self.plan.absent)}")
+            if self.plan.gone and self.plan.is_empty:
+                details.append(describe_gone(list(map(shorten_location, self.plan.gone))))
         return ", ".join(details)
 
     def _list_contents(self) -> list[str]:
@@ -108,10 +111,10 @@ class FolderResult(Result):
     def changes(self) -> Sequence[Change]:
         if (update := import_commands.explain_update(self.folder, self.plan)) is None:
             return ()
-        reason, commands = update
+        reason, commands, lost = update
         if commands and (self.plan.added or self.plan.list_outdated(keys=())):  # new frames
             commands += stale_flow.list_flow_commands(self.folder)
-        return [Change(reason, commands, self.plan)]
+        return [Change(reason, commands, self.plan, lost)]
 
     @cached_property
     def faults(self) -> Sequence[Change]:
@@ -158,7 +161,7 @@ class ManifestResult(Result):
             store = self.inputs[0].store
             if is_decoded(store) and manifest.name == store.dataset:  # `pack` has written it
                 return self.inputs[0].commands
-        return manifest_commands.list_commands(Path(self.source.file))
+        return manifest_changes.list_commands(self.dataset)
 
     def trace_usage(self, usage: Usage) -> Usage:
         if keys := manifest_changes.list_selecting_keys(self.dataset):
@@ -317,17 +320,13 @@ def find_updates(results: Iterable[Result]) -> dict[Result, Change]:
         try:
             if changes := [*result.changes, *result.faults] or _follow_inputs(result, updates):
                 reasons = dict.fromkeys(change.reason for change in changes)
-                updates[result] = Change("; ".join(reasons), join_commands(changes))
+                lost = [video for change in changes for video in change.lost]
+                updates[result] = Change("; ".join(reasons), join_commands(changes), lost=lost)
         except UnfinishedUpdateError as error:
             updates[result] = Change("an update was interrupted", [_format_pack(error.url)])
         except VsodpipeError as error:
             updates[result] = Change(drop_remedy(str(error)), ())
     return updates
-
-
-def list_updates(result: Result) -> list[str]:
-    """Return the commands that bring a result up to date, with those of its inputs."""
-    return join_commands(find_updates([result]).values())
 
 
 def join_commands(changes: Iterable[Change]) -> list[str]:

@@ -29,7 +29,7 @@ from vsodpipe.manifest import hashing
 from vsodpipe.manifest.schema import MANIFEST_SUFFIXES
 from vsodpipe.manifest.source import Source
 from vsodpipe.provenance import results
-from vsodpipe.provenance.change import Change, format_remedy
+from vsodpipe.provenance.change import Change
 from vsodpipe.report.training_data import inspect_stage_data
 from vsodpipe.resolve.dataset import Dataset, list_datasets
 from vsodpipe.resolve.names import is_store, open_source
@@ -38,6 +38,7 @@ from vsodpipe.score.map_records import VECTOR_INPUT, get_details, get_settings
 from vsodpipe.score.metrics.table import METRICS
 from vsodpipe.score.results import EvalResult
 from vsodpipe.store.reader import Store
+from vsodpipe.updates.remedy import UNRECORDED
 
 
 @dataclass(frozen=True)
@@ -90,8 +91,11 @@ def trace_provenance(path: Path | str) -> Status:
         if isinstance(finding, Step):
             steps.append(finding)
             continue
-        is_manifest = isinstance(finding, Path) and finding.is_file()
-        for result in graph.open_manifest(finding) if is_manifest else [graph.open(finding)]:
+        if isinstance(finding, Path) and finding.is_file():
+            opened = graph.open_manifest(finding)
+        else:
+            opened = [graph.open(finding)]
+        for result in opened:
             parts = results.sort_inputs_first([result])
             compared += parts
             updates |= results.find_updates(parts)
@@ -132,7 +136,7 @@ def explain_update(update: Change | None) -> str | None:
     if update is None:
         return None
     has_remedy = update.commands or update.reason.endswith(".")  # as an error has
-    return update.reason if has_remedy else f"{update.reason}. {format_remedy(())}"
+    return update.reason if has_remedy else f"{update.reason}. {UNRECORDED}"
 
 
 def _trace_path(path: Path) -> Iterator[Finding]:

@@ -423,8 +423,7 @@ class Dataset:
         if size is not None and values.shape[:2] != size and not self.is_stored:
             remedy = "Give all files of the video one size."
             if self.source.local_file:
-                rewrite = freshness.format_remedy(self.source, self.split)
-                remedy += f" Then write the manifest again. {rewrite}"
+                remedy += f" The manifest is then outdated. {freshness.format_remedy(self.source)}"
             like = f"as in {self.source.file}"
             images.check_size(self.locate_file(relative), values.shape[:2], size, like, remedy)
         return values

@@ -17,6 +17,7 @@ from vsodpipe.manifest.arguments import SelectionArguments, read_arguments
 from vsodpipe.manifest.schema import CompactSplit, Split
 from vsodpipe.manifest.source import Source
 from vsodpipe.store.reader import Store
+from vsodpipe.updates.remedy import format_update
 
 
 def open_listed(source: Source, split: Split, open_url: Callable[[str], Store] = Store) -> Store:
@@ -34,12 +35,9 @@ def check_videos(
 ) -> None:
     """Raise DataError if `describe_changes` finds any. `file` is the manifest, if it is local."""
     if changes := describe_changes(store, fingerprint, split):
-        remedy = "Write that again, with the same vsodpipe manifest or vsodpipe pack command."
-        if file is not None and (command := manifest_commands.format_command(file)):
-            remedy = f"Run: {command}"
         raise DataError(
             f"{store.url}: has changed since {file or 'its manifest'} was written: {changes}. "
-            f"{remedy}"
+            f"{manifest_commands.format_remedy(file)}"
         )
 
 
@@ -90,8 +88,8 @@ def describe_unlisted(
     if not unlisted:
         return ""
     location = shorten_location(store.url)
-    command = "" if "://" in str(file) else manifest_commands.format_command(Path(file))
-    command = command or shell("vsodpipe", "manifest", location)
+    is_recorded = "://" not in str(file) and manifest_commands.list_commands(Path(file))
+    command = format_update(file) if is_recorded else shell("vsodpipe", "manifest", location)
     has_selected_input = any(map(read_arguments, arguments.list_input_manifests()))
     if arguments.where or arguments.sample or has_selected_input:  # only the command can tell
         return f"{location} was updated since {file} was selected. To select again, run: {command}"

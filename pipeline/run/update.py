@@ -6,18 +6,18 @@ work, such as a video that has left a selection, so the plan is made again until
 
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
-from itertools import pairwise
 
 from vsodpipe.errors import DataError, UsageError, few, split_shell
+from vsodpipe.io.files import shorten_location
 from vsodpipe.provenance.change import Change
 from vsodpipe.provenance.results import Result, sort_inputs_first
 from vsodpipe.report import status as project_status
 from vsodpipe.report.trace import Status, explain_update, trace_provenance
 from vsodpipe.runtime.outcome import Outcome
 from vsodpipe.runtime.progress import Reporter
-from vsodpipe.updates.confirmation import split_remedy
+from vsodpipe.updates.confirmation import describe_gone, split_remedy
 from vsodpipe.updates.name_patterns import NamePatterns
-from vsodpipe.updates.remedy import format_update
+from vsodpipe.updates.remedy import format_remedy, format_update
 
 RunCommand = Callable[[Sequence[str]], None]
 """Runs the words after `vsodpipe`, and prints their summary."""
@@ -89,24 +89,24 @@ class _Updater:
             self._tried.add(attempt)
             self.errors.pop(result.location, None)
             try:
+                self._require_confirmed_removal(result, change)
                 for command in change.commands:
                     if command not in self.finished[start:]:
-                        self._run_confirmed(split_shell(command)[1:], result, change)
+                        self._run_confirmed(split_shell(command)[1:])
                         self.finished.append(command)
             except (DataError, UsageError) as error:
                 self.errors[result.location] = self._reword_error(str(error))
         return len(self.finished) > start
 
-    def _run_confirmed(self, words: Sequence[str], result: Result, change: Change) -> None:
-        """Run a command, with `--confirm` if it asks for that. Others would restore such videos."""
+    def _require_confirmed_removal(self, result: Result, change: Change) -> None:
+        """Raise DataError for lost videos that are not confirmed: their disk may be unmounted."""
         confirmed = NamePatterns(self._options.confirm)
-        removed = [video for flag, video in pairwise(words) if flag == "--remove"]
-        lost = [video for video in removed if not confirmed.matches(video)]
-        if lost and words[0] == "import":  # their disk may only be unmounted
-            raise DataError(
-                f"{result.location}: {change.reason}. Restore these files, or give up the videos "
-                f"with their masks and flow: {self._format_confirming(lost)}"
-            )
+        if lost := [video for video in change.lost if not confirmed.matches(video)]:
+            remedy = format_remedy(self._options.path, [*self._options.confirm, *lost])
+            raise DataError(f"{result.location}: {change.reason}. {remedy}")
+
+    def _run_confirmed(self, words: Sequence[str]) -> None:
+        """Run a command, with `--confirm` only if it asks for it: that also restores videos."""
         try:
             self._run_command(words)
         except DataError as error:
@@ -117,12 +117,8 @@ class _Updater:
     def _reword_error(self, message: str) -> str:
         """Return the error of a command, with `update` as the command that confirms videos."""
         start, videos = split_remedy(message)
-        return start + self._format_confirming(videos) if videos else message
-
-    def _format_confirming(self, videos: Sequence[str]) -> str:
-        patterns = dict.fromkeys([*self._options.confirm, *videos])
-        words = (word for pattern in patterns for word in ("--confirm", pattern))
-        return format_update(self._options.path, *words)
+        confirmed = list(dict.fromkeys([*self._options.confirm, *videos]))
+        return start + format_update(self._options.path, confirmed) if videos else message
 
 
 def _has_failed_input(result: Result, errors: Mapping[str, str]) -> bool:
@@ -141,10 +137,15 @@ def _explain_updates(updates: Mapping[Result, Change], errors: Mapping[str, str]
 
 
 def _summarize(path: str | None, status: Status, has_updated: bool) -> str:
-    """Return the last line, which names the videos that could not be compared with a source."""
-    absent = [f"{r.location} keeps {few(r.plan.absent)}" for r in status.results if r.plan.absent]
-    if absent:
-        start = "updated" if has_updated else "nothing to update"
-        return f"{start}; {', and '.join(absent)}, whose sources are gone"
+    """Return the last line, which names the sources that are gone, and so were not compared."""
+    kept = [
+        f"{result.location} {describe_gone([*map(shorten_location, plan.gone)])}"
+        if plan.gone
+        else f"{result.location} keeps {few(plan.absent)}, whose sources are gone"
+        for result in status.results
+        if (plan := result.plan).gone or plan.absent
+    ]
+    if kept:
+        return "; ".join(["updated" if has_updated else "nothing to update", *kept])
     subject = "the project" if path is None else f"the data of {path}"
     return f"{subject} is {'now ' if has_updated else ''}up to date"

@@ -114,4 +114,4 @@ def test_a_manifest_that_is_older_than_the_flow_needs_no_new_flow(vsodpipe, data
     vsodpipe("manifest")
     shutil.copytree(flow_once, data_root, dirs_exist_ok=True)
     _, _, err = vsodpipe("export", "manifests/tiny.json", "--layout", "dpa", "--out", "out")
-    assert err.endswith("Run: vsodpipe manifest tiny\n") and "vsodpipe flow" not in err
+    assert err.endswith("run: vsodpipe update manifests/tiny.json\n") and "vsodpipe flow" not in err

@@ -220,7 +220,7 @@ def test_flow_of_other_frames(source: Source) -> None:
     frame = Path(source.path("TINY_train/cube/RGB/9.jpg"))
     frame.write_bytes(frame.with_name("10.jpg").read_bytes())
     line = the_one(checked(source, quick=True), "outdated")
-    assert "the flow of TINY_train/cube was made from other frames. Run: vsodpipe flow" in line
+    assert "the flow of TINY_train/cube was made from other frames. To update it, run:" in line
 
 
 def test_flow_on_some_frames(source: Source) -> None:

@@ -50,7 +50,7 @@ def test_masks_corrected_into_another_kind(source: Source, vsodpipe: Run) -> Non
     for frame in source.manifest.datasets[1].videos[0].frames:
         mask = Path(source.path(str(frame.gt)))
         mask.write_bytes(images.encode_png(images.read_image(mask)[..., 0] // 255))
-    words = r"masks of TINY_test are .* now, not white on black as it says. Run: vsodpipe manifest"
+    words = r"masks of TINY_test are .* now, not white on black as it says. .*vsodpipe update"
     with pytest.raises(DataError, match=words):
         freshness.check_up_to_date(source)
 
@@ -69,7 +69,7 @@ def test_added_and_deleted_files(source: Source, vsodpipe: Run, change: str) -> 
         shutil.copy(folder / "RGB/00001.png", folder / "RGB/00005.png")
     else:
         shutil.copytree(folder, folder.with_name("coin"))
-    with pytest.raises(DataError, match=r"of TINY_test were added.*Run: vsodpipe manifest tiny"):
+    with pytest.raises(DataError, match=r"of TINY_test were added.*vsodpipe update .*tiny.json"):
         freshness.check_up_to_date(source)
     freshness.check_up_to_date(source, ["TINY_train"])
 
@@ -85,17 +85,14 @@ def test_flow_follows_its_frames(source: Source, vsodpipe: Run) -> None:
     """After frames were replaced, all commands refuse the old flow."""
     for file in Path(source.path("TINY_test/dice/RGB")).iterdir():
         file.write_bytes(images.encode_jpeg(images.read_image(file)[:, ::-1]))
-    words = "the flow of TINY_test/dice was made from other frames. Run: vsodpipe flow TINY_test"
+    words = "flow of TINY_test/dice was made from other frames. To update it, run: vsodpipe update"
     with pytest.raises(DataError, match=words):
         freshness.check_up_to_date(source)
     for call in (("manifest",), ("manifest", "--check")):
         code, _, err = vsodpipe(*call)
         assert code == 2 and words in err
-    command = re.findall(r"Run: vsodpipe (.*?), then", err)[0].split()
-    assert command[2:] == ["--engine", "dis", "--preset", "ultrafast"], (
-        "the command lacks the settings of the flow"
-    )
-    code, _, err = vsodpipe(*command)
+    code, _, err = vsodpipe(*re.findall(r"run: vsodpipe (update \S+)", err)[0].split())
+    assert "--preset ultrafast" in err, "the flow has lost its settings"
     assert code == 0 and "5 frames of 1 video, flow from" in err
     freshness.check_up_to_date(source)
 
@@ -104,7 +101,7 @@ def test_flow_of_another_kind(source: Source, vsodpipe: Run) -> None:
     call = ("flow", "TINY_test", "--engine", "dis", "--colour", "radius:20")
     assert vsodpipe(*call)[0] == 2, "other settings were accepted without --force"
     assert vsodpipe(*call, "--force")[0] == 0
-    with pytest.raises(DataError, match=r"colour=radius:20.*the manifest says.*vsodpipe manifest"):
+    with pytest.raises(DataError, match=r"colour=radius:20.*the manifest says.*vsodpipe update"):
         freshness.check_up_to_date(source)
     assert vsodpipe("manifest")[0] == 0
     freshness.check_up_to_date(read_manifest(source.file))
@@ -121,7 +118,7 @@ def test_the_remedy_for_a_mixture_names_its_command(source: Source, vsodpipe: Ru
     mixed = read_manifest(Path(source.file).with_name("mix.json"))
     freshness.check_up_to_date(mixed)
     Path(source.path("TINY_train/cube/GT/9.png")).unlink()
-    with pytest.raises(DataError, match=r"Run: vsodpipe manifest .*--name mix --video cube"):
+    with pytest.raises(DataError, match=r"vsodpipe update .*mix.json"):
         freshness.check_up_to_date(mixed)
 
 

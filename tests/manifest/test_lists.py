@@ -145,7 +145,7 @@ def test_an_outdated_manifest_does_not_take_its_list_for_a_folder(run):
     write_list(DAVIS)
     run("flow train.txt --engine dis && manifest train.txt")
     run("flow train.txt --engine dis --preset fast --force")
-    assert "Run: vsodpipe manifest train.txt" in run("pack manifests/train.json", code=2)
+    assert "run: vsodpipe update manifests/train.json" in run("pack manifests/train.json", code=2)
 
 
 def test_a_cut_moves_to_the_next_listed_frame(run):

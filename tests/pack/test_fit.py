@@ -33,7 +33,7 @@ def test_corrected_masks_have_to_be_packed(source: Source) -> None:
     pack_train(source, beside(source))
     opened(source)
     turn(beside(source, "") / "ball/GT/00001.png")
-    words = "changed since packing: ball/gt. Run: vsodpipe pack .*TINY_train.zarr"
+    words = "changed since packing: ball/gt. .* run: vsodpipe update .*TINY_train.zarr"
     with pytest.raises(DataError, match=words):
         opened(source)
     assert not pack_train(source, beside(source)).kept, "the store was kept without --force"
@@ -101,7 +101,7 @@ def test_a_store_that_is_opened_alone_is_compared_with_the_files_beside_it(sourc
     pack_train(source, beside(source))
     assert len(VideoDataset(beside(source)))
     turn(beside(source, "") / "ball/GT/00001.png")
-    with pytest.raises(DataError, match="changed since packing: ball/gt. .* run: vsodpipe pack"):
+    with pytest.raises(DataError, match="changed since packing: ball/gt. .* run: vsodpipe update"):
         VideoDataset(beside(source))
     shutil.rmtree(beside(source, "") / "ball")
     assert len(VideoDataset(beside(source))), "a store without its files was refused"

@@ -48,7 +48,7 @@ def test_missing_flow_is_proposed_as_in_training(
 ):
     source = replace(source, manifest=source.manifest.updated(lambda _: {"flow": None}))
     weightless = replace(weightless, provenance={"flow_records": {"TINY_train": record}})
-    with pytest.raises(DataError, match="newer than the manifest. Run: vsodpipe manifest"):
+    with pytest.raises(DataError, match="newer than the manifest. .* run: vsodpipe update"):
         manifest_maps.predict(weightless, source, ["TINY_test"], tmp_path / "maps", "cpu", quiet)
     for folder in list(Path(source.root, "TINY_test").rglob("FLOW")):
         shutil.rmtree(folder)

@@ -102,7 +102,7 @@ def test_flow_of_other_colours_needs_a_new_manifest(
     flow(source, "radius:20", force=True)
     call = ("test", "dbsnet", "--checkpoint", "run", "--manifest", source.file)
     code, _, err = vsodpipe(*call, "--dataset", "TINY_train", "-q")
-    assert code == 2 and "colour=radius:20" in err and "Run: vsodpipe manifest tiny" in err
+    assert code == 2 and "colour=radius:20" in err and "run: vsodpipe update" in err
     assert not (tmp_path / "run/maps").exists()
 
 

@@ -73,7 +73,7 @@ def test_a_new_dataset_stops_and_an_open_one_goes_on(made):
     with pytest.raises(DataError, match="cat.*allow_outdated=True.*run: vsodpipe (.*)") as stop:
         read_mask()
     assert not read_mask(allow_outdated=True).any()
-    update = {"import": "import --own toy", "pack": "pack datasets/toy.zarr"}[made]
+    update = {"import": "update datasets/toy", "pack": "update datasets/toy.zarr"}[made]
     assert str(stop.value).endswith(update)
     succeed(update)
     assert read_mask().any()
@@ -108,10 +108,10 @@ def test_a_manifest_outlasts_a_new_video_but_not_a_new_mask(caplog):
     succeed("manifest toy")
     files.add_video("datasets/toy", "dog", DOG)
     assert vp.VideoDataset("manifests/toy.json").videos == ["toy/cat"]
-    assert "Run: vsodpipe manifest toy" in caplog.text
+    assert "run: vsodpipe update manifests/toy.json" in caplog.text
     shutil.copy("datasets/toy/cat/GT/00001.png", "datasets/toy/cat/GT/00002.png")
     assert vp.VideoDataset("manifests/toy.json", keys=["img"])
-    with pytest.raises(DataError, match="Run: vsodpipe manifest toy"):
+    with pytest.raises(DataError, match="run: vsodpipe update manifests/toy.json"):
         vp.VideoDataset("manifests/toy.json", allow_outdated=True)
 
 
@@ -120,7 +120,7 @@ def test_the_remedy_updates_the_whole_chain(made):
     succeed("pack manifests/part.json --size native --out copy.zarr")
     write_masks("cat", SHORT)
     stop = refuse("stats copy.zarr")
-    assert [words[0] for words in stop.list_remedies()] == [made, "manifest", "pack"]
+    assert stop.list_remedies() == [("update", "copy.zarr")]
     follow(stop)
     assert vp.VideoDataset("copy.zarr").read("cat", [2])["gt"].any()
     assert succeed("trace").value["fits"]

@@ -269,7 +269,7 @@ def test_a_store_of_vectors_is_read_with_the_weight_and_cuts_of_the_manifest(nam
 def test_a_remedy_keeps_a_video_file_that_was_added_to_the_store(name):
     vp.commands.pack(write_file("extra.mp4", render_shot(0, 4)), out=f"{FOLDER}.zarr", quiet=True)
     correct_mask()
-    with pytest.raises(VsodpipeError, match=f"ball/gt. Run: vsodpipe pack .*{NAME}.zarr$"):
+    with pytest.raises(VsodpipeError, match=f"ball/gt. .* run: vsodpipe update .*{NAME}.zarr$"):
         load(name, flow="vectors")
     vp.commands.pack(f"{FOLDER}.zarr", quiet=True)
     assert "extra" in vp.Store(f"{FOLDER}.zarr").videos

@@ -107,9 +107,9 @@ def test_files_and_edited_videos_stay_listed(monkeypatch):
 def test_a_changed_store_is_noticed(low_limit, vsodpipe):
     assert join(hold_out=0.3)["version"] == 2
     commands.pack("wild.zarr", remove=["e"], quiet=True)
-    with pytest.raises(DataError, match="wild.zarr: has changed since .* Run: ") as error:
+    with pytest.raises(DataError, match="wild.zarr: has changed since .* update") as error:
         VideoDataset(FILE, split="train")
-    assert vsodpipe(*shlex.split(str(error.value).partition("Run: vsodpipe")[2]))[0] == 0
+    assert vsodpipe(*shlex.split(str(error.value).partition("run: vsodpipe")[2]))[0] == 0
     assert sum(split.frames for split in open_source(FILE).manifest.datasets) == 5 * 16
 
 

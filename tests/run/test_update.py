@@ -117,6 +117,26 @@ def test_an_absent_video_is_named_and_kept(command):
     assert len(vp.VideoDataset(name(command)).videos) == 2
 
 
+@ROADS
+def test_masks_that_are_wholly_gone_are_named(command):
+    succeed(command), shutil.rmtree("masks")
+    (line,) = succeed("update").text.splitlines()
+    assert "masks, which is gone" in line and "up to date" not in line
+
+
+def test_a_manifest_gets_flow_that_is_newer_than_itself():
+    succeed(IMPORT), succeed("manifest lab"), succeed("flow lab --engine dis")
+    assert succeed("update").value["commands"] == ["vsodpipe manifest lab"]
+    assert "flow" in vp.VideoDataset("manifests/lab.json", keys=["flow"])[0]
+
+
+def test_no_step_of_a_local_update_goes_to_a_server(monkeypatch):
+    succeed(IMPORT), paint("cat", 1, 9)
+    monkeypatch.setenv("VSODPIPE_SERVER", "no address")
+    succeed("update --server ''")
+    assert count_foreground("lab", "cat") == 18
+
+
 def test_the_copy_of_a_selection_does_not_overwrite_its_original():
     succeed(IMPORT), succeed("manifest lab --video cat --name part")
     shutil.copy("manifests/part.json", "manifests/zz.json")
@@ -126,15 +146,15 @@ def test_the_copy_of_a_selection_does_not_overwrite_its_original():
     assert vp.VideoDataset("manifests/part.json").videos == ["lab/dog"]
 
 
-@pytest.mark.parametrize("option", ["--out elsewhere", "--out=elsewhere"])
-def test_a_recorded_command_writes_only_beside_its_manifest(option):
+@pytest.mark.parametrize("option", ["--out elsewhere", "--out=elsewhere", "--name=elsewhere"])
+def test_a_recorded_command_writes_only_its_own_manifest(option):
     succeed(IMPORT), succeed("manifest lab --video cat --name part")
     manifest = json.loads(Path("manifests/part.json").read_text())
-    manifest["made_by"] += f" {option}"
+    manifest["made_by"] = f"vsodpipe manifest lab --video cat {option}"
     Path("manifests/part.json").write_text(json.dumps(manifest))
     Path("masks/cat/00001.png").unlink()
     refuse("update")
-    assert not Path("elsewhere").exists()
+    assert not list(Path().rglob("elsewhere*"))
 
 
 def test_an_interrupted_import_is_finished():

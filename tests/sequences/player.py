@@ -24,7 +24,7 @@ MAX_STEPS = 6
 DEFAULT_SIZE = (384, 384)
 NETWORK_COMMANDS = ("train", "predict")
 """Commands whose networks take minutes. A tiny one is trained in their place, once a sequence."""
-UNCHECKED = ("store", "test", "predict", "report")
+UNCHECKED = ("store", "test", "predict", "report", "update")
 """Commands that only have to work; `eval` checks the saliency maps of `test`."""
 RUN = "runs/tiny"
 
@@ -89,6 +89,11 @@ class Player:
 
     def _insist(self, command: Words, depth: int = 0) -> Result:
         """Run a command, and after each error its remedy. No error may come twice."""
+        if command[0] == "update":  # the model follows each of its commands
+            plan = shell.run_command((*command, "--dry-run"), codes=(0,)).value["commands"]
+            for line in plan:
+                if (result := self._insist(tuple(shlex.split(line)[1:]), depth)).value is None:
+                    return result
         errors: list[str] = []
         while (result := self._run(command)).value is None:
             require(result.error not in errors, "advice goes in a circle", result.error)

@@ -87,9 +87,9 @@ def test_frames_of_another_size_name_the_command_of_the_selection() -> None:
     samples = VideoDataset("manifests/part.json", keys=("img",))
     for file in Path("datasets/A_train/v0").glob("*/*.png"):
         cv2.imwrite(str(file), cv2.imread(str(file))[:-2])
-    with pytest.raises(DataError, match="Run: vsodpipe manifest") as error:
+    with pytest.raises(DataError, match="run: vsodpipe update") as error:
         samples[0]
-    succeed(str(error.value).partition("Run: vsodpipe ")[2])
+    succeed(str(error.value).partition("run: vsodpipe ")[2])
     samples = VideoDataset("manifests/part.json", keys=("img",))
     assert len(samples) == LENGTH and samples[0]["img"].shape[-2] == NATIVE[0] - 2
 

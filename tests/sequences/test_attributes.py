@@ -148,7 +148,7 @@ def test_a_correction_changes_only_the_attributes(store, monkeypatch, trusted_hd
     assert succeed(command).value["kept"]
 
     write("t.csv", "video,label,caption\ncat,4,\nfox,7,a fox\n")
-    with pytest.raises(DataError, match=f"run: vsodpipe pack {store}"):
+    with pytest.raises(DataError, match=f"run: vsodpipe update {store}"):
         read(store)
     assert read(store, allow_outdated=True) == VALUES
     assert "no longer score, patient, is_wild" in succeed(command).text

@@ -246,7 +246,7 @@ def test_a_store_gets_the_map_that_a_training_reads():
     succeed(f"{importing} --map edge=edges"), succeed("manifest lab_train")
     settings = """--set data.source=store --set 'data.aux_inputs=["edge"]'"""
     train = f"{TRAINING} --manifest manifests/lab.json {settings}"
-    follow(refuse(train).error, "Run: ")
+    follow(refuse(train).error, "run: ")
     succeed(train)
 
 

@@ -57,7 +57,7 @@ def test_deleted_linked_frames_name_their_removal(command):
     shutil.rmtree("clips/dog"), shutil.rmtree("masks/dog")
     assert "--remove dog" in succeed(IMPORT).text
     error = refuse(command).error
-    succeed(re.search("vsodpipe (import .*--remove dog)", error)[1])
+    succeed(re.search("vsodpipe (import .*--remove dog|update .*--confirm dog)", error)[1])
     succeed(command)
 
 

@@ -91,7 +91,7 @@ def test_a_changed_video_is_named_and_never_read(monkeypatch, key, version):
     store = Store(DISK)
     check_video(store, "v3")
     vp.write_store(DISK, {"v3": make_video(3) | {key: make_video(8)[key]}}, remove=["v2"])
-    with pytest.raises(DataError, match="v3 was changed, and v2 was removed. Run: vsodpipe manif"):
+    with pytest.raises(DataError, match="v3 was changed, and v2 was removed. To update it, "):
         vp.VideoDataset(MINE)
     for name, change in (("v3", "has changed"), ("v2", "was removed")):
         with pytest.raises(DataError, match=f"its video {name} {change}"):
@@ -154,7 +154,7 @@ def test_a_manifest_without_fingerprints_of_videos_ends_with_an_update(monkeypat
     Path(MINE).write_text(json.dumps(manifest))
     assert read_epoch() == expected
     add_videos(DISK, 5)
-    with pytest.raises(DataError, match="of an earlier release .* Run: vsodpipe manifest"):
+    with pytest.raises(DataError, match="of an earlier release .* run: vsodpipe update"):
         read_epoch()
 
 

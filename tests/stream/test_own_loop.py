@@ -59,7 +59,7 @@ def test_an_outdated_manifest_is_refused(source, change):
     else:
         (folder / "ball/GT/00001.png").unlink()
     for make in (train, lambda source: VideoDataset.from_recipe("ianet", source.file, "train")):
-        with pytest.raises(DataError, match="Run: vsodpipe"):
+        with pytest.raises(DataError, match="run: vsodpipe update"):
             make(source)
     assert len(VideoDataset(source.file, "test")) == 5
 
@@ -67,7 +67,7 @@ def test_an_outdated_manifest_is_refused(source, change):
 def test_a_manifest_that_lacks_an_added_video_is_read_with_a_warning(source, caplog):
     shutil.copytree(Path(source.root, "TINY_train/cube"), Path(source.root, "TINY_train/new"))
     assert len(train(source)) == 9
-    assert "vsodpipe manifest" in caplog.text
+    assert "vsodpipe update" in caplog.text
 
 
 def test_a_weight_gives_the_samples_of_its_dataset_more_indices(source):

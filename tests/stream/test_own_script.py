@@ -161,8 +161,8 @@ def test_an_outdated_store_is_not_read(root, caplog, change):
         shutil.copytree(root / NAME / "ball", root / NAME / "new")
     masks = read_all(keys=("img", "gt"))["gt"]
     assert masks[0].equal(masks[4]) if change == "mask" else len(masks) == 14
-    assert "not its store" in caplog.text and "vsodpipe pack" in caplog.text
-    with pytest.raises(DataError, match="vsodpipe pack"):
+    assert "not its store" in caplog.text and "vsodpipe update" in caplog.text
+    with pytest.raises(DataError, match="vsodpipe update"):
         vp.VideoDataset(NAME, flow="vectors")
 
 

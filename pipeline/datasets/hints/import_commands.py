@@ -6,6 +6,7 @@ from pathlib import Path
 from vsodpipe import record_files
 from vsodpipe.datasets import catalogue, given_flow
 from vsodpipe.datasets.importing import import_record
+from vsodpipe.datasets.importing.update import spell_removals
 from vsodpipe.datasets.naming import folders
 from vsodpipe.errors import few, shell
 from vsodpipe.runtime.option_fields import NONE
@@ -20,8 +21,8 @@ def list_commands(folder: Path) -> list[str]:
     return [_format_import(folder, "--own", folder.name)] if calls else []
 
 
-def explain_update(folder: Path, plan: UpdatePlan) -> tuple[str, list[str]] | None:
-    """Return why a dataset with this `plan` needs an update, and its commands; None if it does not.
+def explain_update(folder: Path, plan: UpdatePlan) -> tuple[str, list[str], list[str]] | None:
+    """Return why a dataset needs an update, its commands, and the videos that these remove.
 
     An absent video needs none, unless its frames were only links to the files that are gone.
     """
@@ -29,14 +30,15 @@ def explain_update(folder: Path, plan: UpdatePlan) -> tuple[str, list[str]] | No
     lost = [name for name in frames if not any(map(os.path.exists, frames[name]))]
     commands = [] if plan.is_empty else list_commands(folder)
     if not lost:
-        return None if plan.is_empty else (describe_plan(plan), commands)
+        return None if plan.is_empty else (describe_plan(plan), commands, [])
     reason = f"the frames of {few(lost)} are links to files that are gone"
     if links := frames[lost[0]]:
         reason += f", such as {os.path.realpath(links[0])}"
     if len(lost) == len(list(folder.glob("*/RGB"))):
-        return f"{reason}. Restore them, or import them from their new place.", []
+        return f"{reason}. Restore them, or import them from their new place.", [], []
+    lost = spell_removals(folder, lost)
     removals = (word for name in lost for word in ("--remove", name))
-    return reason, [_format_import(folder, "--own", folder.name, *removals), *commands]
+    return reason, [_format_import(folder, "--own", folder.name, *removals), *commands], lost
 
 
 def propose_dropping_flow(video_dir: Path) -> str:

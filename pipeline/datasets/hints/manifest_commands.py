@@ -1,4 +1,4 @@
-"""The command that a manifest has recorded, which is the remedy whenever it is outdated.
+"""The command that a manifest has recorded, which `update` runs whenever it is outdated.
 
 A selection has its commands in `made_by`, and a manifest of lists or of a published layout in
 `converted_by`. For whole datasets and stores, `name` and `root` are the arguments of the command.
@@ -11,13 +11,14 @@ import os
 import re
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from contextlib import suppress
-from itertools import groupby, takewhile
+from itertools import groupby, pairwise, takewhile
 from pathlib import Path
 from typing import Any, BinaryIO, TypedDict, cast, get_origin, get_type_hints
 
 from vsodpipe.datasets import catalogue
 from vsodpipe.errors import shell, split_shell, use_slashes
 from vsodpipe.io.files import shorten_path
+from vsodpipe.updates import remedy
 
 MANIFESTS = Path("manifests")
 """The default folder of manifests."""
@@ -108,7 +109,7 @@ def list_commands(file: Path) -> list[str]:
     A manifest that was copied or renamed has none, since they would overwrite another file.
     """
     commands = list(_walk_commands(file, visited=set()))
-    if not all(is_own for _, is_own in commands[-1:]):
+    if not (commands and commands[-1][1]):
         return []
     return [shell(*words) for words, is_own in commands if is_own]
 
@@ -121,6 +122,11 @@ def list_recorded_words(file: Path) -> list[list[str]]:
 def format_command(file: Path) -> str:
     """Return these commands as one shell line; empty if `file` is no manifest."""
     return " && ".join(list_commands(file))
+
+
+def format_remedy(file: Path | None) -> str:
+    """Return the last sentence of a message about an outdated manifest; None is one at a URL."""
+    return remedy.format_remedy(file) if file and list_commands(file) else remedy.UNRECORDED
 
 
 def find_selection(datasets: Collection[str], root: Path) -> Path | None:
@@ -172,15 +178,21 @@ def _walk_commands(file: Path, visited: set[str]) -> Iterator[tuple[list[str], b
             names = takewhile(lambda word: not word.startswith("--"), words[2:])
             for input_file in find_manifests(names):
                 yield from _walk_commands(input_file, visited)
-            yield [*words, *out_option], is_own
+            yield [*words, *out_option], is_own and _list_names(words) <= {file.stem}
     elif conversions := split_commands(head.get("converted_by")):  # made from lists or a layout
         for words in conversions:
-            yield [*words, *out_option], is_own
+            yield [*words, *out_option], is_own and not _list_names(words)
     elif "store" in head:  # the manifest of a store, whose root is that store
         yield [*_MANIFEST_COMMAND, _locate_root(file, head), *out_option], is_own
     elif head:  # the manifest of dataset folders
         data_option = catalogue.data_option(_locate_root(file, head))
         yield [*_MANIFEST_COMMAND, str(head.get("name")), *out_option, *data_option], is_own
+
+
+def _list_names(words: Sequence[str]) -> set[str]:
+    """Return the values of `--name` in a command."""
+    joined = {word.removeprefix("--name=") for word in words if word.startswith("--name=")}
+    return joined | {value for flag, value in pairwise(words) if flag == "--name"}
 
 
 def find_manifests(names: Iterable[str]) -> list[Path]:

@@ -18,16 +18,15 @@ from vsodpipe.manifest.schema import Split
 from vsodpipe.pack.sources.dataset.file_source import FileSource
 from vsodpipe.pack.sources.decoded import label_arrays
 from vsodpipe.provenance import source_checksums
-from vsodpipe.provenance.change import format_remedy
 from vsodpipe.provenance.records import stored_maps
 from vsodpipe.provenance.records.scanned import ScannedVideo, decompress
 from vsodpipe.provenance.records.source_list import load_videos
 from vsodpipe.provenance.records.store_record import DecodeSettings, is_copy, parse_settings
-from vsodpipe.provenance.results import ResultGraph, list_updates
 from vsodpipe.resolve.dataset import Dataset
 from vsodpipe.resolve.store_inputs import has_mapped_flow, read_mask_reading
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.store.reader import Store
+from vsodpipe.updates.remedy import format_remedy
 
 FrameSources = Mapping[str, Sequence[source_checksums.FrameFile]]
 """Array -> the source of each frame of a video."""
@@ -163,7 +162,7 @@ def _find_file_source(store: Store, root: Path, reporter: Reporter) -> FileSourc
         if video.name in store.videos or f"{store.dataset}/{video.name}" not in skipped
     ]
     if listed != [(name, store.frames(number)) for number, name in enumerate(store.videos)]:
-        remedy = format_remedy(list_updates(ResultGraph().open(store)))
+        remedy = format_remedy(store.url)
         raise DataError(f"{store.url}: its frames differ from those in {dataset.root}. {remedy}")
     return source
 

@@ -551,7 +551,7 @@ def test_changed_frames_of_a_dataset_are_noticed(vsodpipe, data_root):
     assert len(vp.VideoDataset("datasets/TINY_train.zarr")) == 9
     first, second = sorted(data_root.glob("TINY_train/cube/GT/*"))[:2]
     first.write_bytes(second.read_bytes())
-    with pytest.raises(DataError, match="packing: cube/gt. .* run: vsodpipe pack .*TINY_train"):
+    with pytest.raises(DataError, match="packing: cube/gt. .* run: vsodpipe update .*TINY_train"):
         vp.VideoDataset("datasets/TINY_train.zarr")
     assert vsodpipe("pack", "TINY_train", *ENGINE, *NATIVE)[0] == 0
     assert len(vp.VideoDataset("datasets/TINY_train.zarr")) == 9
