@@ -55,7 +55,7 @@ def load_or_evaluate(
         if not scores:
             scores = saved.load(folder, options.of(folder), reporter)
         if scores is not None:
-            saved_scores[folder.path] = scores
+            saved_scores[folder.path] = options.mark(scores)
     pending_folders = [folder for folder in folders if folder.path not in saved_scores]
     new_scores = evaluate.by_folder(pending_folders, options, reporter) if pending_folders else {}
     return evaluate.collected(folders, saved_scores | new_scores, reporter)

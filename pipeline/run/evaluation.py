@@ -41,7 +41,8 @@ def load_evaluations(
         scores = scores or _load_scores(locate_scores(method, options), folder, reporter)
         if scores is None:
             return None
-        evaluations.append(Evaluation(method, folder, scores))
+        marked = EvalOptions(allow_outdated=options.allow_outdated).mark(scores)
+        evaluations.append(Evaluation(method, folder, marked))
     return evaluations
 
 
@@ -56,7 +57,7 @@ def evaluate_maps(
         manifest=[str(source.file)],
         form="json",
         workers=options.workers,
-        allow_outdated=True,  # `job.run` has checked
+        allow_outdated=options.allow_outdated,
     )
     result: EvalResult = score_job.run(job, reporter).value
     write_bytes(locate_scores(method, options), json.dumps(result, indent=1).encode() + b"\n")

@@ -172,7 +172,7 @@ def _write_report(
         quoted=quoted if quotes else None,
         names={e.folder.path.resolve(): e.method for e in evaluations},
         scores={e.folder.path.resolve(): e.scores for e in evaluations},
-        allow_outdated=True,  # `run` has checked
+        allow_outdated=options.allow_outdated,
     )
     report_job.run(job, reporter)
     return job.out

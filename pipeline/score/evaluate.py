@@ -78,6 +78,13 @@ class EvalOptions:
             *(["--allow-outdated"] if self.allow_outdated else []),
         ]
 
+    def mark(self, scores: DatasetResult) -> DatasetResult:
+        """Return `scores` with a note if the ground truth was not compared with its sources."""
+        if not self.allow_outdated:
+            return scores
+        notes = dict.fromkeys([*scores.get("notes", ()), "with --allow-outdated"])
+        return {**scores, "notes": list(notes)}
+
     def of(self, folder: Folder) -> Protocol:
         """Return the protocol for a `folder` of maps. Raises UsageError for an unknown one."""
         named = protocols.get(self.protocol) if isinstance(self.protocol, str) else self.protocol
@@ -156,8 +163,8 @@ def by_folder(
     for folder in folders:
         parts = totals[folder.path]
         _check_maps(folder, parts, reporter)
-        results[folder.path] = _summarise_folder(
-            parts, options.of(folder), folder, details[folder.path], reporter
+        results[folder.path] = options.mark(
+            _summarise_folder(parts, options.of(folder), folder, details[folder.path], reporter)
         )
     return results
 

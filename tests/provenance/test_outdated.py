@@ -313,3 +313,17 @@ def test_an_earlier_import_of_a_mask_for_each_object_is_current_until_one_is_gon
     assert succeed("trace").value["fits"]
     shutil.rmtree("parts/cat/eye")
     assert not succeed("trace").value["fits"]
+
+
+def test_scores_against_masks_that_were_not_compared_say_so():
+    record("cat", 1)
+    succeed("import --own lab clips --masks masks")
+    for frame in range(3):
+        paint("cat", frame, 6, folder="maps")
+    command = "eval maps --manifest lab --frames all"
+    assert "outdated" not in str(succeed(command).value)
+    paint("cat", 1, 9)
+    (method,) = succeed(f"{command} --allow-outdated").value["methods"].values()
+    assert method["datasets"]["lab"]["notes"] == ["with --allow-outdated"]
+    succeed("report maps --manifest lab --frames all --allow-outdated --out r.html")
+    assert "with --allow-outdated" in Path("r.html").read_text()
