@@ -10,9 +10,9 @@ import os
 from collections import Counter
 from collections.abc import Sequence
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 
-from vsodpipe import record_files
 from vsodpipe.curate import export_files, export_folder
 from vsodpipe.curate.export_plan import ExportedFiles, ExportPlan, plan_export
 from vsodpipe.errors import DataError, UsageError, counted
@@ -82,7 +82,7 @@ def run(
         else:
             (out / path).unlink(missing_ok=True)
     counts = _write_files(out, plan, existing.current, reporter)
-    if counts or existing.obsolete or not (out / record_files.EXPORT).is_file():
+    if counts or existing.obsolete or not export_folder.is_finished(out):
         export_folder.write_record(out, layout, plan)
     if counts["converted"]:
         plan.notes.append(f"{counted(counts['converted'], 'mask', 'are')} converted to 0/255 PNG")
@@ -120,9 +120,11 @@ def _write_files(
     """Write the files that are not `current`; return their number by kind."""
     todo = [path for path in plan.files if path not in current]
     counts = Counter[str]()
+    sync.make_folders(out)
     with reporter.task(f"export to {out}", len(todo), "file") as counter:
         for path in todo:
-            counts[export_files.write_file(out / path, plan.files[path])] += 1
+            announce = partial(export_folder.add_to_journal, out, path)
+            counts[export_files.write_file(out / path, plan.files[path], announce)] += 1
             counter.advance()
     sync.sync_paths((out / path).parent for path in todo)
     return counts

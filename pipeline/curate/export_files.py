@@ -4,6 +4,7 @@ import filecmp
 import io
 import os
 import shutil
+from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
 
@@ -15,12 +16,17 @@ from vsodpipe.curate.export_plan import PlannedFile, StoredImage
 from vsodpipe.datasets.masks import mask_decoding
 from vsodpipe.io import images, sync
 from vsodpipe.io.files import get_partial_path, read_bytes, replace_atomically, write_bytes
+from vsodpipe.io.fingerprints import digest_bytes, read_digests
 from vsodpipe.manifest.layouts.table import MaskReading
 
 
-def write_file(target: Path, planned: PlannedFile) -> str:
-    """Write a file; return its kind: linked, converted, indexed, lists or stored."""
+def write_file(target: Path, planned: PlannedFile, announce: Callable[[str], None]) -> str:
+    """Write a file; return its kind: linked, converted, indexed, lists or stored.
+
+    `announce` gets the digest of its content before it is written.
+    """
     data = _render_content(planned, target.suffix)
+    announce(read_digests([str(planned.source)])[0] if data is None else digest_bytes(data))
     target.unlink(missing_ok=True)  # it may be a link to the user's own file
     if data is None:
         _link_or_copy(os.path.realpath(str(planned.source)), target, planned.is_mask)

@@ -1,8 +1,8 @@
 """Decide what an export keeps, replaces and deletes in a folder that an earlier one has written.
 
 Only files that an export wrote, and that are unchanged, are replaced or deleted. Its record has
-their inventory. Other files may lie beside the folders of the datasets, but not in them, where a
-loader would read them.
+their inventory, and its journal those of an interrupted export. Other files may lie beside the
+folders of the datasets, but not in them, where a loader would read them.
 """
 
 import os
@@ -18,7 +18,7 @@ from vsodpipe.curate.export_plan import ExportPlan
 from vsodpipe.datasets.naming.folders import is_hidden
 from vsodpipe.errors import DataError, few
 from vsodpipe.io import derived, inventory
-from vsodpipe.io.files import write_bytes
+from vsodpipe.io.files import read_bytes, write_bytes
 from vsodpipe.io.inventory import FileInventory
 
 
@@ -34,7 +34,7 @@ def review_folder(out: Path, layout: str, plan: ExportPlan) -> ExistingFiles:
     """Compare `out` with the plan. Raises DataError if the export would harm or mix in a file."""
     if out.exists() and not out.is_dir():
         raise DataError(f"{out}: is a file. Choose another folder with --out.")
-    written = _read_inventory(out, layout, plan)
+    written = FileInventory(_read_inventory(out, layout, plan).marks | _read_journal(out))
     files = _index_files(out, plan)
     current = {
         path
@@ -88,6 +88,22 @@ def _read_inventory(out: Path, layout: str, plan: ExportPlan) -> FileInventory:
     return FileInventory.parse(record.made) or FileInventory()
 
 
+def _read_journal(out: Path) -> set[str]:
+    journal = out / record_files.JOURNAL
+    return set(read_bytes(journal).decode(errors="replace").split()) if journal.is_file() else set()
+
+
+def add_to_journal(out: Path, path: str, digest: str) -> None:
+    """Note a file that is about to be written, so that it is known as ours after a kill."""
+    with open(out / record_files.JOURNAL, "a", encoding="ascii") as journal:
+        journal.write(f"\n{FileInventory.take({}, {path: digest}).dump()}")
+
+
+def is_finished(out: Path) -> bool:
+    """Return whether the record in `out` is that of the last export."""
+    return (out / record_files.EXPORT).is_file() and not (out / record_files.JOURNAL).exists()
+
+
 def _index_files(out: Path, plan: ExportPlan) -> dict[str, Path]:
     """Return the files in the folders of the datasets, without hidden ones of other programs."""
     top_folders = sorted({path.partition("/")[0] for path in plan.files})
@@ -118,3 +134,4 @@ def write_record(out: Path, layout: str, plan: ExportPlan) -> None:
     settings = {"layout": layout, "datasets": list(plan.datasets)}
     record = derived.Record("vsodpipe export", settings, {}, {inventory.KEY: written.dump()})
     write_bytes(out / record_files.EXPORT, record.dump())
+    (out / record_files.JOURNAL).unlink(missing_ok=True)

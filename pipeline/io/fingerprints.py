@@ -39,6 +39,7 @@ WAITING_FILES = 64
 """Files that wait for these threads; each takes more memory than a row of a manifest."""
 FILES_PER_BATCH = 2_000
 """Files looked up at once, to bound the memory, unless their folders have more."""
+_DIGEST_BYTES = 16
 
 
 def compute_fingerprints(groups: Iterable[Mapping[str, Path | str]]) -> list[str]:
@@ -71,6 +72,11 @@ def read_fingerprint(files: Mapping[str, Path | str]) -> str:
 def read_digests(files: Sequence[Path | str]) -> list[str]:
     """Return the result of `compute_digests` without the cache, as for files that will move."""
     return _hash_files(files, sum(_require_stamp(file).size for file in files))
+
+
+def digest_bytes(data: bytes) -> str:
+    """Return the digest that a file with this content has."""
+    return hashlib.blake2b(data, digest_size=_DIGEST_BYTES).hexdigest()
 
 
 def combine_digests(digest_by_name: Mapping[str, str]) -> str:
@@ -145,7 +151,7 @@ def _require_stamp(file: Path | str) -> Stamp:
 
 
 def _hash_file(file: Path | str) -> str:
-    digest = hashlib.blake2b(digest_size=16)
+    digest = hashlib.blake2b(digest_size=_DIGEST_BYTES)
     try:
         # `hashlib.file_digest` first fills a buffer with zeros, which is slow for a small mask.
         with open(file, "rb", buffering=0) as stream:
