@@ -288,6 +288,7 @@ def command[Function: Callable[..., Any]](
             with reporter.hold_remarks():
                 if job:
                     run_job, job_options = _load_job(name or function.__name__, job, options)
+                    _wait_for_imports(name or function.__name__, options, reporter)
                     outcome = run_job(job_options, reporter)
                 else:
                     outcome = function(reporter=reporter, **options)
@@ -304,6 +305,16 @@ def command[Function: Callable[..., Any]](
         return function
 
     return register
+
+
+def _wait_for_imports(command_name: str, options: dict[str, Any], reporter: Reporter) -> None:
+    """Let the commands that follow an import wait for it, if it is still running."""
+    if command_name in ("flow", "manifest", "pack"):
+        from vsodpipe.datasets.running_imports import wait_for_imports
+
+        is_pack = command_name == "pack"
+        names = [options["name"], *(options["more"] or ())] if is_pack else options["names"]
+        wait_for_imports(names or (), options["data"], reporter.say)
 
 
 def _leaves_output_to_rank_0(command_name: str) -> bool:
