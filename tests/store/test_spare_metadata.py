@@ -100,6 +100,7 @@ def test_an_open_store_goes_on_until_an_array_changes():
     check_video(store, "v1")
     append_scores(DISK, {})
     check_video(store, "v1"), check_video(store, "v1")
+    Path(DISK, "score").rename("score")
     vp.write_store(DISK, {"v1": make_video(2)}, force=True)
     append_scores(DISK, {})
     with pytest.raises(DataError):

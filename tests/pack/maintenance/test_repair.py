@@ -65,7 +65,8 @@ def test_damaged_shards_are_rebuilt(vsodpipe, request, monkeypatch, written, kin
     output.remove(["gt/c/2/0/0"])
     output.write("flow_picture/c/0/0/0/0", b"cut")
     written.clear()
-    assert vsodpipe(*pack)[0] == 0 and sorted(written) == [0, 2]
+    rebuilt = [0] if kind == "videos" else [0, 2]  # a shard without masks needs no source
+    assert vsodpipe(*pack)[0] == 0 and sorted(written) == rebuilt
     assert read_store(url) == content and output.list_files() == files
     assert vsodpipe("store", url, "--check")[0] == 0
 
