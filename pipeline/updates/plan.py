@@ -190,7 +190,8 @@ def _inherit_labels(old: VideoEntry, found: VideoEntry) -> VideoEntry:
     pixels = {key: words for key, words in old.pixels.items() if labels.get(key)} | {**found.pixels}
     if labels.get(MASKS) == old.labels.get(MASKS):
         found = replace(found, mask_pixels=found.mask_pixels or old.mask_pixels)
-    return replace(found, name=old.name, labels=labels, pixels=pixels, is_removed=old.is_removed)
+    found = replace(found, is_removed=old.is_removed, left_behind=old.left_behind)
+    return replace(found, name=old.name, labels=labels, pixels=pixels)
 
 
 def has_same_pixels(old: VideoEntry, new: VideoEntry) -> bool:

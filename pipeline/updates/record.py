@@ -40,6 +40,8 @@ class VideoEntry:
     """Whether a pattern has named it, so that its name need not be that of its file."""
     is_removed: bool = False
     """Whether `--remove` keeps it out."""
+    left_behind: Mapping[str, str] = field(default_factory=dict)
+    """If it is removed: `img` and each of its labels -> hashes as of then; see `left_labels`."""
     is_absent: bool = False
     """Whether its path no longer has it."""
     is_unchecked: bool = False

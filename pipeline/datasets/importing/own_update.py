@@ -23,6 +23,7 @@ from vsodpipe.io.files import shorten_location
 from vsodpipe.io.text import make_name_key
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.updates.confirmation import KEEPS_READING, OVERWRITTEN, require_confirmation
+from vsodpipe.updates.left_labels import describe_left, list_heirs
 from vsodpipe.updates.plan import list_moves
 from vsodpipe.updates.record import MASKS, VideoEntry, is_vacated, vacate_path
 
@@ -78,6 +79,9 @@ def decide_update(
     by_name = {entry.name: entry for entry in entries}
     parted = dict.fromkeys(_list_with_old_class(dataset, import_plan, settings), KEEPS_READING)
     parted |= dict.fromkeys(plan.parted, OVERWRITTEN) if attributes.is_correction else plan.parted
+    added = set(plan.added)
+    arriving = (e for e in entries if not e.is_removed and (e.name in returning or e.path in added))
+    parted |= list_heirs([entry for entry in import_plan.recorded if entry.is_removed], arriving)
     require_confirmation(
         str(dataset),
         {name: reason for name, reason in parted.items() if name not in removed},
@@ -227,10 +231,12 @@ def _apply_removal(
     entry: VideoEntry, removed: Collection[str], returning: Collection[str]
 ) -> VideoEntry:
     if entry.name in returning or not (entry.is_removed or entry.name in removed):
-        return replace(entry, is_removed=False) if entry.is_removed else entry
+        return replace(entry, is_removed=False, left_behind={}) if entry.is_removed else entry
     # A new file at the path of a deleted one is another video, unless a whole disk is missing.
     is_deleted = entry.is_absent and os.path.isdir(os.path.dirname(entry.path))
     path = vacate_path(entry.path, entry.name) if is_deleted else entry.path
+    if not entry.is_removed:
+        entry = replace(entry, left_behind=describe_left(entry))
     return replace(
         entry, path=path, labels={}, pixels={}, mask_pixels="", written="", is_removed=True
     )

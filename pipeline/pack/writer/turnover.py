@@ -22,6 +22,7 @@ from vsodpipe.pack.sources.mapped_video import MappedVideo, get_place, get_scan
 from vsodpipe.pack.sources.old_sources import OldSources
 from vsodpipe.pack.writer.request import PackRequest
 from vsodpipe.provenance.records import label_checksums, store_entries
+from vsodpipe.provenance.records.removed_videos import read_removed
 from vsodpipe.provenance.records.store_record import MemorySettings
 from vsodpipe.provenance.records.stored_maps import StoredMap, read_stored_maps
 from vsodpipe.provenance.source_checksums import FrameFile, list_paths
@@ -30,6 +31,7 @@ from vsodpipe.runtime.progress import Reporter
 from vsodpipe.store.reader import Store
 from vsodpipe.updates.confirmation import OVERWRITTEN, require_confirmation
 from vsodpipe.updates.hashes import hash_pixels
+from vsodpipe.updates.left_labels import list_heirs
 from vsodpipe.updates.plan import UpdatePlan, compare_videos, is_renumbered
 from vsodpipe.updates.record import FRAMES, VideoEntry, get_file_name, is_vacated
 
@@ -97,6 +99,7 @@ class Turnover:
             renamed: The videos that have been renamed in the dataset or store that is copied.
             reporter: Is warned instead by `write_store`, whose caller replaces a video on purpose.
         """
+        self._check_heirs()
         other_rows = list_other_rows(old, new)
         recorded, entries = [], []
         for name, (before, after) in self._groups.items():
@@ -129,6 +132,19 @@ class Turnover:
                 - self._groups.keys()
             ),
         )
+
+    def _check_heirs(self) -> None:
+        """Raise UnconfirmedError for the new videos that find the labels of a removed one."""
+        removed = read_removed(self._store.metadata) if self.stored else []
+        if removed:
+            stored_names = {video.name for video in self.stored}
+            new_videos = (video for video in self.listing.videos if video.name not in stored_names)
+            heirs = list_heirs(
+                list(map(store_entries.describe_removed, removed)),
+                map(store_entries.describe_labelled, filter(None, map(get_scan, new_videos))),
+            )
+            url = self.request.url.rstrip("/")
+            require_confirmation(url, heirs, self.request.confirm, lambda _: ())
 
     @cached_property
     def _store(self) -> Store:

@@ -24,6 +24,8 @@ class RemovedVideo:
     """The name of a segment's recording."""
     images: tuple[tuple[str, str], ...] = field(default=(), compare=False)
     """For a folder: a few of its `VideoEntry.images`."""
+    left_behind: tuple[tuple[str, str], ...] = field(default=(), compare=False)
+    """The items of its `VideoEntry.left_behind`."""
 
     @property
     def place(self) -> VideoPlace:

@@ -9,6 +9,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 
+from vsodpipe.arrays import get_file_array
 from vsodpipe.datasets.discovery import locations
 from vsodpipe.datasets.discovery.found import FoundVideo
 from vsodpipe.errors import DataError, RefusedError
@@ -20,10 +21,9 @@ from vsodpipe.provenance.source_checksums import hash_file
 from vsodpipe.redaction import redact
 from vsodpipe.runtime.background import map_in_threads
 from vsodpipe.updates.hashes import hash_folders
+from vsodpipe.updates.left_labels import KEPT_IMAGES, describe_left
 from vsodpipe.updates.record import VideoEntry, list_ambiguous_stamps
 
-REMOVED_IMAGES = 16
-"""The images by which a removed folder is recognised after it has gained or lost some."""
 STAMP_THREADS = 8
 """Files whose stamps are requested at once."""
 
@@ -58,16 +58,22 @@ def describe_recording(videos: Sequence[ScannedVideo]) -> VideoEntry:
 def record_removal(video: ScannedVideo) -> RemovedVideo:
     """Return what a store remembers of a video that `--remove` takes out."""
     entry = describe_recording([video])
-    images = tuple(sample_evenly(list(entry.images.items()), REMOVED_IMAGES))
+    images = tuple(sample_evenly(list(entry.images.items()), KEPT_IMAGES))
     recording = video.recording if video.segment else ""
-    return RemovedVideo(video.name, entry.path, video.stamp, entry.content, recording, images)
+    left = tuple(describe_left(describe_labelled(video)).items())
+    return RemovedVideo(video.name, entry.path, video.stamp, entry.content, recording, images, left)
+
+
+def describe_labelled(video: ScannedVideo) -> VideoEntry:
+    """Return the entry of a video or of a segment's recording, with the labels of its scan."""
+    pixels = {get_file_array(kind).key: words for kind, words in video.labels.pixels}
+    return replace(describe_recording([video]), labels=dict(video.labels.hashes), pixels=pixels)
 
 
 def describe_removed(video: RemovedVideo) -> VideoEntry:
     content = video.content if _is_of_file(video.stamp) else video.stamp
-    return VideoEntry(
-        video.name, video.url, content, video.stamp, dict(video.images), is_removed=True
-    )
+    entry = VideoEntry(video.name, video.url, content, video.stamp, dict(video.images))
+    return replace(entry, is_removed=True, left_behind=dict(video.left_behind))
 
 
 def describe_found(

@@ -1,4 +1,4 @@
-"""Exports that label the same frame, and the labels of a video that was removed."""
+"""Exports that label the same frame are not merged."""
 
 import json
 from pathlib import Path
