@@ -27,6 +27,7 @@ from vsodpipe.manifest.schema import Manifest
 from vsodpipe.manifest.source import Source, read_outline
 from vsodpipe.provenance import video_places
 from vsodpipe.provenance.outdated import require_current_attributes
+from vsodpipe.provenance.selected_masks import hash_all_masks
 from vsodpipe.resolve.dataset import list_datasets
 from vsodpipe.resolve.names import (
     locate_datasets,
@@ -35,6 +36,7 @@ from vsodpipe.resolve.names import (
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.stats import selection, where
 from vsodpipe.stats.video_attributes import VideoAttributes
+from vsodpipe.updates.record import MASKS
 
 
 def build_mixture(
@@ -99,9 +101,11 @@ def build_mixture(
         used_names.append(options.by)
     if used_names:
         require_current_attributes((d for part in parts for d in list_datasets(part)), used_names)
-    hashes = _inherit_hashes(
-        parts, open_attributes().hash_columns(used_names) if used_names else {}
-    )
+    own_hashes = open_attributes().hash_columns(used_names) if used_names else {}
+    for dataset in list_datasets(source) if "mask_" in (options.where or "") else ():
+        if masks := hash_all_masks(dataset):
+            own_hashes.setdefault(dataset.split.original_name, {})[MASKS] = masks
+    hashes = _inherit_hashes(parts, own_hashes)
     # A manifest that is made from a split by subjects has to keep these subjects apart too.
     inherited = (part.manifest.arguments for part in parts)
     subject_names = [options.by, *(arguments.by for arguments in inherited if arguments)]

@@ -18,6 +18,7 @@ from vsodpipe.datasets.lists.videos import is_list
 from vsodpipe.errors import DataError, UsageError, few
 from vsodpipe.io.files import shorten_location
 from vsodpipe.manifest import inheritance
+from vsodpipe.manifest.hashing import hash_file_names
 from vsodpipe.manifest.schema import Split, Video
 from vsodpipe.provenance import stale_flow
 from vsodpipe.provenance.change import Change
@@ -70,6 +71,8 @@ def compare_with_dataset(store: Store, origin: Dataset, update: Sequence[str]) -
     if shared := [v for v in origin.videos if v.name in store.video_numbers and v.name in listed]:
         differences = _compare_shared_videos(store, origin.select_videos(shared), bool(removed))
         yield from (_describe_difference(store, difference, update) for difference in differences)
+        if origin.has_local_files and origin.split.files:
+            yield from _compare_unlisted_files(store, origin, update)
         yield from _compare_attributes(store, origin.read_attributes(), listed, update)
     if not store.metadata.get("skipped"):
         yield from _describe_addition(store, listed, update)
@@ -94,6 +97,32 @@ def _compare_shared_videos(store: Store, shared: Dataset, has_more: bool) -> lis
         return list(compare_inputs(hashes))
     differences = find_store_differences(store, split, has_more, inputs, StoreRequirements())
     return [difference for difference in differences if difference.kind in kinds]
+
+
+def _compare_unlisted_files(
+    store: Store, origin: Dataset, update: Sequence[str]
+) -> Iterator[Change]:
+    """Yield a change for the masks and frames that the dataset of a manifest has gained."""
+    folder = _locate_folder(origin)
+    if not catalogue.is_dataset(folder):
+        return
+    dataset = catalogue.find(folder.name, folder.parent, faults={})
+    if hash_file_names(dataset) == origin.split.files:
+        return
+    files = source_files.list_dataset_files(dataset)
+    for difference in compare_inputs(_fingerprint_folder(store, files, folder)):
+        yield _describe_difference(store, difference, update)
+    if not origin.split.selections:
+        yield from _describe_growth(store, files, update)
+
+
+def _describe_growth(
+    store: Store, files: source_files.Files, update: Sequence[str]
+) -> Iterator[Change]:
+    lengths = dict(zip(store.videos, store.offsets[1:] - store.offsets[:-1], strict=True))
+    if grown := [name for name in files if 0 < lengths.get(name, 0) < len(files[name])]:
+        plan = UpdatePlan(changed=dict.fromkeys(grown, ("img",)))
+        yield Change(f"lacks some of the frames of {few(grown)}", update, plan)
 
 
 def _locate_folder(dataset: Dataset) -> Path:
@@ -131,11 +160,8 @@ def compare_with_folder(store: Store, folder: Path, update: Sequence[str]) -> It
     part = inheritance.read_part(store.metadata, store.url)
     if part.origin or not inheritance.only_lowers_frame_rate(part.selections or ()):
         return  # the store of a selection or split lacks frames on purpose
-    lengths = dict(zip(store.videos, store.offsets[1:] - store.offsets[:-1], strict=True))
-    grown = [name for name in files if 0 < lengths.get(name, 0) < len(files[name])]
-    if grown and not part.selections:
-        plan = UpdatePlan(changed=dict.fromkeys(grown, ("img",)))
-        yield Change(f"lacks some of the frames of {few(grown)}", update, plan)
+    if not part.selections:
+        yield from _describe_growth(store, files, update)
     skipped = (Path(entry["video"]) for entry in store.metadata.get("skipped") or ())
     skipped_names = {name for path in skipped for name in path.parts[-2:]}  # VIDEO, or VIDEO/RGB
     yield from _describe_addition(store, files.keys() - skipped_names, update)

@@ -11,7 +11,7 @@ from vsodpipe.errors import DataError, few
 from vsodpipe.flows.records.remedy import has_unlisted_flow
 from vsodpipe.manifest import freshness
 from vsodpipe.manifest.source import Source
-from vsodpipe.provenance import readings, stale_flow
+from vsodpipe.provenance import readings, selected_masks, stale_flow
 from vsodpipe.provenance.change import Change
 from vsodpipe.resolve import compact, source_files
 from vsodpipe.resolve.dataset import Dataset
@@ -75,7 +75,8 @@ def list_selecting_keys(dataset: Dataset) -> set[str]:
 
 def explain_other_attributes(dataset: Dataset) -> str | None:
     """Return why a manifest that has used attributes may select other videos now, if it may."""
-    if not (hashes := _get_attribute_hashes(dataset)):
+    hashes = {key: hash_ for key, hash_ in _get_attribute_hashes(dataset).items() if key != "gt"}
+    if not hashes:
         return None
     table = dataset.read_attributes(hashes)
     changed = [name for name, content in hashes.items() if table.hash_column(name) != content]
@@ -97,14 +98,16 @@ def _selects_by_masks(dataset: Dataset) -> bool:
 
 
 def _explain_other_masks(dataset: Dataset) -> str | None:
-    if not (dataset.has_local_files and _selects_by_masks(dataset)):
-        return None
-    current = dataset.fingerprint_videos(("gt",))
-    changed = [
-        video.name
-        for video in dataset.videos
-        if video.contents and video.contents.get("gt") != current[video.name].get("gt")
-    ]
+    changed = []
+    if dataset.has_local_files and _selects_by_masks(dataset):
+        current = dataset.fingerprint_videos(("gt",))
+        changed = [
+            video.name
+            for video in dataset.videos
+            if video.contents and video.contents.get("gt") != current[video.name].get("gt")
+        ]
+    if not changed and selected_masks.has_other_masks(dataset):
+        changed = [dataset.split.original_name]
     if not changed:
         return None
     return (

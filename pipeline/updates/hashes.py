@@ -83,9 +83,13 @@ def _hash_image(file: str) -> str:
 
 
 def hash_all_pixels(files: Sequence[str]) -> str:
-    """Return a hash of the numbers and pixels of local masks; empty if one is no readable image."""
+    """Return a hash of the order, numbers and pixels of local masks; empty if one is unreadable.
+
+    The order tells the objects of a frame apart, whatever the video is called.
+    """
     with suppress(DataError):
-        return hash_texts(f"{_read_number(f)}/{_hash_mask(f)}" for f in files) if files else ""
+        texts = (f"{n} {_read_number(f)} {_hash_mask(f)}" for n, f in enumerate(sorted(files)))
+        return hash_texts(texts) if files else ""
     return ""
 
 

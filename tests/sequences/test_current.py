@@ -28,6 +28,7 @@ from sequences.shell import refuse, succeed
 from vsodpipe.cli.main import main
 from vsodpipe.errors import DataError
 from vsodpipe.provenance.records import source_list
+from vsodpipe.updates.hashes import hash_all_pixels
 
 OLD = {1: [2, 2, 2], 2: [4, 4, 4]}
 CORRECTED = {1: [2, 9, 2], 2: [4, 4, 4]}
@@ -250,8 +251,8 @@ def test_a_dataset_gets_no_second_stride():
     os.rename("clips/a.mp4", "a.mp4")
     assert "Restore the file of a" in refuse(f"{IMPORT} --stride 2 --force").error
     os.rename("a.mp4", "clips/a.mp4"), record("../more/c", 3)
-    further = "import --own lab more --masks none --stride 2"
-    succeed(refuse(further).error.rpartition(": vsodpipe ")[2]), succeed(further)
+    succeed("import --own lab more/c.mp4 --masks none")
+    succeed(refuse(f"{IMPORT} --stride 2 --force").error.rpartition(": vsodpipe ")[2])
     assert {file.stem for file in Path("datasets/lab").glob("*/RGB/*.jpg")} == {"00000", "00002"}
 
 
@@ -281,3 +282,52 @@ def test_a_printed_removal_works_after_two_renamings(command):
     (removal,) = re.findall(r"To remove them: vsodpipe (.*)", succeed(command).text)
     succeed(removal)
     assert read_widths(command).keys() == {2, 3}
+
+
+@pytest.mark.slow
+@ROADS
+def test_a_selection_notices_the_masks_of_frames_that_it_has_left_out(command):
+    succeed(command)
+    data = "lab" if command == IMPORT else "lab.zarr"
+    succeed(f"manifest {data} --where 'mask_area > 0.002' --name large")
+    assert len(vp.VideoDataset("manifests/large.json")) == 5
+    paint("a", 0, 30), update(command)
+    with pytest.raises(DataError, match="changed"):
+        vp.VideoDataset("manifests/large.json")
+    succeed("update")
+    assert len(vp.VideoDataset("manifests/large.json")) == 6
+
+
+@pytest.mark.slow
+def test_a_store_notices_a_mask_that_its_manifest_does_not_list_yet():
+    os.remove("masks/a/00001.png"), succeed(IMPORT)
+    succeed("manifest lab --where \"video == 'a'\" --name part")
+    store = succeed("pack manifests/part.json --size native").value["path"]
+    paint("a", 1, 9), update(IMPORT)
+    assert vp.VideoDataset(store, keys=("img",))
+    with pytest.raises(DataError, match="a/gt"):
+        vp.VideoDataset(store)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("place", ["deep/er/lab.zarr", "../lab.zarr"])
+def test_a_store_that_is_moved_alone_finds_its_videos_once_they_are_named(place):
+    write_table("a,1", "b,2"), shutil.copytree("masks", "depth")
+    command = f"{PACK.removesuffix('lab.zarr')}{place}"
+    options = "--attributes t.csv --map depth=depth"
+    succeed(f"{PACK} {options}"), os.renames("lab.zarr", place)
+    assert read_widths(command) == OLD
+    succeed(f"{command} {options}")
+    assert list(vp.Store(place).videos) == ["a", "b"]
+    paint("a", 1, 9)
+    assert_outdated(command)
+    succeed(f"pack {place}")
+    assert read_widths(command) == CORRECTED
+
+
+def test_swapped_objects_are_other_pixels():
+    paint("c/1", 0, 3), paint("c/2", 0, 5)
+    files = ["masks/c/1/00000.png", "masks/c/2/00000.png"]
+    before = hash_all_pixels(files)
+    paint("c/1", 0, 5), paint("c/2", 0, 3)
+    assert before and hash_all_pixels(files) != before

@@ -73,6 +73,10 @@ class ImportPlan:
     def moves(self) -> dict[str, tuple[str, str]]:
         return list_moves(self.recorded, self.plan.entries)
 
+    def list_commands(self) -> list[ImportCommand]:
+        """Return the commands that import any video."""
+        return list({id(s.finding): s.finding.command for s in self.found.values()}.values())
+
     def compare_values(
         self, old: AttributeTable, new: AttributeTable, *, is_correction: bool = False
     ) -> UpdatePlan:

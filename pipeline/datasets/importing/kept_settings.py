@@ -144,10 +144,10 @@ def inherit_settings[Settings: ImportSettings](
 ) -> Settings:
     """Return `settings` with unset options taken from earlier imports into `folder`; report these.
 
-    The stride holds for all videos. Masks, maps and `--damaged` come from imports of the same
-    `sources`; masks and maps also from the import of a folder in which these lie. `--unlabelled`
-    comes from imports of the same masks. So does the reading, which new masks take from the last
-    import of their kind.
+    New sources take the last stride. That, masks, maps and `--damaged` come from imports of the
+    same `sources`; masks and maps also from the import of a folder in which these lie.
+    `--unlabelled` comes from imports of the same masks. So does the reading, which new masks take
+    from the last import of their kind.
     """
     same_source_calls = [call for call in calls if call.has_sources(sources)]
     # The labels of an only video may lie in no folder of its name, and so would fit any video.
@@ -172,6 +172,8 @@ def inherit_settings[Settings: ImportSettings](
         same_mask_calls or [c for c in alike_calls if c in same_source_calls] or alike_calls
     )
     stride = import_record.read_stride(folder) if settings.stride is None else None
+    if settings.stride is None and same_source_calls:
+        stride = same_source_calls[-1].stride
     recorded = {
         "masks": masks,
         "unlabelled": mask_call.unlabelled,

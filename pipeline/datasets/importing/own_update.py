@@ -91,8 +91,9 @@ def decide_update(
     afterwards = [_apply_removal(entry, removed, returning) for entry in plan.entries]
     moves = list_moves(import_plan.recorded, afterwards)
     followed = follow_videos(calls, moves, sources)
-    commands = {id(s.finding): s.finding.command for s in import_plan.found.values()}.values()
-    new_calls = [ImportCall.from_settings(c.sources, c.settings) for c in commands]
+    new_calls = [
+        ImportCall.from_settings(c.sources, c.settings) for c in import_plan.list_commands()
+    ]
     _check_strides(dataset, import_plan, entries, calls)
     _check_classes(dataset, import_plan, entries, calls, settings)
 
@@ -112,21 +113,20 @@ def _check_strides(
     entries: Sequence[VideoEntry],
     calls: Sequence[ImportCall],
 ) -> None:
-    """Raise DataError if the command gives some videos a stride that others would not have."""
+    """Raise DataError if a changed stride would not reach all videos that have had the old one."""
     old = {name: call.stride or 1 for call in calls for name in call.videos or ()}
     kept = [entry for entry in entries if not entry.is_removed]
-    new = {
-        entry.name: import_plan.found[entry.path].finding.command.settings.require_stride()
-        for entry in kept
-        if entry.path in import_plan.found
-    }
-    strides = {stride for name, stride in new.items() if stride != old.get(name)}
-    for stride in strides - {old[v.name] for v in kept if v.name in old and v.name not in new}:
-        others = [v for v in kept if new.get(v.name, old.get(v.name, stride)) != stride]
-        if not others:
+    found = {v.name: import_plan.found[v.path] for v in kept if v.path in import_plan.found}
+    changes = {(old.get(n), s.finding.command.settings.require_stride()) for n, s in found.items()}
+    for command in import_plan.list_commands():  # all its earlier videos may be absent
+        own_calls = (call for call in calls if call.has_sources(command.sources))
+        changes.update((call.stride or 1, command.settings.require_stride()) for call in own_calls)
+    for before, stride in changes:
+        others = [v for v in kept if v.name not in found and old.get(v.name) == before]
+        if before in (None, stride) or not others:
             continue
-        command = ("vsodpipe", "import", "--own", dataset.name, "--stride", stride, "--force")
-        remedy = f"First change it for all: {shell(*command, *data_option(dataset.parent))}"
+        words = ("vsodpipe", "import", "--own", dataset.name, "--stride", stride, "--force")
+        remedy = f"First change it for all: {shell(*words, *data_option(dataset.parent))}"
         if absent := [entry.name for entry in others if entry.is_absent]:
             remedy = f"Restore the file of {few(absent)}, or take it out with --remove."
         raise DataError(

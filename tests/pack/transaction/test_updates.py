@@ -97,6 +97,8 @@ class Project:
 def project(request, vsodpipe, tmp_path, monkeypatch):
     source, place = request.param
     use_small_shards(monkeypatch)
+    # The fresh store lies elsewhere, so only absolute paths are equal in both.
+    monkeypatch.setattr("vsodpipe.provenance.records.relocation.locate_project", lambda _: None)
     bucket = f"memory://{tmp_path.name}"
     project = Project(source, "s.zarr" if place == "disk" else f"{bucket}/s.zarr", vsodpipe)
     make_row = decode.DecodedRows._make_row
@@ -251,7 +253,7 @@ def test_a_video_that_is_gone_is_named_and_keeps_its_masks(vsodpipe):
     assert vsodpipe(*words)[0] == 0
     Path("clips/b.mp4").unlink()
     fingerprint = Store("s.zarr").fingerprint
-    cv2.imwrite("masks/b/00000.png", np.full((48, 64), 255, np.uint8))
+    Path("masks/b/00000.png").unlink()
     assert "vsodpipe pack s.zarr --remove b" in vsodpipe(*words)[2]
     assert Store("s.zarr").fingerprint == fingerprint
 

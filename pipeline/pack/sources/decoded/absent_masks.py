@@ -37,7 +37,7 @@ def correct_masks(
     by_url: dict[str, list[ScannedVideo]] = {}
     for video in videos if by_choice else ():
         by_url.setdefault(video.url, []).append(video)
-    corrected = {}
+    corrected: dict[str, ScannedVideo] = {}
     for choice, sources in by_choice.values():
         settings = MaskSettings(for_new_masks=choice.reading, unlabelled=choice.unlabelled)
         for source in conventions.settle_masks(sources, settings, context):

@@ -271,12 +271,12 @@ def choose_reading(
     if source.masks is None and not source.has_masks:  # only the stored files are known
         masks = filter(None, stored.list_files()["gt"]) if "gt" in stored.arrays else ()
         names_classes = settings.classes and not are_values(settings.classes)
-        is_converted = (
+        has_converted = (
             settings.reading_arguments
             and not earlier.classes
             and all(is_converted(to_file_list(mask)[0]) for mask in masks)
         )
-        if has_names or names_classes or is_converted:
+        if has_names or names_classes or has_converted:
             return earlier, replace(earlier, classes=class_values.list_classes(stored.reading))
     is_new = "gt" not in stored.arrays or has_names
     options = settings.for_new_masks if is_new else settings.complete_from(earlier)
