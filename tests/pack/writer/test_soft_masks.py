@@ -118,7 +118,8 @@ def test_copies_removals_and_unpacking_keep_soft_masks(run):
 def test_pack_repairs_soft_masks(run, shard):
     run("pack", "S_train", *NATIVE, "--out", "s.zarr")
     Path(f"s.zarr/gt.soft/c/{shard}/0/0").unlink()
-    assert "rebuilding 1 damaged shard" in run("pack", "S_train", "--out", "s.zarr")
+    repair = "rebuilding 1 damaged shard" if shard else "restored the empty frames"
+    assert repair in run("pack", "S_train", "--out", "s.zarr")
     check_masks("s.zarr")
 
 
