@@ -4,8 +4,10 @@ import json
 import re
 from pathlib import Path
 
+import numpy as np
 import pytest
 
+import vsodpipe as vp
 from helpers.layouts import (
     IMPORT,
     LENGTH,
@@ -84,15 +86,32 @@ def test_masks_of_every_fifth_frame_are_paired_by_index(run, command, number, of
     assert list_labelled(command) == [ALL, ALL]
 
 
-def test_an_index_counts_all_frames_and_has_to_exist(run):
+def test_an_index_has_to_exist(run):
     write_frames(first=10, step=5)
     write_masks("sam/{v}/{m}.png")
     assert "indices 0 to 3" in run(f"{IMPORT} clips --masks sam/{{video}}/{{index}}.png", 2)
     assert "two numbers" in run(f"{IMPORT} clips --masks sam/{{frame}}/{{index}}.png", 2)
-    run(f"{IMPORT} clips --masks sam/{{video}}/{{index+1}}.png --stride 10")
-    masks = sorted(Path("datasets/mine/cat/GT").glob("*.png"))
-    frames = sorted(Path("datasets/mine/cat/RGB").glob("*.png"))
-    assert [mask.stem for mask in masks] == [frame.stem for frame in frames]
+
+
+@pytest.mark.parametrize(("command", "result"), [(IMPORT, "mine"), (PACK, "s.zarr")])
+def test_an_index_counts_the_frames_that_a_stride_skips_and_serves_maps(run, command, result):
+    write_frames(first=10)
+    write_masks("sam/{v}/{n}.png")
+    pattern = "sam/{video}/{index}.png"
+    run(f"{command} clips --masks {pattern} --map edge={pattern} --stride 2")
+    clip = vp.VideoDataset(result, keys=("gt", "edge")).read("dog")
+    for key in ("gt", "edge"):
+        assert np.array_equal(clip[key].squeeze() > 0, [render_mask(1, 0), render_mask(1, 2)])
+
+
+def test_predictions_are_evaluated_by_index(run):
+    write_frames(first=0, step=5)
+    write_masks("sam/{v}/{n}.png")
+    run(f"{IMPORT} clips --masks sam/{{video}}/{{index}}.png")
+    run("manifest mine")
+    write_masks("out/{v}/{n}.png", part=1)
+    said = run("eval out/{video}/{index}.png --manifest manifests/mine.json --metric MAE")
+    assert f"{(16 * 20 - 8 * 12) / (H * W):.3f}" in said
 
 
 def test_a_pattern_is_offered_for_all_videos_if_one_does_not_fit(run):
