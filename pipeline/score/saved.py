@@ -106,12 +106,16 @@ def find_outdated(file: Path) -> dict[tuple[str, str], str]:
     Raises DataError if maps or manifest are missing.
     """
     outdated = {}
-    for method, _, folder, changed in compare_with_files(read_result(file), file):
+    for method, scored, folder, changed in compare_with_files(read_result(file), file):
         key = method, folder.dataset.name
-        if changed:
-            outdated[key] = f"{' and '.join(changed)} have changed: run vsodpipe eval again"
-            continue
         records = read_records(folder)
+        if changed:
+            videos = {video.name for video in folder.dataset.videos}
+            if records and (videos - records.keys() or scored["videos"].keys() - videos):
+                outdated[key] = "videos were added or removed: test again"
+            else:
+                outdated[key] = f"{' and '.join(changed)} have changed: run vsodpipe eval again"
+            continue
         if records and _find_newer_weights(folder, records):
             outdated[key] = "the weights have changed since the maps were made: test again"
             continue

@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Any
 
 from vsodpipe import record_files
-from vsodpipe.errors import DataError, shell
+from vsodpipe.errors import DataError, few, shell
 from vsodpipe.io.validation import valid
 from vsodpipe.manifest import ranges, schema
 from vsodpipe.manifest.schema import CompactSplit, Split
@@ -143,6 +143,27 @@ def _keep_named_videos(dataset: Dataset, record: RunRecord) -> Dataset:
     }
     videos = [video for video in dataset.videos if video.name in names]
     return dataset.select_videos(videos) if videos else dataset
+
+
+def read_listed(record: RunRecord) -> list[CompactSplit]:
+    """Return the datasets of stores in a `run.json`, as the run began with them."""
+    entries = record.get("listed", {}).get("datasets", {}).values()
+    with valid(f"{record_files.RUN}: corrupt", "Start a new run."):
+        return [CompactSplit.model_validate_json(entry) for entry in entries]
+
+
+def describe_other_videos(record: RunRecord, restored: Source) -> str:
+    """Return how the result of `restore_videos` differs from the stored videos of a run, if so."""
+    splits = {split.dataset: split for split in restored.manifest.datasets}
+    changes = []
+    for entry in read_listed(record):
+        split = splits.get(entry.dataset)
+        names = {video.name for video in split.videos} if split else set()
+        if lost := [video.name for video in entry.videos if video.name not in names]:
+            changes.append(f"{entry.dataset} no longer has {few(lost)}")
+        elif split and len(names) == len(entry.videos) and split.frames != entry.frames:
+            changes.append(f"{entry.dataset} has other frames")
+    return ", and ".join(changes)
 
 
 def list_new_videos(source: Source, restored: Source) -> list[str]:

@@ -321,9 +321,12 @@ def _is_finished(run: Path, stages: Sequence[recipe.Stage]) -> bool:
 
 
 def _check_data(run: Path, stages: Sequence[recipe.Stage], source: Source) -> None:
-    if not data_hashes.has_same_data(read_run_json(run), source, stages, _is_finished(run, stages)):
+    record = read_run_json(run)
+    if not data_hashes.has_same_data(record, source, stages, _is_finished(run, stages)):
+        changes = own_videos.describe_other_videos(record, source)
         raise OtherDataError(
-            f"{source.file} is not the manifest that {run} was started with. {_propose_new_run()}"
+            f"{source.file} is not the manifest that {run} was started with"
+            f"{changes and f': {changes}'}. {_propose_new_run()}"
         )
 
 
