@@ -82,6 +82,14 @@ Reader: every command, through the links of datasets; updates of stores.
 If deleted: **data is lost**, since datasets link to these files, and uploads have no other copy.
 """
 
+ORPHANED_LABELS = ".orphaned-labels.json"
+"""Among the uploads of a dataset: the removed videos that each export still labels.
+
+Writer: `service.data.exports`.
+Reader: the same module.
+If deleted: a new video with the name of a removed one gets its labels.
+"""
+
 MANIFEST_MARKS = ".written"
 """In a folder of manifests: a short hash of each manifest and txt list, as it was written.
 

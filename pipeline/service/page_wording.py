@@ -23,6 +23,7 @@ _SERVER_FOLDERS = re.compile(
     rf"(?<![^\s'\"(=])(?:(?:[^\s'\"(]*/)?{_SOURCES}/\S*/|(?:\./)?(?:datasets|manifests)/)(?=\w)"
 )
 """The folders before the name of a dataset, a manifest, or a mask that was drawn from labels."""
+_SET_ASIDE = re.compile(rf"\S*{re.escape(record_files.SET_ASIDE)}/\S*[^\s.,;]")
 _SENTENCE_END = re.compile(r"(?<=[.?]) (?=[A-Z]|vsodpipe )")
 _OPTION = re.compile(r"(?<![^\s(])--([a-z][a-z-]*)(=)?")
 _SERVER_OPTION = re.compile(r" --(?:data[ =]\S*[^\s.,]|out[ =]manifests\b(?!/))")
@@ -47,7 +48,7 @@ _UPLOAD_REMEDIES = {
     ),
     "--masks-as|--class|--void": (
         "All masks need the same colours, such as white objects on black. In the step Videos, "
-        "remove the others and drop them converted."
+        "remove the masks that differ, and drop them converted."
     ),
     "--masks": "Each video needs a folder of masks with its name, as cat/00000.png for cat.mp4.",
     "--skip-bad": "The step Videos can remove a video or its masks.",
@@ -97,7 +98,7 @@ def reword_job(job: Mapping[str, Any]) -> dict[str, Any]:
 
 def _shorten_paths(text: str) -> str:
     """Name uploads as the user has dropped them, and datasets and manifests as the page does."""
-    text = _SERVER_OPTION.sub("", text)
+    text = _SET_ASIDE.sub("a folder on the server", _SERVER_OPTION.sub("", text))
     text = _UPLOADS.sub(lambda folder: "" if folder[2] else f"the uploaded {folder[1]}", text)
     return _SERVER_FOLDERS.sub("", text)
 

@@ -1,6 +1,7 @@
 """Uploads to a server in this process, and the jobs of the step Prepare."""
 
 import io
+import json
 import zipfile
 from pathlib import Path
 
@@ -34,6 +35,24 @@ def make_masks(prefix, numbers=range(4), left=8):
     mask = np.zeros(SIZE, np.uint8)
     mask[12:36, left : left + 16] = 255
     return make_zip({f"{prefix}{number:05d}.png": encode_png(mask) for number in numbers})
+
+
+def make_export(*videos, left=8, frames=3):
+    """Return a COCO file with the rectangle of `make_masks` in the first frames of `videos`."""
+    names = [f"{video}/{number:05d}.jpg" for video in videos for number in range(frames)]
+    corners = [left, 12, left + 16, 12, left + 16, 36, left, 36]
+    export = {
+        "categories": [{"id": 1, "name": "animal"}],
+        "images": [
+            {"id": n, "file_name": name, "height": SIZE[0], "width": SIZE[1]}
+            for n, name in enumerate(names)
+        ],
+        "annotations": [
+            {"id": n, "image_id": n, "category_id": 1, "segmentation": [corners]}
+            for n in range(len(names))
+        ],
+    }
+    return json.dumps(export).encode()
 
 
 def send(client, name, content, **purpose):

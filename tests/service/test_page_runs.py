@@ -166,19 +166,32 @@ def test_a_run_that_is_cancelled_evaluated_and_continued(page, server, tmp_path)
         check_layout(page, width)
 
 
-def test_a_training_that_is_cancelled_at_its_start_can_go_on(page, server):
+def test_a_training_takes_a_free_name_and_can_go_on_after_an_early_cancel(page, server):
     run = page.locator("#run")
     page.goto(f"{server.url}/#train")
     (hold := server.log.parent / "hold_start/train").touch()
+    rivals = []
+
+    def take_name_first(route):
+        if not rivals:
+            arguments = route.request.post_data_json["arguments"] | {"set": ["epochs=7"]}
+            rivals.append(server.submit("train", **arguments)["id"])
+        route.continue_()
+
+    page.route("**/api/jobs", take_name_first)
     start_training(page, "alone.json", epochs=1)
-    expect(run.locator("h2")).to_have_text("dbsnet-alone training")
+    expect(run.locator("h2")).to_have_text("dbsnet-alone-2 training")
+    page.unroute("**/api/jobs")
+    wait_until_held(page, server, "#run")
+    server.post(f"/api/jobs/{rivals[0]}/cancel")
+    server.wait(rivals[0])
     page.reload()
     cancel_when_held(page, server, "#run")
-    expect(run.locator("h2")).to_have_text("dbsnet-alone unfinished")
+    expect(run.locator("h2")).to_have_text("dbsnet-alone-2 unfinished")
     hold.unlink()
     page.reload()
     run.get_by_role("button", name="Continue training").click()
-    expect(run.locator("h2")).to_have_text("dbsnet-alone", timeout=JOB_MS)
+    expect(run.locator("h2")).to_have_text("dbsnet-alone-2", timeout=JOB_MS)
     expect(run.locator(".chart").last).to_contain_text("this run has no validation")
 
 

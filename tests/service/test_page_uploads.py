@@ -11,7 +11,7 @@ pytest.importorskip("starlette", reason="the extra serve is not installed")
 from helpers.browser import chromium, expect
 from helpers.page import JOB_MS, check_layout, drop_files, open_step, sign_in, write_clip
 from helpers.serving import serving
-from helpers.uploading import make_masks, make_video, make_zip
+from helpers.uploading import make_export, make_masks, make_video, make_zip
 from vsodpipe.io.files import write_bytes
 
 pytestmark = pytest.mark.checkout
@@ -146,6 +146,29 @@ def test_masks_are_replaced_when_asked_and_can_be_removed(page, server):
     expect(page.locator(".facts")).to_contain_text("2 videos, 9 frames, 0 with a mask")
 
 
+def test_the_page_asks_which_export_counts(page):
+    long_name = "bear_in_the_zoo_of_the_city_on_a_cloudy_day_in_january_take_2"
+    drop(page, {f"{long_name}.mp4": make_video(0), "camel.mp4": make_video(1, 5)}, "zoo")
+    drop(page, {"labels.json": make_export(long_name, "camel")})
+    exports = page.get_by_role("region", name="Exports").locator("tbody th")
+    expect(exports).to_have_text(["labels.json"])
+    table = page.get_by_role("region", name="Uploaded videos")
+    assert table.evaluate("table => table.scrollWidth <= table.clientWidth")
+
+    drop(page, {"labels (1).json": make_export(long_name, left=30, frames=4)})
+    keep = page.get_by_role("button", name="keep labels (1).json")
+    expect(keep).to_be_visible()
+    expect(page.get_by_role("link", name="Next: prepare")).to_have_count(0)
+    question = answer_dialog(page, keep.click, accept=True)
+    assert "Remove labels.json" in question and "camel loses all its labels" in question
+    expect(exports).to_have_text(["labels (1).json"])
+    expect_rows(
+        page, (f"{long_name}.mp4", "4", "4 from labels (1).json"), ("camel.mp4", "5", "none")
+    )
+    answer_dialog(page, page.get_by_role("button", name="remove labels (1)").click, accept=True)
+    expect_rows(page, (f"{long_name}.mp4", "4", "none"), ("camel.mp4", "5", "none"))
+
+
 def test_two_pages_agree_and_keep_each_others_selections(open_page, server):
     ann, bob = open_page(), open_page()
     drop(ann, {f"a{n}.mp4": make_video(n, 3 + n) for n in range(2)}, "anns")
@@ -185,10 +208,13 @@ def test_two_pages_agree_and_keep_each_others_selections(open_page, server):
     assert b"bobs" in server.get("/manifests/good.json").body
 
 
-def test_a_repeated_pack_does_not_finish_the_preparation(page, server):
-    drop(page, {f"v{n}.mp4": make_video(n) for n in range(2)}, "again")
+def test_a_preparation_keeps_its_settings_and_shows_its_true_state(page, server):
+    files = {f"v{n}.mp4": make_video(n) for n in range(2)}
+    drop(page, files | {f"v{n}.zip": make_masks("") for n in range(2)}, "again")
     page.get_by_role("link", name="Next: prepare").click()
-    page.get_by_label("Videos for validation").select_option("0.3")
+    choices = {"Frame size": "256", "Compression": "lossless", "Videos for validation": "0.3"}
+    for label, value in choices.items():
+        page.get_by_label(label).select_option(value)
     failed = server.wait(server.submit("stats", names=["absent"])["id"])
 
     def follow_failed_job(route):  # which cancels the whole preparation
@@ -199,6 +225,9 @@ def test_a_repeated_pack_does_not_finish_the_preparation(page, server):
     page.get_by_role("button", name="Prepare").click()
     expect(page.locator("#preparation .tag")).to_have_text(["cancelled"] * 3)
     page.unroute("**/api/jobs")
+    page.reload()
+    for label, value in choices.items():
+        expect(page.get_by_label(label)).to_have_value(value)
     packs = (job for job in server.get("/api/jobs").json["jobs"] if job["kind"] == "pack")
     pack = next(job for job in packs if "dry_run" not in job["arguments"])
     assert server.wait(server.submit("pack", **pack["arguments"])["id"])["state"] == "done"
@@ -209,6 +238,15 @@ def test_a_repeated_pack_does_not_finish_the_preparation(page, server):
     page.reload()
     expect(page.locator("#steps")).to_contain_text("store, split")
     expect(page.get_by_label("Videos for validation")).to_have_value("0.3")
+
+    open_step(page, "Videos")
+    remove = page.get_by_role("button", name="remove the masks of v0.mp4")
+    answer_dialog(page, remove.click, accept=True)
+    expect(remove).to_have_count(0, timeout=JOB_MS)
+    prepare(page)
+    expect(page.locator("#steps")).to_contain_text("store, no split")
+    open_step(page, "Dataset")
+    expect(page.locator("#store-code")).to_contain_text("again.zarr")
 
 
 def test_the_import_form_takes_a_drop_and_shows_its_outcome(page, server):
@@ -256,3 +294,16 @@ def test_confirm_repeats_a_job_whose_frames_and_labels_may_have_parted(page, ser
     job = server.wait(sent.value.json()["id"])
     assert (job["state"], job["arguments"]["confirm"]) == ("done", ["cat"])
     assert (home / "retake/cat/RGB/00000.jpg").read_bytes() != first_frame
+
+
+def test_prepare_reads_the_changed_sources_of_a_dataset_without_uploads(page, server):
+    home = server.log.parent / "datasets"
+    write_clip(home / "field/cat.mp4", masks=home / "painted/cat")
+    arguments = {"name": "field", "masks": "painted", "out": "meadow.zarr", "engine": "dis"}
+    assert server.wait(server.submit("pack", **arguments)["id"])["state"] == "done"
+    (home / "painted/cat/00007.png").unlink()
+    page.evaluate("location.hash = '#videos/meadow'")
+    page.get_by_role("link", name="Prepare again").click()
+    prepare(page)
+    expect(page.locator("#outdated")).to_be_empty()
+    assert server.get("/api/data/meadow").json["videos"][0]["masks"] == 7

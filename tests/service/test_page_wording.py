@@ -52,6 +52,11 @@ UPLOADS = "datasets/.sources/clips"
             "no network. To work offline, run vsodpipe download --out FOLDER elsewhere.",
             "no network. Whoever runs the server can help with this.",
         ),
+        (
+            "note: manifests/a.json: 1 video has moved. The previous versions are in "
+            "manifests/.set-aside/files-2027-01-09-1_manifests.",
+            "note: a.json: 1 video has moved. The previous versions are in a folder on the server.",
+        ),
         ("wrote manifests/a.json, runs/b--c/d.html", "wrote a.json, runs/b--c/d.html"),
     ],
 )

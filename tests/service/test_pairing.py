@@ -1,6 +1,6 @@
 """The step Videos gets the frames and masks that Prepare stores, and can remove masks."""
 
-import json
+import re
 import shlex
 import shutil
 from io import BytesIO
@@ -12,12 +12,17 @@ import pytest
 pytest.importorskip("starlette", reason="the extra serve is not installed")
 
 import av
+import numpy as np
+from PIL import Image
 
 import vsodpipe as vp
 from helpers.routed import connect
 from helpers.serving import format_coco
-from helpers.uploading import make_masks, make_video, prepare, send
+from helpers.uploading import make_export, make_masks, make_video, make_zip, prepare, send
+from vsodpipe.errors import DataError
+from vsodpipe.io.images import encode_png
 from vsodpipe.service.data import pairing, pairing_process, removal, upload
+from vsodpipe.service.page_wording import reword_message
 from vsodpipe.store.reader import Store
 
 pytestmark = pytest.mark.slow
@@ -38,11 +43,12 @@ def client(settings, monkeypatch):
 
 @pytest.fixture
 def remove(client, settings, vsodpipe):
-    """Return a function that removes a video or its masks, with its job, and returns the plan."""
+    """Return a function that removes a video, its masks or an export, and returns the plan."""
     queue = client.app._app.state.jobs.queue
 
-    def remove(video, only_masks):
-        url = f"/api/sources/toy/videos/{video}.mp4/removal?only_masks={only_masks}"
+    def remove(name, only_masks=False):
+        path = f"exports/{name}" if name.endswith(".json") else f"videos/{name}.mp4"
+        url = f"/api/sources/toy/{path}/removal?only_masks={only_masks}"
         plan = client.get(url).json()
         if job := client.post(url).json()["job"]:
             code, _, err = vsodpipe(*shlex.split(job["command"])[1:])
@@ -128,15 +134,12 @@ def test_removed_masks_leave_the_store(client, settings, remove, others):
 
 def test_the_videos_of_one_export_lose_their_masks_together(client, settings, remove, capsys):
     add_videos(client, ant=3, bee=4, cat=5)
-    both = json.loads(format_coco("ant"))
-    for frame, label in zip(both["images"][:], both["annotations"][:], strict=True):
-        number = frame["id"] + 3
-        both["images"].append({**frame, "id": number, "file_name": f"bee/{frame['id']:05d}.jpg"})
-        both["annotations"].append({**label, "id": number, "image_id": number})
-    send(client, "both.json", json.dumps(both).encode())
+    send(client, "both.json", make_export("ant", "bee", "fox"))
     send(client, "one.json", format_coco("cat").encode())
     prepare(client, settings)
-    assert remove("ant", only_masks=True)["others"] == ["bee.mp4"]
+    plan = remove("ant", only_masks=True)
+    assert plan["others"] == ["bee.mp4"]
+    assert plan["losses"] == ["bee loses all its labels.", "fox loses all its labels."]
     prepare(client, settings)
     assert count_stored() == count_shown(client) == {"ant": (3, 0), "bee": (4, 0), "cat": (5, 3)}
     assert "no longer have masks" not in capsys.readouterr().err
@@ -175,6 +178,131 @@ def test_a_removed_video_that_is_dropped_again_returns(client, settings, remove,
     send(client, f"{name}.zip", make_masks(""))
     prepare(client, settings)
     assert count_stored() == {"dog": (3, 0), name: (4, 4), "emu": (5, 0)}
+
+
+def list_columns(video):
+    """Return the first and the last column of the object in the first stored mask of a video."""
+    store = Store(STORE)
+    columns = store.read(store.videos.index(video), 0, "gt").any(axis=0).nonzero()[0]
+    return columns[0], columns[-1]
+
+
+@pytest.mark.parametrize("is_prepared", [False, True])
+@pytest.mark.parametrize(("removed", "left"), [("labels.json", 30), ("labels (1).json", 8)])
+def test_of_two_overlapping_exports_one_counts(
+    client, settings, remove, is_prepared, removed, left
+):
+    add_videos(client, bear=4)
+    send(client, "labels.json", make_export("bear"))
+    if is_prepared:
+        prepare(client, settings)
+    send(client, "labels (1).json", make_export("bear", left=30))
+    table = read_table(client)
+    assert table["overlap"] == ["labels (1).json", "labels.json"] and table["unused"] == []
+    with pytest.raises(DataError, match=r"labels \(1\)"):
+        prepare(client, settings)
+    plan = remove(removed)
+    assert plan["losses"] == [] and not plan["is_stored"]
+    prepare(client, settings)
+    assert list_columns("bear") == (left, left + 15)
+    assert read_table(client)["exports"] == [*set(table["overlap"]) - {removed}]
+
+
+def test_an_export_is_removed_alone(client, settings, remove):
+    add_videos(client, ant=3, bee=4, cat=5)
+    send(client, "a.json", make_export("ant", "bee", frames=3))
+    send(client, "c.json", make_export("cat"))
+    prepare(client, settings)
+    send(client, "b.json", make_export("bee", left=30, frames=2))
+    losses = ["ant loses all its labels.", "bee loses the labels of 1 frame."]
+    assert remove("a.json")["losses"] == losses
+    prepare(client, settings)
+    assert count_stored() == count_shown(client) == {"ant": (3, 0), "bee": (4, 2), "cat": (5, 3)}
+    assert list_columns("bee") == (30, 45)
+    for path in ("exports/a.json", "exports/..%2Fvideos%2Fant.mp4", "videos/b.json"):
+        assert client.post(f"/api/sources/toy/{path}/removal").status_code == 404
+
+
+@pytest.mark.parametrize("is_prepared", [False, True])
+def test_the_own_export_of_a_removed_video_goes_with_it(client, settings, remove, is_prepared):
+    add_videos(client, dog=4, emu=3)
+    send(client, "labels.json", make_export("dog"))
+    if is_prepared:
+        prepare(client, settings)
+    assert remove("dog")["masks"] == 1
+    add_videos(client, dog=5)
+    prepare(client, settings)
+    assert count_stored() == {"dog": (5, 0), "emu": (3, 0)}
+
+
+@pytest.mark.parametrize("is_prepared", [False, True])
+@pytest.mark.parametrize("remedy", ["together", "without", "same video"])
+def test_a_shared_export_gives_a_namesake_no_labels(client, settings, remove, is_prepared, remedy):
+    add_videos(client, dog=4, emu=3)
+    send(client, "labels.json", make_export("dog", "emu"))
+    if is_prepared:
+        prepare(client, settings)
+    assert remove("dog")["masks"] == 0
+    other_dog = make_video(7, 5)
+    assert "labels.json still has the labels" in send(client, "dog.mp4", other_dog).json()["error"]
+    if remedy == "together":
+        files = {"dog.mp4": other_dog, "labels.json": make_export("dog", "emu", frames=2)}
+        assert send(client, "new.zip", make_zip(files), replace=True).is_success
+    elif remedy == "without":
+        send(client, "labels.json", make_export("emu"), replace=True)
+        assert send(client, "dog.mp4", other_dog).is_success
+    else:
+        add_videos(client, dog=4)
+    prepare(client, settings)
+    expected = {"together": (5, 2), "without": (5, 0), "same video": (4, 3)}
+    assert count_stored()["dog"] == expected[remedy]
+
+
+def test_the_last_of_its_videos_takes_a_shared_export_along(client, remove):
+    add_videos(client, dog=4, emu=3)
+    send(client, "labels.json", make_export("dog", "emu"))
+    assert [remove(name)["masks"] for name in ("dog", "emu")] == [0, 1]
+    assert not SOURCES.exists()
+
+
+def test_masks_that_name_their_videos_need_no_folders(client, settings):
+    add_videos(client, bear=4, camel=3)
+    with ZipFile(BytesIO(make_masks(""))) as archive:
+        mask = archive.read("00000.png")
+    names = ("bear_00000.png", "bear_00001.png", "camel_00000.png", "dingo_00000.png")
+    assert send(client, "masks.zip", make_zip(dict.fromkeys(names, mask))).is_success
+    add_videos(client, dingo=5)
+    prepare(client, settings)
+    assert count_stored() == {"bear": (4, 2), "camel": (3, 1), "dingo": (5, 1)}
+
+
+def test_videos_and_prepare_blame_the_same_numbering(client, settings):
+    add_videos(client, bear=4)
+    send(client, "bear.zip", make_masks("", range(1, 5)))
+    prepare(client, settings)
+    add_videos(client, camel=5)
+    send(client, "camel.zip", make_masks("", range(5)))
+    bear, camel = read_table(client)["videos"]
+    with pytest.raises(DataError, match="camel") as refusal:
+        prepare(client, settings)
+    assert (bear["masks"], bear["problem"], camel["masks"]) == (4, None, None)
+    for message in (camel["problem"], reword_message(settings.hide_paths(str(refusal.value)))):
+        assert "count from 0" in message and "--" not in message
+
+
+def test_masks_of_other_colours_are_named_and_no_others(client, settings, vsodpipe):
+    add_videos(client, bear=4, camel=4, dog=4)
+    with ZipFile(BytesIO(make_masks(""))) as archive:
+        white = {name: archive.read(name) for name in archive.namelist()}
+    is_object = np.array(Image.open(BytesIO(white["00000.png"]))) > 0
+    red = encode_png(is_object[..., None] * np.uint8([255, 0, 0]))
+    for name, masks in {"bear": white, "camel": dict.fromkeys(white, red), "dog": white}.items():
+        send(client, f"{name}.zip", make_zip(masks))
+    words = (str(SOURCES / "videos"), "--masks", str(SOURCES / "masks"), "--out", STORE)
+    code, _, err = vsodpipe("pack", *words, "--engine", "dis")
+    message = reword_message(" ".join(err.partition("error: ")[2].split()))
+    assert code == 2 and "those of camel are objects by colour" in message
+    assert "remove the masks that differ" in message and not re.search("--|bear|dog", message)
 
 
 def test_files_that_are_cut_short_are_named(settings):

@@ -108,7 +108,7 @@ def test_manifests_lose_the_video_and_nothing_else(
 def test_a_video_that_is_not_packed_goes_with_its_masks(client):
     upload("ant", "bee")
     plan = client.get(link("bee")).json()
-    assert plan == {"masks": 4, "others": [], "is_stored": False, "is_last": False, "manifests": []}
+    assert plan.pop("masks") == 4 and not any(plan.values())
     assert client.post(link("bee")).json() == {"job": None}
     assert list_uploads() == ["ant", "ant.mp4"]
     assert client.post(link("bee")).status_code == 404

@@ -1,6 +1,7 @@
 """An upload or a save keeps what is there, or is refused until it says `replace`."""
 
 import json
+import shutil
 from pathlib import Path
 
 import pytest
@@ -9,8 +10,10 @@ pytest.importorskip("starlette", reason="the extra serve is not installed")
 
 from helpers.routed import connect
 from helpers.serving import format_coco
-from helpers.uploading import make_masks, make_video, make_zip, run_job, send
+from helpers.uploading import make_export, make_masks, make_video, make_zip, run_job, send
+from helpers.videos import render_shot
 from vsodpipe.io.files import write_bytes
+from vsodpipe.io.images import encode_png
 from vsodpipe.service.data import sorting, upload, watch
 
 MASKS = Path("datasets/.sources/toy/masks")
@@ -89,6 +92,37 @@ def test_exports_of_one_name_are_kept_and_a_correction_finds_its_own(client):
     assert send(client, "instances.json", correction).status_code == 412
     send(client, "instances.json", correction, replace=True)
     assert read_masks() == dict(zip(names, [exports[0], correction, exports[2]], strict=True))
+
+
+def test_the_question_names_the_labels_that_a_replacement_loses(client):
+    add_videos(client, "bear", "camel", "dog")
+    send(client, "labels.json", make_export("bear", "camel", "dog"))
+    export = json.loads(make_export("bear", "dog", left=30))
+    del export["annotations"][-2:]
+    question = send(client, "labels.json", json.dumps(export).encode()).json()["error"]
+    assert "of toy. camel loses all its labels. dog loses the labels of 2 frames. To" in question
+
+
+def test_a_screenshot_is_no_video_and_settings_are_no_labels(client):
+    strays = {"Screenshot 2027-01-09.png": encode_png(render_shot(0, 1)[0]), "settings.json": "{}"}
+    answer = send(client, "all.zip", make_zip({"cat.mp4": b"cat", **strays}))
+    assert answer.json()["left_out"] == list(strays)
+    assert "not in the format of a known" in send(client, "settings.json", b"{}").json()["error"]
+    assert send(client, "cat.zip", make_masks("")).is_success
+    (sources,) = client.get("/api/sources").json()["sources"]
+    assert [video["name"] for video in sources["videos"]] == ["cat.mp4"]
+
+
+def test_a_refusal_names_what_the_user_has_dropped(client, tmp_path):
+    write_bytes(tmp_path / "dropped/notes.pdf", b"text")
+    joined = Path(shutil.make_archive("joined", "tar", "dropped")).read_bytes()
+    assert send(client, "toy.tar", joined).json()["error"].startswith("the upload: has neither")
+    assert send(client, "empty.zip", make_zip({})).json()["error"] == "empty.zip: has no files."
+
+
+def test_names_that_differ_only_in_case_would_share_their_manifests(client):
+    add_videos(client, "cat")
+    assert "only in case" in send(client, "dog.mp4", b"dog", sources="Toy").json()["error"]
 
 
 def test_a_numbered_export_is_not_overwritten_or_doubled(client):

@@ -113,7 +113,7 @@ def test_two_archives_of_frames_or_labels_become_one_store(settings, monkeypatch
     store = Store("datasets/a.zarr")
     assert list(store.videos) == ["cat", "dog"] and store.has("gt").sum() == 6
     plan = removal.plan_removal("a", listed["videos"][0]["name"], Pairing(), settings)
-    assert plan.video == "cat" and len(plan.masks) == (0 if "COCO" in form else 3)
+    assert plan.video == "cat" and len(plan.masks) == (1 if "COCO" in form else 3)
 
 
 def test_no_video_replaces_another(tmp_path):

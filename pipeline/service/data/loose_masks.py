@@ -24,7 +24,7 @@ def keep_loose_masks(dataset: str, settings: Settings) -> Iterator[None]:
         return
     with suppress(DataError):  # the list of datasets reports a damaged store
         stored = index_packed_uploads(dataset, settings).get(videos[0].name)
-        if stored and stored.has_loose_masks:
+        if stored and stored.convention.is_nameless:
             target = folder / MASKS / get_stem(videos[0])
             target.mkdir(exist_ok=True)
             for file in (file for file in files if not (target / file.name).exists()):

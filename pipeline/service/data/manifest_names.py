@@ -13,6 +13,7 @@ from vsodpipe.curate.options import ManifestOptions, build_command
 from vsodpipe.datasets import catalogue
 from vsodpipe.datasets.hints import manifest_commands
 from vsodpipe.resolve.names import abbreviate, locate_datasets
+from vsodpipe.service.data.runs import list_runs_on_manifest
 from vsodpipe.service.jobs.queue import OPEN, Queue
 from vsodpipe.service.jobs.requests import Request
 from vsodpipe.service.replacing import refuse_replacing
@@ -47,7 +48,8 @@ def check_manifest_names(request: Request, queue: Queue, settings: Settings) -> 
         arguments = head.get("made_with", {})
         is_same_data = arguments.get("names") == request.values.get("names")
         if not (is_same_data and _has_saved(request, name, queue)):
-            raise refuse_replacing(f"{file.name}: already holds {_describe_selection(arguments)}.")
+            reason = f"{file.name}: already holds {_describe_selection(arguments)}."
+            raise refuse_replacing(reason, list_runs_on_manifest(settings, file.name))
 
 
 def _describe_selection(arguments: dict[str, Any]) -> str:

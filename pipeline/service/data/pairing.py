@@ -12,13 +12,14 @@ from typing import NamedTuple
 from pydantic import BaseModel, ConfigDict
 
 from vsodpipe import record_files
+from vsodpipe.datasets.discovery.found import Convention, resolve_location
 from vsodpipe.datasets.naming import folders
 from vsodpipe.errors import DataError, counted
 from vsodpipe.io import images
 from vsodpipe.provenance.records import source_list
 from vsodpipe.provenance.records.removed_videos import read_removed
 from vsodpipe.provenance.source_checksums import hash_file
-from vsodpipe.service.data import stores
+from vsodpipe.service.data import exports, stores
 from vsodpipe.service.data.inventory import stamp_files, sum_file_sizes
 from vsodpipe.service.data.pairing_process import PairedVideo, Pairing, PairingRequest
 from vsodpipe.service.data.sorting import is_class_list, list_files
@@ -62,6 +63,10 @@ class PairingTable(_Body):
     videos: list[VideoRow]
     unused: list[MaskGroup]
     """The masks and labels that no video gets."""
+    exports: list[str]
+    """Files with the labels of several frames, as in `/api/sources/{dataset}/exports/{name}`."""
+    overlap: list[str]
+    """Two of them that label the same frame. `pack` stops until one is removed."""
     labelled: int
     """The videos with masks, also those that the store has from elsewhere. A split needs two."""
     problem: str | None
@@ -76,8 +81,8 @@ class PackedUpload(NamedTuple):
     name: str
     masks: int
     files: list[Path]
-    has_loose_masks: bool
-    """Whether it has got its masks as the only video, without their naming it."""
+    convention: Convention
+    """How its masks were read."""
 
 
 class Pairings:
@@ -95,7 +100,9 @@ class Pairings:
         if not folders.list_entries(folder / VIDEOS):
             return Pairing()
         with self._locks[dataset]:
+            recorded = self._recall_names(dataset)
             stamp = stamp_files(folder)
+            stamp = stamp and stamp + recorded
             old_stamp, pairing = self._latest.get(dataset, (None, Pairing()))
             if stamp is None or stamp != old_stamp:
                 arguments = build_pack_arguments(folder)
@@ -105,10 +112,20 @@ class Pairings:
                     videos=str(root / arguments["name"]),
                     masks=str(root / arguments["masks"]) if "masks" in arguments else None,
                     lengths=pairing.lengths,
+                    recorded_names=recorded,
                 )
                 pairing = self._run_process(request)
                 self._latest[dataset] = stamp, pairing
             return pairing
+
+    def _recall_names(self, dataset: str) -> str:
+        """Return the pattern by which `pack` has paired the uploaded masks; empty if it has not."""
+        source = resolve_location(str(self._settings.sources / dataset / MASKS))
+        with suppress(DataError, OSError):  # the list of datasets reports a damaged store
+            for video in index_packed_uploads(dataset, self._settings).values():
+                if video.convention.source == source:
+                    return video.convention.names
+        return ""
 
     def _run_process(self, request: PairingRequest) -> Pairing:
         try:
@@ -154,7 +171,7 @@ def index_packed_uploads(dataset: str, settings: Settings) -> dict[str, PackedUp
             video.name,
             masks=sum(video.list_present("gt")) if "gt" in video.labels.arrays else 0,
             files=list(map(Path, stores.list_label_files(video.labels))),
-            has_loose_masks=bool(video.labels.convention and video.labels.convention.is_nameless),
+            convention=video.labels.convention or Convention(),
         )
         for video in source_list.load_videos(str(path))
         if (upload := _name_upload(video.url, dataset))
@@ -183,6 +200,7 @@ def describe_pairing(dataset: str, pairing: Pairing, settings: Settings) -> Pair
 
     rows = []
     used_files: set[Path] = set()
+    export_files = set(pairing.overlap)
     for upload in list_videos(folder):
         video = paired_videos.get(upload.name, PairedVideo(path=upload))
         masks, files = video.masks, video.files
@@ -190,6 +208,8 @@ def describe_pairing(dataset: str, pairing: Pairing, settings: Settings) -> Pair
             masks, files = stored.masks, list(filter(Path.is_file, stored.files))
         files = [file for file in files if file.is_relative_to(folder / MASKS)]
         used_files.update(files)
+        if len(files) == 1 or len(files) < (masks or 0):  # LabelMe has a file for each frame
+            export_files.update(filter(exports.is_export, files))
         row = VideoRow(
             name=upload.name,
             bytes=sum_file_sizes(upload),
@@ -206,12 +226,20 @@ def describe_pairing(dataset: str, pairing: Pairing, settings: Settings) -> Pair
     labelled -= {stored_videos[row.name].name for row in rows if row.name in stored_videos}
     return PairingTable(
         videos=rows,
-        unused=_list_unused(folder / MASKS, used_files),
+        unused=[] if pairing.overlap else _list_unused(folder / MASKS, used_files),
+        exports=list_mask_names(export_files, folder),
+        overlap=list_mask_names(pairing.overlap, folder),
         labelled=len(labelled) + sum(row.masks != 0 for row in rows),
         problem=pairing.problem and reword(pairing.problem),
         warnings=list(dict.fromkeys(map(reword, pairing.warnings))),
         first_packs=_plan_returns(dataset, new_uploads, store, settings) if store else [],
     )
+
+
+def list_mask_names(files: Collection[Path], folder: Path) -> list[str]:
+    """Return the paths of those `files` that are among the masks in a dataset's `folder`."""
+    uploaded = (file for file in files if file.is_relative_to(folder / MASKS) and file.is_file())
+    return sorted(file.relative_to(folder / MASKS).as_posix() for file in uploaded)
 
 
 def _list_unused(root: Path, used_files: Collection[Path]) -> list[MaskGroup]:

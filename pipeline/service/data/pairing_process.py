@@ -16,6 +16,7 @@ from vsodpipe.datasets.discovery import locations, settling
 from vsodpipe.datasets.discovery.found import FileSet, FoundVideo
 from vsodpipe.datasets.discovery.mask_source import MaskRequest
 from vsodpipe.datasets.discovery.matching import Matcher
+from vsodpipe.datasets.importing.annotations.annotation_masks import OverlappingExportsError
 from vsodpipe.errors import DataError, VsodpipeError
 from vsodpipe.io import video as video_files
 from vsodpipe.io.video import recording
@@ -38,6 +39,8 @@ class PairingRequest(BaseModel):
     videos: str
     masks: str | None
     lengths: dict[str, VideoLength]
+    recorded_names: str = ""
+    """The pattern of file names by which the store has read these masks."""
 
 
 class PairedVideo(BaseModel):
@@ -58,6 +61,8 @@ class Pairing(BaseModel):
 
     videos: list[PairedVideo] = []
     problem: str | None = None
+    overlap: list[Path] = []
+    """Two exports that label the same frame, if that is the `problem`."""
     warnings: list[str] = []
     lengths: dict[str, VideoLength] = {}
 
@@ -86,19 +91,20 @@ def pair_uploads(request: PairingRequest) -> Pairing:
                 videos = discovery.find_masks(masks)
         except VsodpipeError as error:
             pairing.problem = str(error)
-        names = _settle_names(videos, pairing)
+            pairing.overlap = [*error.files] if isinstance(error, OverlappingExportsError) else []
+        names = _settle_names(videos, request.recorded_names, pairing)
         pairing.videos = [_pair_video(video, names, pairing) for video in videos]
     return pairing
 
 
-def _settle_names(videos: Sequence[FoundVideo], pairing: Pairing) -> str | None:
+def _settle_names(videos: Sequence[FoundVideo], recorded: str, pairing: Pairing) -> str | None:
     """Return the pattern of the names of all masks; None after adding a problem to `pairing`."""
     matchers = []
     for video in (video for video in videos if video.masks is not None):
         with suppress(DataError):  # `_pair_video` reports it
             matchers.append(_make_matcher(video, pairing))
     try:
-        return settling.settle_names(matchers)
+        return settling.settle_names(matchers, recorded)
     except DataError as error:
         pairing.problem = str(error)
         return None

@@ -10,7 +10,7 @@ A video that loses its masks leaves the store too, until the next `pack`.
 import json
 import os
 import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
@@ -25,9 +25,16 @@ from vsodpipe.provenance.records.converted_labels import CONVERTED_FOLDER
 from vsodpipe.resolve.compact import locate_store
 from vsodpipe.resolve.stores import describe_videos
 from vsodpipe.runtime import locks
-from vsodpipe.service.data.pairing import PackedUpload, index_packed_uploads, list_videos
+from vsodpipe.service.data import exports, runs
+from vsodpipe.service.data.pairing import (
+    PackedUpload,
+    index_packed_uploads,
+    list_mask_names,
+    list_videos,
+)
 from vsodpipe.service.data.pairing_process import Pairing
-from vsodpipe.service.data.sorting import LABEL_SUFFIXES, get_stem, list_files
+from vsodpipe.service.data.sorting import get_stem, is_class_list, list_files
+from vsodpipe.service.replacing import describe_run_loss
 from vsodpipe.service.server.settings import MASKS, VIDEOS, Settings
 from vsodpipe.store.reader import Store
 from vsodpipe.updates.name_patterns import NamePatterns
@@ -35,7 +42,7 @@ from vsodpipe.updates.name_patterns import NamePatterns
 
 @dataclass(frozen=True)
 class UploadRemoval:
-    """What belongs to an uploaded video, or to its masks."""
+    """What belongs to an uploaded video, to its masks, or to one export."""
 
     dataset: str
     upload: str
@@ -56,6 +63,8 @@ class UploadRemoval:
     """Further videos that leave the store for that reason."""
     drawn: Sequence[str] = ()
     """The folders with the masks that `pack` has drawn from labels, relative to the data root."""
+    kept_exports: Sequence[str] = ()
+    """The files with its labels that stay, as they also label other videos."""
 
     @property
     def store_name(self) -> str:
@@ -79,23 +88,66 @@ def plan_removal(
     dataset: str, upload: str, pairing: Pairing, settings: Settings, *, keeps_video: bool = False
 ) -> UploadRemoval:
     """Return what belongs to an upload. Raises DataError and UsageError if it cannot be removed."""
-    root = settings.sources / dataset / MASKS
+    folder = settings.sources / dataset
     stored = index_packed_uploads(dataset, settings)
-    files_of = {path.name: set[Path]() for path in list_videos(root.parent)}
-    files_of |= {video.path.name: set(video.files) for video in pairing.videos}
-    files = files_of.pop(upload, set())
-    if upload in stored:
-        files.update(stored[upload].files)
-    if files_of and not keeps_video:  # an export may also have the labels of other videos
-        files = {file for file in files if file.suffix.lower() not in LABEL_SUFFIXES}
-    files.update(list_files(root / get_stem(root.with_name(VIDEOS) / upload)))
-    others = sorted(name for name in files_of if keeps_video and files & files_of[name])
-    masks = [file.relative_to(root).as_posix() for file in files if file.is_relative_to(root)]
-    masks = sorted(mask for mask in masks if (root / mask).is_file())
-    removal = UploadRemoval(dataset, upload, masks, keeps_video=keeps_video, others=others)
+    stem = get_stem(folder / VIDEOS / upload)
+    files_of = _index_files(folder, pairing)
+    files = files_of.pop(upload)
+    files.update(list_files(folder / MASKS / stem))
+    files.update(stored[upload].files if upload in stored else ())
+    files = {file for file in files if not (files_of and is_class_list(file))}
+    shared = set() if keeps_video else files & set[Path]().union(*files_of.values())
+    files -= shared
+    others = sorted(name for name in files_of if files & files_of[name])
+    removal = UploadRemoval(
+        dataset,
+        upload,
+        list_mask_names(files, folder),
+        keeps_video=keeps_video,
+        others=[name for name in others if (folder / VIDEOS / name).exists()],
+        kept_exports=list_mask_names(shared, folder),
+    )
+    return _add_stored_videos(removal, stored, settings)
 
-    leaving = [stored[name] for name in (upload, *others) if name in stored]
-    if keeps_video:  # `pack` never takes masks from a stored video
+
+def plan_export_removal(
+    dataset: str, export: str, pairing: Pairing, settings: Settings
+) -> UploadRemoval:
+    """Return the removal of one export. A video that has other labels too stays in the store."""
+    folder = settings.sources / dataset
+    files_of = _index_files(folder, pairing)
+    uploads = (upload.name for upload in list_videos(folder))
+    others = [name for name in uploads if files_of[name] == {folder / MASKS / export}]
+    removal = UploadRemoval(dataset, export, [export], keeps_video=True, others=others)
+    return _add_stored_videos(removal, index_packed_uploads(dataset, settings), settings)
+
+
+def _index_files(folder: Path, pairing: Pairing) -> dict[str, set[Path]]:
+    """Return the masks and labels of each upload, and of each video that has only labels so far.
+
+    Exports are also read by themselves, since a pairing that has stopped lists no files.
+    """
+    uploads = {get_stem(upload): upload.name for upload in list_videos(folder)}
+    files_of = {name: set[Path]() for name in uploads.values()}
+    files_of |= {video.path.name: set(video.files) for video in pairing.videos}
+    paired = set[Path]().union(*files_of.values())
+    orphans = exports.read_orphans(folder)
+    for file in filter(exports.is_export, list_files(folder / MASKS)):
+        removed = orphans.get(file.relative_to(folder / MASKS).as_posix(), {})
+        videos = exports.index_labels({file: file}, folder, [*uploads, *removed])
+        if len(videos) == 1 and file in paired:  # which may know the video under another name
+            continue
+        for video in videos.keys() - removed.keys():
+            files_of.setdefault(uploads.get(video, video), set()).add(file)
+    return files_of
+
+
+def _add_stored_videos(
+    removal: UploadRemoval, stored: dict[str, PackedUpload], settings: Settings
+) -> UploadRemoval:
+    """Return `removal` with the videos that have to leave the store."""
+    leaving = [stored[name] for name in (removal.upload, *removal.others) if name in stored]
+    if removal.keeps_video:  # `pack` never takes masks from a stored video
         leaving = [video for video in leaving if video.masks]
     if not leaving:
         return removal
@@ -104,8 +156,8 @@ def plan_removal(
     is_removed = NamePatterns(names).matches
     if matching := [name for name in store.videos if name not in names and is_removed(name)]:
         raise UsageError(
-            f"{upload}: the * in its name would also remove {few(matching)}. Leave it out with a "
-            f"selection instead: video != {names[0]!r}"
+            f"{removal.upload}: the * in its name would also remove {few(matching)}. Leave it out "
+            f"with a selection instead: video != {names[0]!r}"
         )
     return replace(
         removal,
@@ -134,11 +186,40 @@ def describe_removal(removal: UploadRemoval, settings: Settings) -> dict[str, An
             manifests.append({"name": file.name, "emptied": emptied, "is_deleted": is_deleted})
     return {
         "masks": len(removal.masks),
+        "losses": _describe_losses(removal, settings),
         "others": removal.others,
         "is_stored": removal.video is not None,
         "is_last": removal.is_last,
         "manifests": manifests,
     }
+
+
+def _describe_losses(removal: UploadRemoval, settings: Settings) -> list[str]:
+    """Return sentences on the labels of other videos, and on the runs that could not continue."""
+    folder = settings.sources / removal.dataset
+    videos = [get_stem(upload) for upload in list_videos(folder)]
+    deleted = {file: file for file in (folder / MASKS / mask for mask in removal.masks)}
+    before = {get_stem(folder / VIDEOS / name): {""} for name in removal.others}
+    before |= exports.index_labels(deleted, folder, videos)
+    changed = set(before)
+    if removal.upload not in removal.masks:  # it is a video, which the question names itself
+        changed.add(stem := get_stem(folder / VIDEOS / removal.upload))
+        before.pop(stem, None)
+    kept = {file: file for file in list_files(folder / MASKS) if before and file not in deleted}
+    return [
+        *exports.describe_losses(before, exports.index_labels(kept, folder, videos)),
+        *map(describe_run_loss, list_runs_on_uploads(removal.dataset, changed, settings)),
+    ]
+
+
+def list_runs_on_uploads(dataset: str, videos: Collection[str], settings: Settings) -> list[str]:
+    """Return the unfinished runs that have one of these uploaded videos, named by their stems."""
+    folder = settings.sources / dataset / VIDEOS
+    stored = {}
+    with suppress(DataError):  # the list of datasets reports a damaged store
+        stored = index_packed_uploads(dataset, settings)
+    names = {video.name for name, video in stored.items() if get_stem(folder / name) in videos}
+    return runs.list_runs_on_videos(settings, dataset, names)
 
 
 def remove_without_job(removal: UploadRemoval, settings: Settings) -> None:
@@ -241,12 +322,21 @@ def _update_manifests(removal: UploadRemoval, store: Store | None, settings: Set
 
 def _delete_upload(removal: UploadRemoval, settings: Settings) -> None:
     folder = settings.sources / removal.dataset
+    upload = folder / VIDEOS / removal.upload
+    orphans = exports.read_orphans(folder)
+    if removal.kept_exports and upload.exists():
+        content = exports.hash_video(list_files(upload) if upload.is_dir() else [upload])
+        for export in removal.kept_exports:
+            orphans.setdefault(export, {})[get_stem(upload)] = content
+    exports.write_orphans(folder, orphans)
     for mask in removal.masks:
         remove(folder / MASKS / mask)
     for drawn in removal.drawn:
         remove(settings.data / drawn)
     if not removal.keeps_video:
-        remove(folder / VIDEOS / removal.upload)
+        remove(upload)
+    if not list_files(folder):
+        remove(folder)
     for inner, _, _ in os.walk(folder, topdown=False):
         with suppress(OSError):  # it is not empty
             os.rmdir(inner)

@@ -33,7 +33,7 @@ def create_router(settings: Settings, inventory: Inventory) -> APIRouter:
     @router.get("/api/runs", response_model=schemas.RunList)
     async def list_runs(request: Request) -> dict[str, Any]:
         """List runs: model, state, checkpoints, scores, URLs of reports, and latest jobs."""
-        jobs = request.app.state.jobs.queue.list_latest(runs.JOB_KINDS)
+        jobs = request.app.state.jobs.queue.list_latest(list(runs.JOB_KINDS))
         return {"runs": await run_in_threadpool(runs.describe_runs, inventory, settings, jobs)}
 
     @router.get("/api/curves/{run:path}", response_model=schemas.Curves)

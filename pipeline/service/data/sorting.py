@@ -9,20 +9,19 @@ import filecmp
 import glob
 import os
 import re
-from collections.abc import Collection, Container, Sequence
+from collections.abc import Collection, Container, Mapping, Sequence
 from contextlib import suppress
 from itertools import count
 from pathlib import Path
 
 from vsodpipe.datasets.discovery import folder_videos
 from vsodpipe.datasets.importing.annotations import annotation_masks, array_masks, label_files, yolo
-from vsodpipe.datasets.importing.annotations.label_review import LabelReview
 from vsodpipe.datasets.masks import mask_survey
 from vsodpipe.datasets.naming import folders
 from vsodpipe.errors import DataError, UsageError, few
 from vsodpipe.io import archive, images
 from vsodpipe.runtime.progress import Reporter
-from vsodpipe.service.replacing import refuse_replacing
+from vsodpipe.service.data import exports
 from vsodpipe.service.server.settings import MASKS, VIDEOS
 
 EXPORT_SUFFIXES = (*annotation_masks.LABEL_SUFFIXES, *array_masks.ARRAY_SUFFIXES)
@@ -31,14 +30,23 @@ LABEL_SUFFIXES = (*EXPORT_SUFFIXES, yolo.SUFFIX, ".yaml", ".yml", ".names")
 """These also have YOLO's labels and its names of classes."""
 
 
+class ReplacementError(Exception):
+    """An upload would replace other masks or labels of these `videos`."""
+
+    def __init__(self, reason: str, videos: Collection[str]) -> None:
+        super().__init__(reason)
+        self.videos = videos
+
+
 def add_file(file: Path, folder: Path, *, may_replace: bool = False) -> list[str]:
     """Move a video, labels, or the content of an archive into a dataset's `folder`.
 
     Returns the files that are left out. Before anything is moved, it raises DataError if nothing is
-    of use or another video has the same name, and `refuse_replacing` for masks or labels that would
+    of use or another video has the same name, and ReplacementError for masks or labels that would
     replace different ones.
     """
     root = file.with_name("unpacked")
+    title = "the upload" if _is_made_by_page(file, folder) else file.name
     if file.suffix.lower() in (*images.VIDEO_SUFFIXES, *EXPORT_SUFFIXES):
         root.mkdir(exist_ok=True)
         file.replace(root / file.name)
@@ -56,11 +64,13 @@ def add_file(file: Path, folder: Path, *, may_replace: bool = False) -> list[str
     video_names = {*known, *videos}
     if mask_images := list(filter(_is_image, masks)):
         outer = _find_outer_folder(mask_images, root, video_names)
-        target = folder / MASKS
+        owners = dict.fromkeys(mask_images, "")
         if _are_loose(mask_images, root, video_names):
             outer = mask_images[0].parent
-            target /= _choose_owner(file, folder, known, videos)
-        targets |= {mask: target / mask.relative_to(outer) for mask in mask_images}
+            owners = _read_owners(mask_images, video_names) or dict.fromkeys(
+                mask_images, _choose_owner(file, title, folder, known, videos)
+            )
+        targets |= {m: folder / MASKS / owners[m] / m.relative_to(outer) for m in mask_images}
     if labels := [path for path in masks if not _is_image(path)]:
         outer = _find_outer_folder(labels, root, video_names)
         places = {label: folder / MASKS / label.relative_to(outer) for label in labels}
@@ -71,18 +81,41 @@ def add_file(file: Path, folder: Path, *, may_replace: bool = False) -> list[str
                 first_new = min(videos.keys() - known.keys())
                 place = folder / MASKS / f"with_{first_new}" / label.relative_to(root)
             targets[label] = place
-    replaced = [targets[mask] for mask in masks if _would_replace(mask, targets[mask])]
-    if replaced and not may_replace:
-        names = few([path.relative_to(folder / MASKS).as_posix() for path in replaced], 3)
-        raise refuse_replacing(f"{file.name}: would replace the uploaded {names} of {folder.name}.")
+    orphans = exports.check_orphans(folder, videos, set(targets.values()))
+    replacing = {mask: targets[mask] for mask in masks if _would_replace(mask, targets[mask])}
+    if replacing and not may_replace:
+        raise _explain_replacing(title, replacing, targets, folder, video_names)
 
     left_out = [path.relative_to(root).as_posix() for path in files if path not in targets]
+    if not files:
+        raise DataError(f"{title}: has no files.")
+    if not targets and len(files) == 1 and exports.is_export(files[0]):
+        raise DataError(f"{left_out[0]}: {label_files.explain_unread(files[0], True)}.")
     if not targets:
-        raise DataError(f"{file.name}: has neither videos nor masks, but {few(left_out)}.")
+        raise DataError(f"{title}: has neither videos nor masks, but {few(left_out)}.")
     for source, target in targets.items():
         target.parent.mkdir(parents=True, exist_ok=True)
         os.replace(source, target)
+    exports.write_orphans(folder, orphans)
     return left_out
+
+
+def _explain_replacing(
+    title: str,
+    replacing: Mapping[Path, Path],
+    targets: Mapping[Path, Path],
+    folder: Path,
+    videos: Collection[str],
+) -> ReplacementError:
+    """Return the error for those of an upload's `targets` that are `replacing` other files."""
+    names = [place.relative_to(folder / MASKS).as_posix() for place in replacing.values()]
+    before = exports.index_labels({place: place for place in replacing.values()}, folder, videos)
+    labels = {file: place for file, place in targets.items() if exports.is_export(file)}
+    losses = exports.describe_losses(before, exports.index_labels(labels, folder, videos))
+    reason = f"{title}: would replace the uploaded {few(names, 3)} of {folder.name}."
+    return ReplacementError(
+        " ".join([reason, *losses]), {*before, *exports.group_by_video(names, videos)}
+    )
 
 
 def get_stem(video: Path) -> str:
@@ -110,7 +143,9 @@ def _find_videos(root: Path, files: Sequence[Path], title: str) -> dict[str, lis
             for dataset in folder_videos.find_in_folder(root, title, Reporter(quiet=True)):
                 for video in dataset.videos:
                     frames = [frame.img for frame in video.frames]
-                    if frames and _are_frames(frames, root):
+                    has_masks = video.masks or any(frame.gt for frame in video.frames)
+                    # A single image, such as a screenshot, is a frame only if it has a mask.
+                    if len(frames) > (0 if has_masks else 1) and _are_frames(frames, root):
                         videos.append((video.name, frames[0].parent, frames))
     if not videos:
         return {}
@@ -151,7 +186,7 @@ def _select_masks(files: Sequence[Path], root: Path) -> list[Path]:
             continue  # such as flow and depth
         if _is_image(path):
             images_by_folder.setdefault(path.parent, []).append(path)
-        elif path.suffix.lower() in suffixes:
+        elif path.suffix.lower() in suffixes and _may_have_labels(path):
             masks.append(path)
     for group in images_by_folder.values():
         if not _are_frames(group, root):
@@ -159,8 +194,16 @@ def _select_masks(files: Sequence[Path], root: Path) -> list[Path]:
     return masks
 
 
+def _may_have_labels(file: Path) -> bool:
+    """Return False for JSON and XML without shapes, such as settings."""
+    try:
+        return not exports.is_export(file) or any(label_files.read_export(file, ()))
+    except DataError:  # which the pairing reports
+        return True
+
+
 def _are_loose(masks: Sequence[Path], root: Path, video_names: Container[str]) -> bool:
-    """Return whether masks are those of one video, which neither they nor their folders name."""
+    """Return whether masks are frames in one folder, which names no video."""
     if len({mask.parent for mask in masks}) > 1 or any(m.stem in video_names for m in masks):
         return False
     parents = (parent for parent in masks[0].parents if root in parent.parents)
@@ -168,7 +211,23 @@ def _are_loose(masks: Sequence[Path], root: Path, video_names: Container[str]) -
     return is_unnamed and all(any(map(str.isdigit, mask.stem)) for mask in masks)
 
 
-def _choose_owner(file: Path, folder: Path, known: Collection[str], sent: Collection[str]) -> str:
+def _read_owners(masks: Sequence[Path], video_names: Collection[str]) -> dict[Path, str]:
+    """Return the video of each mask, if they have names such as `cat_00000`; else nothing."""
+    prefixes = {mask: re.sub(r"[-_. ]*[0-9]+$", "", mask.stem) for mask in masks}
+    find_video = exports.make_video_finder(video_names)
+    if not any(map(find_video, prefixes.values())):
+        return {}
+    return {mask: find_video(prefix) or prefix for mask, prefix in prefixes.items()}
+
+
+def _is_made_by_page(file: Path, folder: Path) -> bool:
+    """Return whether a file is the archive into which the page joins dropped files."""
+    return file.name == f"{folder.name}.tar"
+
+
+def _choose_owner(
+    file: Path, shown_name: str, folder: Path, known: Collection[str], sent: Collection[str]
+) -> str:
     """Return the folder for the loose masks of an archive, which also has the videos `sent`.
 
     Raises DataError if the masks could be those of several videos.
@@ -176,8 +235,7 @@ def _choose_owner(file: Path, folder: Path, known: Collection[str], sent: Collec
     if sent:
         return min(sent) if len(sent) == 1 else ""  # `pack` may know them by the names of frames
     title = archive.strip_suffixes(file)
-    # the page names an archive of dropped files after the dataset
-    is_untitled = file.name == f"{folder.name}.tar" or folders.guess_kind(Path(title)) == "gt"
+    is_untitled = _is_made_by_page(file, folder) or folders.guess_kind(Path(title)) == "gt"
     if is_untitled and len(known) == 1:
         return min(known)
     stem, *ending = re.split(r"[-_. ](?=[^-_. ]+$)", title)
@@ -187,7 +245,7 @@ def _choose_owner(file: Path, folder: Path, known: Collection[str], sent: Collec
     if not is_untitled and (not known or (len(known) == 1 and not list_files(folder / MASKS))):
         return title  # whose video may follow
     raise DataError(
-        f"{file.name}: does not say which video its masks belong to. Put them into a folder with "
+        f"{shown_name}: does not say which video its masks belong to. Put them into a folder with "
         f"the name of their video, such as {min(known, default='cat')}/."
     )
 
@@ -198,32 +256,23 @@ def _place_export(file: Path, target: Path, planned: Container[Path]) -> Path:
     Labelling tools give all their exports one name. A correction gets the name of the export that
     it corrects. `planned` are the places of the other files of its upload.
     """
-    is_export = file.suffix.lower() in annotation_masks.LABEL_SUFFIXES
-    if not is_export or target.stem.isdecimal():  # which is the name of one frame
+    if not exports.is_export(file) or target.stem.isdecimal():  # which is the name of one frame
         return target
     pattern = f"{glob.escape(target.stem)}-[0-9]*{target.suffix}"
     namesakes = [path for path in sorted(target.parent.glob(pattern)) if path not in planned]
     earlier = [path for path in (target, *namesakes) if path.exists()]
-    if not earlier or not (frames := _list_labelled_frames(file)):
+    if not earlier or not (frames := exports.list_labelled_frames(file)):
         return target
-    overlapping = (path for path in earlier if not frames.isdisjoint(_list_labelled_frames(path)))
+    overlapping = (path for path in earlier if frames & exports.list_labelled_frames(path))
     numbered = (target.with_stem(f"{target.stem}-{number}") for number in count(2))
     free = (path for path in numbered if not path.exists() and path not in planned)
     return next(overlapping, None) or (next(free) if target.exists() else target)
 
 
-def _list_labelled_frames(file: Path) -> set[str]:
-    """Return the names of the frames in an export; none for labels of other kinds."""
-    if file.suffix.lower() in annotation_masks.LABEL_SUFFIXES:
-        with suppress(DataError):  # which the pairing reports
-            return {str(name) for name, _ in label_files.read_export(file, LabelReview(()))}
-    return set()
-
-
 def _is_of_new_videos(file: Path, known: Collection[str], sent: Collection[str]) -> bool:
     """Return whether labels come with new videos, and name none of those that stay behind."""
     others = set(known).difference(sent)
-    frames = _list_labelled_frames(file)
+    frames = exports.list_labelled_frames(file)
     names_other = any(name in frame for name in others for frame in frames)
     return bool(others and set(sent).difference(known)) and not names_other
 

@@ -10,8 +10,9 @@ The folder is hidden, so it is neither served nor taken for a dataset.
 
 import asyncio
 import re
+from functools import partial
 from pathlib import Path
-from typing import Any
+from typing import Any, Literal
 
 from fastapi import APIRouter
 from starlette.exceptions import HTTPException
@@ -22,6 +23,8 @@ from vsodpipe.datasets import card
 from vsodpipe.datasets.naming import folders
 from vsodpipe.errors import UsageError
 from vsodpipe.io.files import remove
+from vsodpipe.io.images import is_image_file
+from vsodpipe.resolve.names import locate_datasets
 from vsodpipe.service.data import pairing
 from vsodpipe.service.data import removal as removals
 from vsodpipe.service.data.inventory import sum_file_sizes
@@ -33,6 +36,8 @@ from vsodpipe.service.server.settings import MASKS, VIDEOS, Settings
 
 NAME = r"^[A-Za-z0-9_][A-Za-z0-9_.-]{0,127}$"
 """The name of a dataset."""
+_REMOVAL = "/api/sources/{dataset}/{kind}/{name:path}/removal"
+Removable = Literal["videos", "exports"]
 
 
 def create_router(settings: Settings) -> APIRouter:
@@ -63,38 +68,43 @@ def create_router(settings: Settings) -> APIRouter:
         return pairing.describe_pairing(dataset, pairings.pair_dataset(dataset), settings)
 
     async def plan_removal(
-        request: Request, dataset: str, name: str, only_masks: bool
+        request: Request, dataset: str, kind: Removable, name: str, only_masks: bool
     ) -> removals.UploadRemoval:
         """Return the requested removal. It is refused while a job needs what it would change."""
-        upload = await asyncio.to_thread(_find_upload, dataset, VIDEOS, name, settings)
+        await asyncio.to_thread(_find_upload, dataset, kind, name, settings)
         paired = await asyncio.to_thread(pairings.pair_dataset, dataset)
         # or the store could change while it is read
         _check_is_free(request, dataset, name, is_exclusive=False)
-        removal = await asyncio.to_thread(
-            removals.plan_removal, dataset, upload.name, paired, settings, keeps_video=only_masks
-        )
+        plan_video = partial(removals.plan_removal, keeps_video=only_masks)
+        plan = plan_video if kind == VIDEOS else removals.plan_export_removal
+        removal = await asyncio.to_thread(plan, dataset, name, paired, settings)
         _check_is_free(request, dataset, name, is_exclusive=removal.video is not None)
         return removal
 
-    @router.get("/api/sources/{dataset}/videos/{name}/removal", response_model=schemas.RemovalPlan)
+    @router.get(_REMOVAL, response_model=schemas.RemovalPlan)
     async def get_removal(
-        request: Request, dataset: str, name: str, only_masks: bool = False
+        request: Request, dataset: str, kind: Removable, name: str, only_masks: bool = False
     ) -> dict[str, Any]:
-        """Say what removing an uploaded video, or its masks, would do to store and manifests."""
-        removal = await plan_removal(request, dataset, name, only_masks)
+        """Say what would be lost with an uploaded video, its masks, or one export."""
+        removal = await plan_removal(request, dataset, kind, name, only_masks)
         return await asyncio.to_thread(removals.describe_removal, removal, settings)
 
     @router.post(
-        "/api/sources/{dataset}/videos/{name}/removal",
+        _REMOVAL,
         response_model=schemas.RemovalStart,
         responses={202: {"model": schemas.RemovalStart}},
     )
     async def remove_video(
-        request: Request, response: Response, dataset: str, name: str, only_masks: bool = False
+        request: Request,
+        response: Response,
+        dataset: str,
+        kind: Removable,
+        name: str,
+        only_masks: bool = False,
     ) -> dict[str, Any]:
-        """Remove an uploaded video, or its masks, also from the store; `job` is null if done."""
+        """Remove a video, its masks or an export, also from the store; `job` is null if done."""
         async with removing:
-            removal = await plan_removal(request, dataset, name, only_masks)
+            removal = await plan_removal(request, dataset, kind, name, only_masks)
             if removal.video is not None and not removal.is_last:
                 response.status_code = 202
                 return {
@@ -114,10 +124,12 @@ def _has_uploads(folder: Path) -> bool:
 
 
 def _find_upload(dataset: str, kind: str, name: str, settings: Settings) -> Path:
-    is_known = re.fullmatch(NAME, dataset) and kind in (VIDEOS, MASKS)
-    for path in folders.list_entries(settings.sources / dataset / kind) if is_known else []:
-        if path.name == name:
-            return path
+    root = settings.sources / dataset / (VIDEOS if kind == VIDEOS else MASKS)
+    if re.fullmatch(NAME, dataset) and kind in (VIDEOS, MASKS, "exports"):
+        is_entry = kind != "exports"
+        for path in folders.list_entries(root) if is_entry else list_files(root):
+            if path.relative_to(root).as_posix() == name and (is_entry or not is_image_file(path)):
+                return path
     raise HTTPException(404, "no such upload.")
 
 
@@ -136,6 +148,13 @@ def check_name(dataset: str, settings: Settings) -> None:
     is_official = dataset.lower() in card.load_cards(settings.data)
     if is_official or card.find_card(dataset, settings.data) or (settings.data / dataset).exists():
         raise UsageError(f"{dataset}: is the name of another dataset. Choose a new name.")
+    names = {path.name for path in folders.list_entries(settings.sources)}
+    names.update(locate_datasets(settings.data))
+    # The names of manifests are in lower case.
+    if dataset not in names and (twins := [n for n in names if n.lower() == dataset.lower()]):
+        raise UsageError(
+            f"{dataset}: differs from the dataset {twins[0]} only in case. Choose a new name."
+        )
 
 
 def _describe_sources(folder: Path) -> dict[str, Any]:

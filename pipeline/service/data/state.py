@@ -28,14 +28,12 @@ from vsodpipe.service.data.inventory import (
     list_video_folders,
 )
 from vsodpipe.service.data.manifests import describe_manifests
-from vsodpipe.service.data.runs import find_maps
+from vsodpipe.service.data.runs import DEFAULT_NETWORK, find_maps
 from vsodpipe.service.page_wording import reword_message
 from vsodpipe.service.server import schemas
 from vsodpipe.service.server.settings import Settings
 from vsodpipe.store.reader import Store
 
-DEFAULT_NETWORK = "dbsnet"
-"""The network that the page proposes."""
 _KEYS = ("img", "gt", "flow")
 
 

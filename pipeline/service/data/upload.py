@@ -45,6 +45,7 @@ from vsodpipe.service.data import sources as source_files
 from vsodpipe.service.data.inputs import InputBatch
 from vsodpipe.service.data.loose_masks import keep_loose_masks
 from vsodpipe.service.data.predicted_videos import keep_video
+from vsodpipe.service.data.removal import list_runs_on_uploads
 from vsodpipe.service.input_files import ARCHIVE_SUFFIXES, compute_checksum
 from vsodpipe.service.jobs import ownership, processes, requests
 from vsodpipe.service.jobs.queue import OPEN
@@ -421,7 +422,11 @@ def _add_source(file: Path, about: dict[str, Any], settings: Settings) -> list[s
     """Sort a file into the uploads of its dataset, and return what is left out of it."""
     with keep_loose_masks(about["sources"], settings):
         folder = settings.sources / about["sources"]
-        return sorting.add_file(file, folder, may_replace=about.get("replace", False))
+        try:
+            return sorting.add_file(file, folder, may_replace=about.get("replace", False))
+        except sorting.ReplacementError as error:
+            runs = list_runs_on_uploads(folder.name, error.videos, settings)
+            raise refuse_replacing(str(error), runs) from None
 
 
 def _check_content(file: Path, about: dict[str, Any], settings: Settings) -> None:

@@ -8,6 +8,8 @@ from vsodpipe.service.server.settings import Settings
 
 _SUBJECTS = ("name", "names", "model", "checkpoint", "folders", "places")
 """The arguments that say what a job is about."""
+_RUNS = {"train": ("run", "resume"), "test": ("checkpoint",)}
+"""The arguments that name its run."""
 
 
 class JobRecord(TypedDict):
@@ -59,6 +61,8 @@ def format_title(kind: str, arguments: dict[str, Any]) -> str:
     keys = ("out", "name") if kind == "pack" else _SUBJECTS
     subject = next((shorten(arguments[key]) for key in keys if key in arguments), "of all datasets")
     data = f" on {shorten(arguments['manifest'])}" if "manifest" in arguments else ""
+    run = next((arguments[key] for key in _RUNS.get(kind, ()) if key in arguments), None)
+    data += f" ({run})" if run and shorten(run) != subject else ""
     return f"{kind} {subject}{data}{' (estimate)' if arguments.get('dry_run') else ''}"
 
 

@@ -1,11 +1,14 @@
 """Keeps a job from overwriting another job's report, table or plot.
 
-Runs, saliency maps, flow and stores need no such check, as their commands refuse other results.
+Runs, saliency maps, flow and stores need no such check, as their commands refuse other results. But
+a second training in the folder of a queued one would fail late, and hide the first.
 """
 
 import os
 from contextlib import suppress
 from typing import Any
+
+from starlette.exceptions import HTTPException
 
 from vsodpipe.errors import UsageError
 from vsodpipe.service.jobs.job_record import JobRecord
@@ -31,6 +34,15 @@ def check_output_names(request: Request, queue: Queue, settings: Settings) -> No
             raise refuse_replacing(f"{file}: job {writer['id']} is going to write this file.")
         if os.path.exists(file):
             raise refuse_replacing(f"{file}: already exists.")
+
+
+def check_run_name(request: Request, queue: Queue) -> None:
+    """Raise status 409 if an open job starts another training in the same run folder."""
+    run = request.arguments.get("run") if request.kind == "train" else None
+    for job in queue.list_latest(["train"]) if run else ():
+        is_other = job["arguments"].get("run") == run and job["arguments"] != request.arguments
+        if is_other and job["state"] in OPEN:
+            raise HTTPException(409, f"{run}: job {job['id']} trains there. Choose another run.")
 
 
 def _is_own(job: JobRecord, request: Request, queue: Queue) -> bool:

@@ -23,7 +23,7 @@ from vsodpipe.service.jobs import results as job_results
 from vsodpipe.service.jobs.hub import UPLOADS
 from vsodpipe.service.jobs.job_record import JobRecord
 from vsodpipe.service.jobs.kinds import KINDS
-from vsodpipe.service.jobs.output_names import check_output_names
+from vsodpipe.service.jobs.output_names import check_output_names, check_run_name
 from vsodpipe.service.jobs.queue import OPEN
 from vsodpipe.service.jobs.runner import Runner
 from vsodpipe.service.senders import Sender
@@ -102,6 +102,7 @@ async def submit_job(
         checked = replace(checked, sender=sender)
         check_manifest_names(checked, runner.queue, runner.settings)
         check_output_names(checked, runner.queue, runner.settings)
+        check_run_name(checked, runner.queue)
     job, is_new = runner.submit_or_reuse(
         asked.kind, asked.arguments, asked.after, sender=sender, is_new=asked.is_new
     )

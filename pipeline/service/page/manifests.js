@@ -18,9 +18,12 @@ const loadManifests = async (mine) => {
   const { version } = mine;
   const { manifests } = await ask(`/api/data/${encodeURIComponent(mine.dataset)}/manifests`);
   if (mine !== known || version !== mine.version) return;
-  // one that was just written takes over
-  const isStillChosen = identify(manifests[0]) === identify(mine.list[0]) && manifests.some(({ name }) => name === mine.chosen);
-  Object.assign(mine, { list: manifests, chosen: isStillChosen ? mine.chosen : manifests[0]?.name, isLoading: false });
+  // one that was just written takes over, and one that has become outdated gives way
+  const isSameHead = identify(manifests[0]) === identify(mine.list[0]);
+  const wasOutdated = mine.list.find(({ name }) => name === mine.chosen)?.is_outdated;
+  const kept = isSameHead && manifests.find((each) => each.name === mine.chosen && each.is_outdated === wasOutdated);
+  const chosen = kept || manifests.find((each) => !each.is_outdated) || manifests[0];
+  Object.assign(mine, { list: manifests, chosen: chosen?.name, isLoading: false });
   emit("change");
 };
 

@@ -34,7 +34,7 @@ const summariseSteps = (project, changes) => {
   const jobs = findPreparation(project);
   const isPreparing = jobs.some(isOpen);
   const isUnfinished = Boolean(findUnfinished(jobs));
-  const isSplit = dataset && findManifests(dataset).list.some(({ splits }) => splits.some(({ split }) => split === "val"));
+  const isSplit = dataset && findManifests(dataset).list.some(({ splits, is_outdated: isOutdated }) => !isOutdated && splits.some(({ split }) => split === "val"));
   const unsent = countUnsent(project.name);
   const unpacked = dataset?.stores.length ? Math.max(0, videos - dataset.videos) : 0;
   const isPrepared = dataset?.stores.length > 0 && dataset.manifests.length > 0 && !isPreparing && !isUnfinished && !unsent && !unpacked && !changes.length;
@@ -56,7 +56,7 @@ export const drawPipeline = ({ step, name }) => {
   setChoices(at("dataset"), [["", "New dataset"], ...[...names].map((each) => [each, each])], name);
   const changes = findPreparation(project).some(isOpen) ? [] : listChanges(project);
   redraw(at("outdated"), ...changes.map((change) => h("p", { class: "warning", role: "status" }, `${change}. `,
-    project.sources && step !== "prepare" && h("a", { href: linkStep("prepare", name) }, "Prepare again"))));
+    step !== "prepare" && h("a", { href: linkStep("prepare", name) }, "Prepare again"))));
   const summaries = summariseSteps(project, changes);
   redraw(at("steps"), ...STEPS.map((each, i) => {
     const [isDone, summary] = summaries[each];

@@ -1,4 +1,4 @@
-// Removing an uploaded video or its masks from its dataset, after a question that says what goes with it.
+// Removing an uploaded video, its masks or an export from its dataset, after a question that says what goes with it.
 import { ask, counted } from "./dom.js";
 import { listJobs, noteJob, refresh, state } from "./state.js";
 
@@ -21,20 +21,28 @@ const writeQuestion = (dataset, video, plan) => [
   `This deletes the upload${plan.masks ? ` and its ${counted(plan.masks, "mask")}` : ""}, and cannot be undone.`,
   plan.is_stored && (plan.is_last ? "The store has no other video, and is deleted." : "Its frames and flow leave the store."),
   ...plan.manifests.map(describeLoss),
+  ...plan.losses,
 ].filter(Boolean).join("\n");
 
-const writeMaskQuestion = (dataset, video, plan) => [
-  `Remove the masks of ${video} from ${dataset}?\n`,
+const writeMaskQuestion = (dataset, title, plan) => [
+  `Remove ${title} from ${dataset}?\n`,
   plan.masks && `This deletes ${counted(plan.masks, "uploaded file")}, and cannot be undone.`,
-  plan.others.length && `The same labels are those of ${plan.others.join(", ")}, which lose their masks too.`,
+  ...plan.losses,
   plan.is_stored && (plan.is_last ? "The store has nothing else, and is deleted until you prepare again." : "What loses its masks leaves the store until you prepare again."),
   "All videos and manifests stay.",
 ].filter(Boolean).join("\n");
 
-export const removeVideo = async (dataset, video, onlyMasks = false) => {
-  const url = `/api/sources/${dataset}/videos/${encodeURIComponent(video)}/removal?only_masks=${onlyMasks}`;
-  if (!confirm((onlyMasks ? writeMaskQuestion : writeQuestion)(dataset, video, await ask(url)))) return;
+const removeUpload = async (dataset, path, write) => {
+  const url = `/api/sources/${dataset}/${path}`;
+  if (!confirm(write(await ask(url)))) return;
   const { job } = await ask(url, { method: "POST" });
   if (job && !state.jobs.has(job.id)) noteJob(job);
   await refresh();
 };
+
+export const removeVideo = (dataset, video) =>
+  removeUpload(dataset, `videos/${encodeURIComponent(video)}/removal`, (plan) => writeQuestion(dataset, video, plan));
+export const removeMasks = (dataset, video) =>
+  removeUpload(dataset, `videos/${encodeURIComponent(video)}/removal?only_masks=true`, (plan) => writeMaskQuestion(dataset, `the masks of ${video}`, plan));
+export const removeExport = (dataset, file) =>
+  removeUpload(dataset, `exports/${file.split("/").map(encodeURIComponent).join("/")}/removal`, (plan) => writeMaskQuestion(dataset, file, plan));

@@ -1,5 +1,5 @@
 // Step 2: compute the flow, pack a store and split it, with one button.
-import { ask, at, attempt, bytes, counted, createButton, createFault, duration, h, redraw, setChoices } from "./dom.js";
+import { ask, at, attempt, bytes, counted, createButton, createFault, duration, getFileName, h, redraw, setChoices } from "./dom.js";
 import { createJobCard } from "./jobs.js";
 import { findManifests, offerShares } from "./manifests.js";
 import { REMOVAL_TITLE, findRemoval } from "./removal.js";
@@ -7,7 +7,7 @@ import { cancelJob, complain, emit, findProject, isOpen, linkStep, listJobs, rea
 import { countUnsent, findPairing, listUploadFaults } from "./step_videos.js";
 
 const COMPRESSIONS = { raw: "None: loads fastest", lossless: "Lossless", jpeg: "JPEG", small: "JPEG, smaller", video: "Video: smallest" };
-const TITLES = { flow: "Compute the flow", pack: "Pack the store", manifest: "Write the manifest", stats: "Measure the videos" };
+const TITLES = { update: "Read the changed sources", flow: "Compute the flow", pack: "Pack the store", manifest: "Write the manifest", stats: "Measure the videos" };
 const SIZES = [
   ["384", "384 × 384"], ["256", "256 × 256"], ["512", "512 × 512"],
   ["short:384", "384 on the short side"], ["480p", "480p"], ["native", "Original size"],
@@ -20,6 +20,7 @@ const acceptedSides = new Map(); // dataset, engine and size -> the proposed max
 let estimateTimer = 0;
 let pollTimer = 0;
 let isFirstDraw = true;
+let restoredJob = null; // the number of the job whose settings the form has taken
 
 // What the dataset already has is kept, so it cannot be chosen.
 const listFixedFields = ({ dataset }) => {
@@ -41,6 +42,9 @@ const planJobs = async (project) => {
   const { name, dataset, sources } = project;
   const { first_packs: firstPacks = [], labelled } = sources ? await ask(`/api/sources/${name}/pairing`) : {};
   const jobs = firstPacks.map((values) => ["pack", values]);
+  if (dataset && !sources && (await ask(`/api/data/${encodeURIComponent(name)}?changes=true`)).outdated.length) {
+    jobs.push(["update", { path: dataset.form === "store" ? getFileName(dataset.stores[0].url) : name }]);
+  }
   if (dataset && dataset.form !== "store") {
     // new flow gets the settings of the flow that the data root already has
     const proposal = (await ask(`/api/data/${encodeURIComponent(name)}`)).flow_arguments;
@@ -56,11 +60,12 @@ const planJobs = async (project) => {
 // The latest job of each kind that prepares the dataset, in their order. A failed first pack stays until a later one is done.
 export const findPreparation = ({ name, dataset, sources }) => {
   const isOwn = ({ kind, arguments: values }) =>
-    kind in TITLES && !values.dry_run && !(kind === "manifest" && values.name) && (values.out === `${name}.zarr` || [values.name, ...(values.names ?? [])].includes(name));
+    kind in TITLES && !values.dry_run && !(kind === "manifest" && values.name) && (values.out === `${name}.zarr` || [values.name, values.path?.replace(/\.(zarr|h5|hdf5)$/, ""), ...(values.names ?? [])].includes(name));
   const own = dataset || sources ? listJobs().filter(isOwn) : [];
   const packed = own.find((job) => job.kind === "pack" && job.state === "done")?.id ?? 0;
   const firstPacks = own.filter((job) => job.arguments.masks === "none" && job.id > packed && job.state !== "cancelled");
-  const latest = Object.keys(TITLES).flatMap((kind) => own.find((job) => job.kind === kind) ?? []);
+  const latest = Object.keys(TITLES).flatMap((kind) => own.find((job) => job.kind === kind) ?? [])
+    .filter((job) => job.kind !== "update" || job.state === "done" || job.id > packed); // a later pack shows that nothing is left to update
   return [...new Set([...firstPacks.reverse(), ...latest])];
 };
 
@@ -123,6 +128,24 @@ const showSettings = ({ dataset }) => {
   setChoices(at("size"), store ? stored : [[`${height}x${width}`, `${height} × ${width}, as in training`], ...SIZES]);
 };
 
+// Give the form the settings of a preparation that is not finished, so that Prepare continues it.
+const restoreSettings = ({ name }, jobs) => {
+  const steps = jobs.filter((job) => job.kind !== "stats" && job.arguments.masks !== "none");
+  const id = steps.find((job) => job.state !== "done") && steps[0].id;
+  if (id === restoredJob) return;
+  restoredJob = id;
+  if (!id) return;
+  const values = Object.assign({}, ...steps.map((job) => job.arguments));
+  const choices = { engine: values.engine, size: values.size, compression: values.compression };
+  if (steps.some((job) => job.kind === "manifest")) choices["hold-out"] = values.hold_out ?? "";
+  for (const [field, value] of Object.entries(choices)) {
+    if (value === undefined || at(field).disabled) continue;
+    if (![...at(field).options].some((option) => option.value === String(value))) at(field).append(h("option", { value }, value));
+    at(field).value = value;
+  }
+  acceptedSides.set(identifyChoices(name), values.max_side);
+};
+
 // Say which files have not arrived; return whether any still may.
 const drawUploads = ({ name }) => {
   const unsent = countUnsent(name);
@@ -130,7 +153,7 @@ const drawUploads = ({ name }) => {
   const discard = (upload) => ask(`/api/uploads/${upload.id}`, { method: "DELETE" }).then(refresh).catch(complain);
   redraw(at("unsent"), unsent && h("p", { class: "warning" }, `Still sending ${counted(unsent, "file")}. Prepare is possible after the upload.`),
     ...unfinished.map((upload) => h("p", { class: "warning" },
-      `The upload of ${upload.name} is at ${bytes(upload.offset)} of ${bytes(upload.bytes)}. Wait for it, drop the file again, or `,
+      `The upload of ${upload.name === `${name}.tar` ? "several files" : upload.name} is at ${bytes(upload.offset)} of ${bytes(upload.bytes)}. Wait for it, drop the file again, or `,
       createButton("go on without it", `discard-${upload.id}`, () => discard(upload), { class: "link" }), ".")),
     ...listUploadFaults(name).map((fault) => createFault(`Not uploaded: ${fault}`)));
   clearTimeout(pollTimer);
@@ -154,6 +177,7 @@ export const drawPrepare = (project) => {
   // a still image counts as a video
   const videos = Math.max(sources?.videos.length ?? 0, dataset?.videos || dataset?.frames || 0);
   offerShares(at("hold-out"), name, { videos, labelled: sources && findPairing(sources).labelled, saved: split?.hold_out });
+  restoreSettings(project, findPreparation(project));
   const isUploading = drawUploads(project);
   at("prepare").querySelector("button.main").disabled = isRunning || isUploading || !(sources?.videos.length || dataset);
   clearTimeout(estimateTimer);

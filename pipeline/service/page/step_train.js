@@ -7,7 +7,7 @@ import { chooseManifest, describeManifest, findExpression, findManifests } from 
 import { complain, emit, isOpen, on, readAddress, refresh, state, submitJobs } from "./state.js";
 
 const CURVES_MS = 1500; // between two updates of the curves of a running training
-const TITLES = { train: "Train", test: "Predict saliency maps", eval: "Compute the metrics", report: "Write the report" };
+const TITLES = { run: "Compare networks", train: "Train", test: "Predict saliency maps", eval: "Compute the metrics", report: "Write the report" };
 const STAGES = { "": "suits this machine", cpu: "minutes on a CPU", debug: "a trial" };
 const NETWORKS = { // in the order of the list
   dbsnet: "clips with flow; a good start",
@@ -32,6 +32,7 @@ let isSubmitting = false;
 
 export const listOwnRuns = ({ dataset }) => state.runs.filter((run) => dataset?.manifests.map(getFileName).includes(run.manifest));
 
+const isTrainingJob = (job) => ["train", "run"].includes(job.kind);
 const findRun = (runName) => state.runs.find((run) => run.name === runName);
 const listRunJobs = (run) => run?.jobs.map((job) => state.jobs.get(job.id) ?? job) ?? []; // with their latest progress
 const createStateTag = (run) => run.state !== "finished" && h("span", { class: `tag ${run.state}` }, run.state);
@@ -60,7 +61,7 @@ const createCharts = () => {
   }
   const run = findRun(curves.run);
   const isTraining = run?.state === "training";
-  const latest = run?.state !== "finished" && listRunJobs(run).find((job) => job.kind === "train")?.progress;
+  const latest = run?.state !== "finished" && listRunJobs(run).find(isTrainingJob)?.progress;
   const progress = latest?.unit === "step" ? latest : { total: 0, done: 0 };
   const total = Math.max(1, steps + progress.total - progress.done);
   return [
@@ -95,15 +96,16 @@ const drawRun = (run) => {
   const createAction = (label, task, isMain) =>
     createButton(label, `${label}-${run.name}`, () => attempt(fault, () => task().then(refresh)), { class: isMain && "main" });
   // Jobs that wait behind another one of the run, or were cancelled with it, add nothing.
-  const isShown = (job, i) => job.state !== "done" && (job.started || i === 0 || jobs[i - 1].state === "done" || jobs[i - 1].kind === "train");
+  const isShown = (job, i) => job.state !== "done" && (job.started || i === 0 || jobs[i - 1].state === "done" || isTrainingJob(jobs[i - 1]));
   redraw(at("run"),
     h("div", { class: "line run-head" }, h("h2", {}, name(run.name), " ", createStateTag(run)),
       !isBusy && h("span", { class: "buttons" },
         run.continue_arguments && createAction("Continue training", () => submitJobs(["train", run.continue_arguments]), true),
         run.checkpoints.length > 0 && run.manifest && createAction("Evaluate", () => evaluateRun(run), !report && run.state === "finished"),
         report && h("a", { class: run.state === "finished" ? "button main" : "button", href: report, target: "_blank" }, "Open the report"))),
-    run.weights.length > 0 && !isBusy && h("p", { class: "note weights" }, `${bytes(run.bytes)} on the server. Weights:`,
+    run.weights.length > 0 && !isBusy && h("p", { class: "note weights" }, `${bytes(run.bytes)} on the server. Evaluate and Predict use the weights`,
       run.weights.map((url) => [" ", h("a", { href: url, download: true }, getFileName(url))])),
+    run.obstacle && h("p", { class: "warning" }, `This run cannot continue: ${run.obstacle}.`),
     fault, ...formatScores(run),
     ...createWarnings(...jobs.filter((job) => job.state === "done")),
     ...jobs.filter(isShown).map((job) => createJobCard(job, TITLES[job.kind])),
@@ -122,7 +124,7 @@ const drawRuns = () => {
     ["started", (run) => when(run.started)],
     ["size", (run) => bytes(run.bytes)],
     ["metrics", (run) => (run.scores.length ? formatScores(run) : "-")],
-    ["report", (run) => run.reports.map((url) => h("div", {}, h("a", { href: url, target: "_blank" }, getFileName(url)), run.is_report_outdated && " (outdated)"))],
+    ["report", (run) => run.reports.map((url) => h("div", {}, h("a", { href: url, target: "_blank" }, getFileName(url)), run.outdated_reports.includes(url) && " (outdated)"))],
   ];
   redraw(at("runs"), ...(state.runs.length ? [h("h2", {}, "All runs"), table("Runs", columns, state.runs)] : []));
 };
@@ -190,11 +192,18 @@ const startTraining = async () => {
   const [model, manifest, stage] = ["network", "manifest", "stage"].map((id) => at(id).value);
   const taken = new Set(state.runs.map((run) => run.name));
   const stem = `${model}-${manifest.replace(/\.json$/, "")}`;
-  let run = stem;
-  for (let number = 2; taken.has(run); number++) run = `${stem}-${number}`;
   const set = at("epochs").value && [`epochs=${at("epochs").value}`];
-  await submitJobs(["train", { model, manifest, run: `runs/${run}`, ...(stage && { stage: [stage] }), ...(set && { set }) }]);
-  chosenRun = run;
+  for (let number = 1; ; number++) {
+    const run = number === 1 ? stem : `${stem}-${number}`;
+    if (taken.has(run)) continue;
+    try {
+      await submitJobs(["train", { model, manifest, run: `runs/${run}`, ...(stage && { stage: [stage] }), ...(set && { set }) }]);
+      chosenRun = run;
+      break;
+    } catch (fault) {
+      if (fault.status !== 409) throw fault; // else someone has just taken this name
+    }
+  }
   await refresh();
 };
 
@@ -209,7 +218,7 @@ export const startTrain = () => {
     attempt(form.querySelector(".fault"), startTraining).then(() => (isSubmitting = false));
   });
   on("progress", (job) => {
-    if (job.kind !== "train" || findRun(curves.run)?.jobs[0]?.id !== job.id || readAddress().step !== "train") return;
+    if (!isTrainingJob(job) || findRun(curves.run)?.jobs[0]?.id !== job.id || readAddress().step !== "train") return;
     curvesTimer ||= setTimeout(() => loadCurves(curves.run).finally(() => (curvesTimer = 0)), CURVES_MS);
   });
 };

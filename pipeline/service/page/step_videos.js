@@ -1,7 +1,7 @@
 // Step 1: upload videos and masks, and see which belong together.
 import { ask, at, bytes, count, counted, createButton, createFault, h, name, redraw, table } from "./dom.js";
 import { createJobCard } from "./jobs.js";
-import { REMOVAL_TITLE, findRemoval, removeVideo } from "./removal.js";
+import { REMOVAL_TITLE, findRemoval, removeExport, removeMasks, removeVideo } from "./removal.js";
 import { complain, emit, findProject, isOpen, linkStep, readAddress, refresh, state } from "./state.js";
 import { createArchive, listChosenFiles, sendFile } from "./upload.js";
 
@@ -91,7 +91,7 @@ export const findPairing = (sources) => {
       emit("change");
     });
   }
-  return { videos: [], unused: [], warnings: [], ...(pairing.sources?.name === sources.name && pairing.answer) };
+  return { videos: [], unused: [], exports: [], overlap: [], warnings: [], ...(pairing.sources?.name === sources.name && pairing.answer) };
 };
 
 const removeUnused = async (dataset, { title, entries }) => {
@@ -102,17 +102,19 @@ const removeUnused = async (dataset, { title, entries }) => {
 
 const listSources = (sources, isRemoving) => {
   const dataset = sources.name;
-  const createRemoveButton = (text, label, remove) => {
+  const createRemoveButton = (text, label, remove, more = {}) => {
     const onclick = async () => {
       refusal = await remove().then(() => ({}), ({ message }) => ({ dataset, message }));
       emit("change");
     };
-    return createButton(text, `remove-${dataset}-${label}`, onclick, { class: "link", "aria-label": `remove ${label}`, disabled: isRemoving });
+    return createButton(text, `remove-${dataset}-${label}`, onclick, { class: "link", "aria-label": `remove ${label}`, disabled: isRemoving, ...more });
   };
-  const { videos, unused, problem, warnings } = findPairing(sources);
+  const { videos, unused, exports, overlap, problem, warnings } = findPairing(sources);
+  const createKeepButton = (file, i) =>
+    createRemoveButton(name(file), `other than ${file}`, () => removeExport(dataset, overlap[1 - i]), { class: null, "aria-label": `keep ${file}` });
   const rows = new Map(videos.map((video) => [video.name, video]));
   const describeMasks = ({ masks, origins, stem }) => {
-    if (masks === undefined) return "…";
+    if (masks === undefined || overlap.length) return "…";
     if (masks === 0) return "none";
     const origin = origins.length ? listSome(origins, 2) : "the store";
     return [masks === null ? h("span", { class: "fault" }, "not paired") : count(masks), origin !== `${stem}/` && h("span", { class: "soft" }, " from ", name(origin))];
@@ -123,11 +125,18 @@ const listSources = (sources, isRemoving) => {
     ["frames", ({ frames }) => (frames === undefined ? "…" : frames === null ? h("span", { class: "fault" }, "unreadable") : count(frames))],
     ["masks", describeMasks],
     ["remove", (video) => [createRemoveButton("Video", video.name, () => removeVideo(dataset, video.name)),
-      ![0, undefined].includes(video.masks) && createRemoveButton("Masks", `the masks of ${video.name}`, () => removeVideo(dataset, video.name, true))]],
+      ![0, undefined].includes(video.masks) && createRemoveButton("Masks", `the masks of ${video.name}`, () => removeMasks(dataset, video.name))]],
   ];
   return [
     sources.videos.length && table("Uploaded videos", columns, sources.videos.map((video) => ({ ...video, ...rows.get(video.name) }))),
-    ...[problem, ...videos.map((video) => video.problem)].filter(Boolean).map(createFault),
+    overlap.length && h("div", { id: "overlap" },
+      h("p", { class: "warning" }, "Two exports label the same frames. Which one counts? The other is removed."),
+      h("span", { class: "buttons" }, overlap.map(createKeepButton))),
+    exports.length && !overlap.length && table("Exports", [
+      ["export", name],
+      ["remove", (file) => createRemoveButton("Export", file, () => removeExport(dataset, file))],
+    ], exports),
+    ...[!overlap.length && problem, ...videos.map((video) => video.problem)].filter(Boolean).map(createFault),
     ...warnings.map((warning) => h("p", { class: "warning" }, warning)),
     unused.length && h("p", { class: "warning" }, "No video gets these masks. Drop their videos, or drop them again in folders with the names of their videos."),
     unused.length && table("Masks without a video", [
@@ -144,7 +153,7 @@ export const drawVideos = (project) => {
   const remark = !dataset ? "No videos yet."
     : acceptsVideos(project) ? `Its store has ${counted(dataset.videos, "video")}. Those that you drop are added to it.`
       : "This dataset is on the server as image files. Videos that you drop make a new dataset.";
-  const canGoOn = (sources?.videos.length || dataset) && !countUnsent(project.name);
+  const canGoOn = (sources?.videos.length || dataset) && !countUnsent(project.name) && !(sources && findPairing(sources).overlap.length);
   const removal = dataset && findRemoval(project.name);
   const isRemoving = Boolean(removal) && isOpen(removal);
   redraw(at("source-faults"), ...listUploadFaults(project.name).map(createFault), refusal.dataset === project.name && createFault(refusal.message));

@@ -35,6 +35,7 @@ export const createStreaming = (dataset) => {
   if (isPending) return h("div", { class: "card streaming soft" }, "The code follows the manifest…");
   const source = chooseSource(dataset, manifest);
   if (!source) return null;
+  if (source.isOutdated) return h("div", { class: "card streaming warning" }, `Videos of ${source.title} have changed since it was written. Save the selection again.`);
   const url = SERVER + source.path;
   const program = writeProgram(url, source);
   const address = h("code", { class: "command", id: "store-url" }, url);
@@ -42,7 +43,6 @@ export const createStreaming = (dataset) => {
   return h("div", { class: "card streaming" },
     h("div", { class: "line" }, h("span", { class: "what" }, h("b", {}, `Stream ${source.title}`), address),
       h("span", { class: "buttons" }, createCopyButton("Copy URL", url, address), createCopyButton("Copy code", program, code))),
-    source.isOutdated && h("p", { class: "warning" }, "Videos of this manifest have changed since it was written. Save the selection again."),
     Boolean(findUnsavedExpression(dataset.name, manifest)) && h("p", { class: "warning" }, "The filter is not in this code yet. Save it as a manifest."),
     code,
     h("p", { class: "note" }, "On another machine or account, first set ", h("code", {}, `VSODPIPE_SERVER=${SERVER}`), " and ", h("code", {}, "VSODPIPE_TOKEN"), "."));

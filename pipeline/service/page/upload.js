@@ -1,5 +1,5 @@
 // Uploads: resumable ones of single files, and folders as one archive.
-import { ask, bytes } from "./dom.js";
+import { ask, bytes, counted } from "./dom.js";
 
 // The size of the parts follows the link and the limit of a proxy, as in part_size.py.
 const [MIN_BYTES, FIRST_BYTES, MAX_BYTES] = [2 ** 13, 2 ** 19, 8 * 2 ** 20];
@@ -64,7 +64,7 @@ const sendWhole = async (file, purpose, bar, status) => {
   let upload = await beginUpload(file, purpose);
   do {
     [bar.max, bar.value] = [file.size, upload.offset];
-    status.textContent = `sending ${file.name}: ${bytes(upload.offset)} of ${bytes(file.size)}`;
+    status.textContent = `sending ${file.title ?? file.name}: ${bytes(upload.offset)} of ${bytes(file.size)}`;
     upload = await sendPart(file, upload);
   } while (upload.offset < file.size);
   localStorage.removeItem(getResumeKey(file, purpose));
@@ -116,5 +116,5 @@ const createTarMember = (type, content) => {
 // Join files, {path, file} each, without reading them. Thousands of masks are then one upload.
 export const createArchive = (name, files) => {
   const members = files.flatMap(({ path, file }) => [...createTarMember("L", new Blob([`${path}\0`])), ...createTarMember("0", file)]);
-  return new File([...members, new Uint8Array(2 * TAR_BLOCK)], name);
+  return Object.assign(new File([...members, new Uint8Array(2 * TAR_BLOCK)], name), { title: counted(files.length, "file") });
 };

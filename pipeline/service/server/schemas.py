@@ -189,11 +189,13 @@ class ManifestLoss(_Body):
 
 
 class RemovalPlan(_Body):
-    """What would go with an uploaded video."""
+    """What would go with an uploaded video, its masks, or an export."""
 
     masks: int
     others: list[str]
     """With `only_masks`: further videos that lose their masks, as these are in the same export."""
+    losses: list[str]
+    """Sentences on the labels of other videos, and on unfinished runs."""
     is_stored: bool
     is_last: bool
     manifests: list[ManifestLoss]
@@ -372,10 +374,14 @@ class RunSummary(_Body):
     bytes: int
     checkpoints: list[str]
     weights: list[str]
+    """The checkpoints that `test` and `predict` use."""
     maps: list[str]
     scores: list[RunScores]
     reports: list[str]
+    outdated_reports: list[str]
+    """Those of the `reports` that lack its latest weights or metrics."""
     is_report_outdated: bool
+    """Whether that is so for the first one."""
     state: Literal["training", "unfinished", "finished"]
     is_validated: bool | None
     """Whether the training has validation videos; null before its first step."""
@@ -383,6 +389,8 @@ class RunSummary(_Body):
     """Its latest training, and the latest evaluation after that, without their summaries."""
     continue_arguments: dict[str, Any] | None
     """For an unfinished run, the arguments of a `train` job that continues it."""
+    obstacle: str | None
+    """Why an unfinished run cannot continue."""
 
 
 class RunList(_Body):
