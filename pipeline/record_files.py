@@ -27,7 +27,7 @@ If deleted: the next import derives it from the dataset, as for one of an earlie
 """
 
 IMPORT_SOURCES = ".sources.json"
-"""In a dataset folder, or beside converted labels: the digests of the source files.
+"""In a dataset folder: the digests of the source files.
 
 Writer: `datasets.importing.source_record`.
 Reader: the same module, for `trace` and for the warnings of other commands.
@@ -113,14 +113,6 @@ UNPACKED_ARCHIVE = ".archive.json"
 Writer: `io.archive`.
 Reader: `io.archive` and `score.archives`.
 If deleted: the next use of the archive refuses the folder.
-"""
-
-LABEL_ORIGIN = ".origin.json"
-"""Beside masks that `pack` has converted: their video, and the version of their export.
-
-Writer: `pack.sources.decoded.label_exports`.
-Reader: `provenance.records.converted_labels`.
-If deleted: an edited export goes unnoticed until the next `pack`.
 """
 
 # Other dataset folders

@@ -64,8 +64,10 @@ export const findPreparation = ({ name, dataset, sources }) => {
   const own = dataset || sources ? listJobs().filter(isOwn) : [];
   const packed = own.find((job) => job.kind === "pack" && job.state === "done")?.id ?? 0;
   const firstPacks = own.filter((job) => job.arguments.masks === "none" && job.id > packed && job.state !== "cancelled");
-  const latest = Object.keys(TITLES).flatMap((kind) => own.find((job) => job.kind === kind) ?? [])
-    .filter((job) => job.kind !== "update" || job.state === "done" || job.id > packed); // a later pack shows that nothing is left to update
+  // Not every preparation has an update, so a failed one counts only until a later manifest is written.
+  const listed = own.find((job) => job.kind === "manifest" && job.state === "done")?.id ?? 0;
+  const isCurrent = (job) => job.kind !== "update" || job.state === "done" || job.id > listed;
+  const latest = Object.keys(TITLES).flatMap((kind) => own.find((job) => job.kind === kind) ?? []).filter(isCurrent);
   return [...new Set([...firstPacks.reverse(), ...latest])];
 };
 
