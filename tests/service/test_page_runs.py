@@ -1,5 +1,6 @@
 """The steps Train and Predict in a real browser, with real jobs."""
 
+import os
 import re
 import shutil
 from pathlib import Path
@@ -57,7 +58,8 @@ def server(flow_once, tmp_path_factory):
         (home / name).mkdir()
     program = SITE_CUSTOMIZE.format(home=str(home), tests=str(Path(__file__).parents[1]))
     (home / "site/sitecustomize.py").write_text(program)
-    variables = {"PYTHONPATH": str(home / "site"), "HF_HOME": str(home / "hub")}
+    paths = os.pathsep.join(filter(None, [str(home / "site"), os.environ.get("PYTHONPATH")]))
+    variables = {"PYTHONPATH": paths, "HF_HOME": str(home / "hub")}
     with serving(root, log=home / "log", HF_HUB_OFFLINE="1", **variables) as started:
         for arguments in ({}, {"names": ["TINY_train"], "name": "alone"}):
             assert started.wait(started.submit("manifest", **arguments)["id"])["state"] == "done"
