@@ -58,8 +58,11 @@ def list_flow_commands(path: Path) -> list[str]:
     with suppress(DataError, UsageError):  # the import that comes first may restore its frames
         videos = catalogue.find(path.name, path.parent, faults={}).videos
     commands = []
-    for name, records in _read_flow_records(videos).items():
-        settings = flow_hints.read_non_default_options(records[0])
+    flows = _read_flow_records(videos)
+    first_record = flow_hints.read_first_record(path) if flows else None
+    files = first_record.made.get(flow_hints.FILES) if first_record else None
+    for name, records in flows.items():
+        settings = flow_hints.read_non_default_options(records[0], files)
         if name != "jpg":
             settings["format"] = get_display_name(name)
         options = (*flow_hints.format_settings(settings), *catalogue.data_option(path.parent))

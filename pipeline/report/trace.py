@@ -143,7 +143,10 @@ def _trace_path(path: Path) -> Iterator[Finding]:
     """Detect what kind of output `path` is, and yield its steps."""
     suffix = path.suffix.lower()
     if not path.exists():
-        raise DataError(f"{path}: no such file or folder. Give scores, maps, a run or a store.")
+        raise DataError(
+            f"{path}: no such file or folder. Give the path of a dataset, a manifest, a store, a "
+            "run, maps or scores."
+        )
     if suffix in (".html", ".htm"):
         yield from _trace_scores(_read_report_scores(path), path)
     elif path.name == record_files.SCORES:

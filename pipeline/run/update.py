@@ -4,9 +4,13 @@ The commands are `import`, `flow`, `manifest` and `pack`. What one of them write
 work, such as a video that has left a selection, so the plan is made again until it is empty.
 """
 
+import os
 from collections.abc import Callable, Mapping, Sequence
+from contextlib import AbstractContextManager, chdir, nullcontext
 from dataclasses import dataclass
+from pathlib import Path
 
+from vsodpipe.datasets.hints.manifest_commands import find_other_project
 from vsodpipe.errors import DataError, UsageError, few, split_shell
 from vsodpipe.io.files import shorten_location
 from vsodpipe.provenance.change import Change
@@ -35,18 +39,22 @@ class UpdateOptions:
 
 def run(options: UpdateOptions, run_command: RunCommand, reporter: Reporter) -> Outcome:
     """Update results, inputs first. One that fails holds up only those that are made from it."""
-    status = _trace(options.path)
+    updater = _Updater(options, run_command)
+    status = updater.trace()
     if options.dry_run and status.updates:
         reasons = _explain_updates(status.updates, {})
-        lines = (*reasons, *status.format_plan("An update would run:"))
+        place = f" in {updater.project}" if updater.project else ""
+        lines = (*reasons, *status.format_plan(f"An update would run{place}:"))
         return Outcome({"commands": status.commands, "outdated": reasons}, lines)
 
-    updater = _Updater(options, run_command)
-    while updater.run_plan(status.updates):
-        status = _trace(options.path)
+    errors: dict[str, str] = {}
+    while updater.run_plan(status.updates, errors):
+        status = updater.trace()
+        for location in errors.keys() - {result.location for result in status.updates}:
+            reporter.warn(errors.pop(location))  # it is valid as it is, and holds up nothing
 
     value = {"commands": updater.finished, "outdated": []}
-    if reasons := _explain_updates(status.updates, updater.errors):
+    if reasons := _explain_updates(status.updates, errors):
         *others, last = reasons
         for reason in others:
             reporter.warn(reason)
@@ -73,33 +81,56 @@ class _Updater:
     def __init__(self, options: UpdateOptions, run_command: RunCommand) -> None:
         self.finished: list[str] = []
         """The commands that have succeeded."""
-        self.errors: dict[str, str] = {}
-        """Location of a result -> why its last update has failed."""
+        self.project: Path | None = None
+        """The folder in which the commands run, unless that is the working directory."""
         self._options = options
         self._run_command = run_command
         self._tried: set[tuple[str, ...]] = set()
 
-    def run_plan(self, updates: Mapping[Result, Change]) -> bool:
-        """Run the updates that no earlier plan had; return whether a command has succeeded."""
+    def trace(self) -> Status:
+        """Return the present plan, as it is in the project of the result's manifests."""
+        path = self._options.path
+        if self.project is None:
+            status = _trace(path)
+            projects = map(_find_other_project, status.updates if path else ())
+            self.project = next(filter(None, projects), None)
+            if self.project is None:
+                return status
+        location = path if path is None or "://" in path else os.path.abspath(path)
+        with self._enter_project():
+            return _trace(location)
+
+    def run_plan(self, updates: Mapping[Result, Change], errors: dict[str, str]) -> bool:
+        """Run the updates that no earlier plan had; return whether a command has succeeded.
+
+        `errors` has why the last update of a result has failed, by its location.
+        """
         start = len(self.finished)
         for result, change in updates.items():
             attempt = (result.location, change.reason, *change.commands)
-            if attempt in self._tried or _has_failed_input(result, self.errors):
+            if attempt in self._tried or _has_failed_input(result, errors):
                 continue
             self._tried.add(attempt)
-            self.errors.pop(result.location, None)
+            errors.pop(result.location, None)
             try:
-                self._require_confirmed_removal(result, change)
+                self._check_update(result, change)
                 for command in change.commands:
                     if command not in self.finished[start:]:
-                        self._run_confirmed(split_shell(command)[1:])
+                        with self._enter_project():
+                            self._run_confirmed(split_shell(command)[1:])
                         self.finished.append(command)
             except (DataError, UsageError) as error:
-                self.errors[result.location] = self._reword_error(str(error))
+                errors[result.location] = self._reword_error(str(error))
         return len(self.finished) > start
 
-    def _require_confirmed_removal(self, result: Result, change: Change) -> None:
-        """Raise DataError for lost videos that are not confirmed: their disk may be unmounted."""
+    def _enter_project(self) -> AbstractContextManager[None]:
+        return chdir(self.project) if self.project else nullcontext()
+
+    def _check_update(self, result: Result, change: Change) -> None:
+        """Raise DataError if the commands could read other data, or remove videos unasked."""
+        with self._enter_project():
+            if project := _find_other_project(result):
+                raise DataError(f"{result.location}: belongs to {project}. Run update there.")
         confirmed = NamePatterns(self._options.confirm)
         if lost := [video for video in change.lost if not confirmed.matches(video)]:
             remedy = format_remedy(self._options.path, [*self._options.confirm, *lost])
@@ -119,6 +150,10 @@ class _Updater:
         start, videos = split_remedy(message)
         confirmed = list(dict.fromkeys([*self._options.confirm, *videos]))
         return start + format_update(self._options.path, confirmed) if videos else message
+
+
+def _find_other_project(result: Result) -> Path | None:
+    return find_other_project(Path(result.location)) if result.kind == "manifest" else None
 
 
 def _has_failed_input(result: Result, errors: Mapping[str, str]) -> bool:

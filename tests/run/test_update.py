@@ -12,11 +12,15 @@ import vsodpipe as vp
 from vsodpipe.errors import DataError, shell, split_shell
 
 SPLIT = "manifest lab --hold-out \"video == 'dog'\" --name split"
+ENGINE = """import numpy as np
+def flow(frame, following): return np.ones((*frame.shape[:2], 2), np.float32)
+"""
 
 
 @pytest.fixture(autouse=True)
 def clips(tmp_path, monkeypatch):
-    monkeypatch.chdir(tmp_path)
+    (tmp_path / "project").mkdir()
+    monkeypatch.chdir(tmp_path / "project")
     monkeypatch.delenv("VSODPIPE_DATA", raising=False)
     record("cat", 1), record("dog", 2)
 
@@ -135,6 +139,25 @@ def test_no_step_of_a_local_update_goes_to_a_server(monkeypatch):
     monkeypatch.setenv("VSODPIPE_SERVER", "no address")
     succeed("update --server ''")
     assert count_foreground("lab", "cat") == 18
+
+
+def test_a_selection_of_another_project_is_updated_from_its_own_data():
+    succeed(IMPORT), succeed(SPLIT), succeed("pack manifests/split.json --size native")
+    shutil.copytree(".", "../copy", symlinks=True), shutil.move("../copy", "copy")
+    paint("cat", 1, 9), paint("cat", 1, 7, folder="copy/masks")
+    succeed("update copy/datasets/lab_train.split.zarr")
+    assert count_foreground("copy/datasets/lab_train.split.zarr", "cat") == 14
+    assert vp.VideoDataset("copy/manifests/split.json", "train").read("cat", [1])["gt"].sum() == 14
+    assert vp.Store("datasets/lab_train.split.zarr").read("cat", 1, "gt").sum() == 4
+
+
+def test_new_videos_get_flow_from_the_engine_file_of_the_others():
+    Path("engines").mkdir()
+    Path("engines/mine.py").write_text(ENGINE)
+    succeed(IMPORT), succeed("flow lab --engine engines/mine.py")
+    record("eel", 3)
+    succeed("update")
+    assert Path("datasets/lab/eel/FLOW").is_dir()
 
 
 def test_the_copy_of_a_selection_does_not_overwrite_its_original():

@@ -129,6 +129,24 @@ def format_remedy(file: Path | None) -> str:
     return remedy.format_remedy(file) if file and list_commands(file) else remedy.UNRECORDED
 
 
+def find_other_project(file: Path) -> Path | None:
+    """Return the project of a manifest, unless its recorded commands work in this folder.
+
+    Their names and paths are those of the project, and could mean other data here.
+    """
+    head = read_head(file)
+    folder = Path(os.path.realpath(file.parent))
+    if folder.name != MANIFESTS.name or folder == Path(os.path.realpath(MANIFESTS)):
+        return None
+    if not (commands := split_commands(head.get("made_by") or head.get("converted_by"))):
+        return None
+    root = (folder / head["root"]).resolve()
+    named_roots = (Path(value) for flag, value in pairwise(commands[-1]) if flag == "--data")
+    if any(named.resolve() == root for named in named_roots):
+        return None
+    return folder.parent if root.is_relative_to(folder.parent) else None
+
+
 def find_selection(datasets: Collection[str], root: Path) -> Path | None:
     """Return the newest selection in the default folder that has files of these `datasets`."""
     selections = [file for file in MANIFESTS.glob("*.json") if "made_by" in read_head(file)]
