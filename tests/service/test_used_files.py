@@ -150,10 +150,10 @@ def test_a_dataset_sends_all_its_flow_and_no_unwanted_masks():
     assert find("pack", ["mine"], JobInputs(masks="none"), engine="dis").keys() == {"FRAME", "MAP"}
 
 
-def test_all_label_files_of_a_mask_are_used_with_their_class_names():
-    write_file(Path("clips/cat.mp4"), render_shot(0, 3))
-    for name in ("head", "tail"):
-        Path(f"clips/{name}.json").write_text(format_coco("cat"))
+def test_all_label_files_of_a_video_are_used_with_their_class_names():
+    write_file(Path("clips/cat.mp4"), render_shot(0, 13))
+    for name, number in (("head", "/0000"), ("tail", "/0001")):
+        Path(f"clips/{name}.json").write_text(format_coco("cat").replace("/0000", number))
     add_decoys("clips")
     assert find("import", ["clips"], own=True)["LABELS"] == {"clips/head.json", "clips/tail.json"}
     write_bytes(Path("yolo/labels/cat_1.txt"), b"0 0.1 0.1 0.5 0.1 0.5 0.5\n")
