@@ -296,7 +296,7 @@ def test_a_run_with_its_training(vsodpipe: Run, made: Source, tmp_path: Path) ->
     assert stage["loss"][0] == pytest.approx((1 + 1 / 2 + 1 / 3) / 3)
     commands = {row["what"]: row["command"] for row in data["commands"]}
     file = made.file.relative_to(tmp_path)
-    assert list(commands)[0] == f"manifest {file}", "these files were never imported"
+    assert list(commands)[0] == "training of run", "no command has made this manifest"
     assert commands["training of run"] == (
         f"vsodpipe train dbsnet --manifest {file} --recipe run/recipe.toml --run run-again"
     )
@@ -323,23 +323,19 @@ def test_the_test_of_maps_outside_a_run(vsodpipe: Run, made: Source, tmp_path: P
         data = json.loads(Elements((tmp_path / "report.html").read_bytes()).blocks["data"])
         return [row["command"] for row in data["commands"]]
 
-    begin = [f"vsodpipe manifest made --out {file.parent} --data data"]
     data = f"--manifest {file} --dataset DAVIS_test"
     end = f"vsodpipe eval all/bad all/good-again --manifest {file}"
     assert commands(Path(models.networks.__path__[0]) / "new.pt", model="motion") == [
-        *begin,
         f"vsodpipe test motion --checkpoint new --out all/good-again {data}",
         end,
     ]
     assert commands(tmp_path / "run/checkpoints/last.pt", model="dbsnet", crf="dss") == [
-        *begin,
         f"vsodpipe train dbsnet --manifest {file} --recipe run/recipe.toml --run run-again",
         "vsodpipe test dbsnet --checkpoint run-again/checkpoints/last.pt --crf dss "
         f"--out all/good-again {data}",
         end,
     ]
     assert commands(tmp_path / "own.pt", model="Mine", code_sha256="abc") == [
-        *begin,
         f"vsodpipe test NETWORK.py --checkpoint own.pt --out all/good-again {data}",
         end,
     ]

@@ -354,7 +354,7 @@ def test_a_store_of_a_dataset_stops_at_the_edited_table_of_its_import():
     assert succeed("trace files.zarr").value["fits"]
     edit("t.csv", ",3,", ",4,")
     update = ["vsodpipe import --own mine", "vsodpipe pack files.zarr"]
-    with pytest.raises(DataError, match=" && ".join(update)):
+    with pytest.raises(DataError, match="vsodpipe update files.zarr"):
         read("files.zarr")
     assert succeed("trace files.zarr").value["commands"] == update
 

@@ -200,7 +200,7 @@ def test_a_split_trains_on_the_store_of_its_dataset(source: str) -> None:
         own_store = Path("datasets/A_train.split.32x32.zarr")
         assert f"streams from {own_store}" in succeed(f"{train} --run again").text
     else:
-        assert "vsodpipe pack" in refuse(f"{train} --set data.source=store --run again").error
+        assert " update " in refuse(f"{train} --set data.source=store --run again").error
 
 
 @pytest.mark.slow
