@@ -2,7 +2,7 @@
 
 It lets zarr itself read our stores, through this package's entry point `zarr.codecs`. Our own
 reader does not use it. The name belongs to the package imagecodecs, so the arrays of others have it
-too: where imagecodecs is installed, the entry point is its codec, and not the one defined here.
+too: where imagecodecs is installed, the entry point is its codec, which writes only their arrays.
 """
 
 from collections.abc import Mapping
@@ -15,7 +15,7 @@ import simplejpeg
 from zarr.abc.buffer import Buffer, NDBuffer
 from zarr.abc.codec import ArrayBytesCodec
 
-from vsodpipe.store import shards
+from vsodpipe.store import shards, zarr_format
 
 if TYPE_CHECKING:
     from zarr.core.array_spec import ArraySpec
@@ -69,13 +69,26 @@ class JpegCodec(ArrayBytesCodec):
         raise ValueError(f"{JPEG}: {shards.READ_ONLY} Is this array your own? {_REMEDY}")
 
 
+class _StoreGuard:
+    """Keeps the codec of imagecodecs from encoding the frames of a store again.
+
+    A codec sees no path or attribute, so it knows our arrays by their unusual fill value.
+    """
+
+    def _encode_sync(self, chunk: NDBuffer, spec: "ArraySpec") -> Any:
+        if spec.fill_value == zarr_format.UNUSED_FILL_VALUE:
+            raise ValueError(f"{JPEG}: {shards.READ_ONLY}")
+        return super()._encode_sync(chunk, spec)  # type: ignore[misc]
+
+
 def choose_codec_class() -> type[ArrayBytesCodec]:
     """Return the JPEG codec of imagecodecs if that is installed and has one, else ours."""
     try:
         codec: type[ArrayBytesCodec] = import_module("imagecodecs.zarr").Jpeg
     except ImportError, AttributeError:
         return JpegCodec
-    return codec
+    # pickle finds the class by this name
+    return type("REGISTERED_CODEC", (_StoreGuard, codec), {"__module__": __name__})
 
 
 REGISTERED_CODEC = choose_codec_class()

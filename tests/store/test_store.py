@@ -76,8 +76,15 @@ def test_jpeg_arrays_of_others_are_read(tmp_path, shape):
 
 
 def test_imagecodecs_keeps_its_codec(tmp_path, monkeypatch):
-    monkeypatch.setitem(sys.modules, "imagecodecs.zarr", SimpleNamespace(Jpeg=object))
-    assert jpeg_codec.choose_codec_class() is object
+    class Jpeg:
+        def _encode_sync(self, chunk, spec):
+            return b"jpeg"
+
+    monkeypatch.setitem(sys.modules, "imagecodecs.zarr", SimpleNamespace(Jpeg=Jpeg))
+    codec = jpeg_codec.choose_codec_class()()
+    assert codec._encode_sync(None, SimpleNamespace(fill_value=0)) == b"jpeg"
+    with pytest.raises(ValueError, match="append only your new variables"):
+        codec._encode_sync(None, SimpleNamespace(fill_value=173))
     monkeypatch.setitem(sys.modules, "imagecodecs.zarr", None)
     assert jpeg_codec.choose_codec_class() is jpeg_codec.JpegCodec
     array = write_foreign_jpeg(tmp_path / "a", np.ones((8, 8), np.uint8), colorspace_data="YCbCr")
