@@ -3,7 +3,10 @@
 After each update, these rules hold:
 
 - Each present video is stored once, with the frames, masks, flow and label of a first run.
-- Each absent video is as it was, and a stop for `--confirm` has changed nothing.
+- Each absent video has its frames and its corrected masks.
+- A stop for `--confirm` has changed nothing.
+- A reader has stopped before the update exactly if that has changed what it reads, and none stops
+  afterwards. A dry run, another store of the same videos and the project's original hide nothing.
 - No frame, mask, flow or file of the user is lost, unless the user has given it up.
 - Each printed command works: a remedy ends its error, and a restore brings back what it names.
 """
@@ -29,6 +32,8 @@ import numpy as np
 from sequences import shell, world
 from sequences.model import require
 from sequences.world import PAINTED, SERIALS, Layout, World
+from vsodpipe import VideoDataset
+from vsodpipe.errors import DataError
 from vsodpipe.flows import engines
 from vsodpipe.io.files import is_leftover
 from vsodpipe.store.reader import Store
@@ -36,13 +41,15 @@ from vsodpipe.store.reader import Store
 DATASET = Path("datasets/lab")
 STORE = "lab.zarr"
 COPY = "copy.zarr"
+OTHER = "other.zarr"
+SPLIT = "datasets/lab.split.zarr"
 RESULTS = (DATASET, Path(STORE), Path("unpacked"), Path("maps"))
 ENGINES = str(Path(__file__).with_name("engines"))
 EDITS = {
     **{"add_video": 6, "correct_mask": 5, "delete_mask": 3, "correct_label": 3},
     **{"rename_all": 2, "rename_file": 2, "reuse_name": 1, "renumber": 1, "swap": 1},
     **{"delete_all": 1, "delete_file": 1, "replace_all": 1, "delete_frame": 2, "append_frame": 1},
-    **{"add_broken_video": 2, "repair_video": 2},
+    **{"add_broken_video": 2, "repair_video": 2, "correct_archived": 3, "copy_project": 1},
     **{"remove_video": 1, "paint_mask": 3, "prune_manifest": 1, "leave_file": 2},
 }
 """The edits of `World` and `User`, and their weights."""
@@ -63,6 +70,8 @@ class Habits:
     zips_videos: bool = False
     varies_options: bool = False
     """Whether some updates have `--force` or another stride."""
+    sideline: str = ""
+    """What else the user has: a `dry run`, an `other store`, or the store of a `split`."""
     engine: str = f"{ENGINES}/codes.py"
     """Printed commands can name only an engine that is no file."""
 
@@ -74,12 +83,17 @@ class Habits:
         tables = ("paths", "stems", "laptop", *(() if has_segments else ("beside", "beside")))
         layout = Layout(
             videos=chance.choice(("files", "folders")),
-            masks=chance.choice(("linked", "linked", "converted", "coloured", "zipped")),
+            masks=chance.choice(
+                ("linked", "linked", "converted", "coloured", "zipped", *world.EXPORTS)
+            ),
             tables=chance.choice(tables),
             is_nested=is_nested,
             has_namesakes=is_nested and command == "pack",
             has_segments=has_segments,
         )
+        if layout.masks == "shared":
+            layout = replace(layout, has_namesakes=False)
+        sidelines = ("split",) if command == "import" else ("dry run", "other store")
         can_zip = command == "import" and not is_nested and layout.tables != "paths"
         return cls(
             command,
@@ -89,6 +103,7 @@ class Habits:
             has_copy=command == "pack" and not has_segments and chance.random() < 0.3,
             zips_videos=can_zip and chance.random() < 0.2,
             varies_options=chance.random() < 0.2,
+            sideline=chance.choice(("", *sidelines)),
             engine="codes",
         )
 
@@ -136,6 +151,21 @@ def read_store(url: str | Path) -> dict[str, StoredVideo]:
     return videos
 
 
+def find_stop(url: str, keys: tuple[str, ...]) -> str:
+    """Return why a new reader of these `keys` stops; empty if it does not."""
+    try:
+        VideoDataset(url, keys=keys, flow="vectors")
+    except DataError as error:
+        return str(error)
+    return ""
+
+
+def select_read(videos: dict[str, StoredVideo], keys: tuple[str, ...]) -> dict[str, object]:
+    """Return what a reader of these `keys` gets of each video."""
+    fields = [{"img": "codes", "gt": "masks", "label": "label"}[key] for key in keys]
+    return {name: [getattr(video, field) for field in fields] for name, video in videos.items()}
+
+
 def list_files(folder: Path, pattern: str) -> list[Path]:
     """Return the files that a user can find, also those that are set aside."""
     files = sorted(folder.rglob(pattern))
@@ -145,7 +175,7 @@ def list_files(folder: Path, pattern: str) -> list[Path]:
 def read_work(root: Path = Path()) -> set[object]:
     """Return all frames and masks below `root`, and the texts of the user."""
     files = (*list_files(root, "*.*g"), *list_files(root, "*.mp4"))
-    copies = {"unpacked", "maps", ".sources", "drawn.zip_FILES"}
+    copies = {"unpacked", "maps", ".sources", "drawn.zip_FILES", "export"}
     images = [file for file in files if copies.isdisjoint(file.parts)]
     frames = [file for file in images if not file.parent.name.startswith("FLOW")]
     work: set[object] = set(world.read_files(frames))
@@ -232,6 +262,17 @@ class User:
         file.write_text(file.name)
         return str(file)
 
+    def copy_project(self) -> str:
+        """Go on in a copy, and spoil the files of the original."""
+        original = Path.cwd()
+        copy = original.with_name(f"copy{next(self._notes)}")
+        os.chdir(shutil.copytree(original, copy, symlinks=True))
+        for file in (*original.glob("masks/**/*.png"), *original.glob("export/*.png")):
+            world.save_image(file, world.draw_mask(0, 0))
+        for file in (*original.glob("*.csv"), *original.glob("export/**/*.[jn][sp]*")):
+            file.write_text("spoilt")
+        return copy.name
+
     def edit(self, name: str) -> None:
         if name == "add_broken_video" and not self.habits.skips_bad:
             return
@@ -250,6 +291,8 @@ class User:
         masks = "masks"
         if layout.masks == "zipped":
             masks = shutil.make_archive("drawn", "zip", "masks")
+        elif layout.masks in world.EXPORTS:
+            masks = self.world.export_masks()
         reading = f"{source} --masks {masks} --stride {self._stride}{' --force' if force else ''}"
         first, *further = sorted(self.world.tables)
         further = [table for table in further if force or table not in self._named_tables]
@@ -263,6 +306,7 @@ class User:
                 "manifest lab",
                 f"pack lab --size native --flow vectors --out {STORE}",
                 *[f"unpack {STORE} --out unpacked --force"] * habits.varies_options,
+                *self._list_split_commands(),
             ]
         pack = f"pack {reading} {flow} --size native --flow vectors --out {STORE} {removal}"
         pack += " --skip-bad" if habits.skips_bad else ""
@@ -271,6 +315,13 @@ class User:
         if habits.has_copy:
             commands = [pack, f"pack {STORE} {table} --out {COPY}"]
         return [*commands, *(f"pack {self.result} --attributes {table}" for table in further)]
+
+    def _list_split_commands(self) -> list[str]:
+        force = " --force" * self.habits.varies_options
+        return [
+            "manifest lab --where 'frame < 4' --name split",
+            f"pack manifests/split.json --size native --flow vectors --out {SPLIT}{force}",
+        ] * (self.habits.sideline == "split")
 
     @property
     def result(self) -> str:
@@ -327,19 +378,24 @@ class User:
     def update(self) -> None:
         """Repeat the commands, check their result, and try out the commands that they print."""
         force = self.habits.varies_options and self.chance.random() < 0.3
-        if force and self.chance.random() < 0.5 and not self.habits.has_copy:
+        if force and self.chance.random() < 0.5 and self._can_change_stride():
             self._stride = 3 - self._stride
         commands = self.list_commands(force)
         if Path(STORE).exists() and self.chance.random() < 0.3:
-            self._follow_trace()
+            self._try_update()
+        self._distract(commands[0])
+        readers = self._open_readers()
         before, stored_before = read_work(), read_store(STORE)
         flow_before = {} if force else list_flow()
         self.said = ""
         try:
             self._run_commands(commands, flow_before)
         except Tidied:
+            readers = {}
             self._run_commands(self.list_commands(force), flow_before)
         removed = {r.number for r in self.world.recordings if r.is_removed}
+        is_plain = not (force or self._removals or "--confirm" in self.said)
+        self._check_readers(readers if is_plain else {})
         self._named_tables = set(self.world.tables)
         self._removals = []
         self.world.note_places()
@@ -352,6 +408,48 @@ class User:
                 with self.try_out("the advice"):
                     self._follow_advice(line, advice[0], stored_before)
 
+    def _can_change_stride(self) -> bool:
+        """The absent videos of a dataset would keep the old one, which stops the import."""
+        present = {recording.number for recording in self.world.list_usable()}
+        stored = {video.codes[0] // SERIALS for video in read_store(STORE).values()}
+        return not self.habits.has_copy and (self.habits.command == "pack" or stored <= present)
+
+    def _distract(self, pack: str) -> None:
+        """Run a command that reads the same sources, but leaves the store as it is."""
+        pack = pack.partition(" --remove")[0].replace(" --force", "")
+        if self.habits.sideline == "dry run":
+            self.type(f"{pack} --dry-run")
+        elif self.habits.sideline == "other store":
+            self.type(f"{pack.replace(STORE, OTHER)} --confirm '*'")
+            world.erase(Path(OTHER)), world.erase(Path("manifests/other.json"))
+
+    def _open_readers(self) -> dict[tuple[str, tuple[str, ...]], tuple[str, dict[str, object]]]:
+        """Return for each store and some keys why a reader stops, and what the store has."""
+        readers = {}
+        for url in (url for url in (self.result, SPLIT) if Path(url, "zarr.json").exists()):
+            videos = read_store(url)
+            for keys in (("img",), ("img", "gt"), ("img", "label")):
+                readers[url, keys] = find_stop(url, keys), select_read(videos, keys)
+        return readers
+
+    def _check_readers(self, before: dict) -> None:
+        for reader, (stop, videos) in self._open_readers().items():
+            require(not stop, "a reader stops after the update", stop)
+            old_stop, old_videos = before.get(reader, ("", {}))
+            changed = [name for name in old_videos if old_videos[name] != videos.get(name)]
+            if self.habits.command == "import" and self.habits.layout.videos == "folders":
+                # `pack` drops a video whose linked frames are gone, and `update` asks first.
+                changed = [name for name in changed if name in videos or old_stop]
+            require(old_stop or not changed, "a reader has missed a change", f"{reader} {changed}")
+            is_excused = self._may_stop_needlessly(reader[0], old_stop)
+            require(changed or not old_stop or is_excused, "a needless stop", old_stop)
+
+    def _may_stop_needlessly(self, url: str, stop: str) -> bool:
+        """An archive is compared as a whole, and a video also with the frames that are left out."""
+        is_part = url == SPLIT or self._stride > 1
+        is_archive = "changed files: " in stop and ".zip" in stop
+        return is_archive or (is_part and "differs from its sources" in stop)
+
     def _run_commands(self, commands: list[str], flow_before: dict) -> None:
         for command in commands:
             self.insist(command)
@@ -359,16 +457,13 @@ class User:
                 kept = (flow_before.get(video, flow) == flow for video, flow in list_flow().items())
                 require(all(kept), "lost flow", command)
 
-    def _follow_trace(self) -> None:
-        with self.try_out("trace"):
-            status = self.type("trace").value
-            for command in status["commands"]:
-                if self.type(command.removeprefix("vsodpipe ")).value is None:
-                    require(self._is_excused(), "a command of trace fails", command)
-                    return
+    def _try_update(self) -> None:
+        with self.try_out("update"):
+            if self.type("update").value is None:
+                require(self._is_excused(), "update fails", self.log[-1])
+                return
             self._check_pairing(read_store(self.result))
-            again = set(self.type("trace").value["commands"]).intersection(status["commands"])
-            require(not again, "trace leads in a circle", str(again))
+            self._check_readers({})
 
     def _is_excused(self) -> bool:
         """Return whether the last error is about the user's files, and not about the command."""
@@ -450,14 +545,27 @@ class User:
         """A dataset cannot keep the frames that it has only linked."""
         if self.habits.command == "import" and self.habits.layout.videos == "folders":
             return
-        absent = {r.number for r in self.world.recordings if not (r.place or r.is_removed)}
+        absent = {r.number: r for r in self.world.recordings if not (r.place or r.is_removed)}
         after = read_store(STORE)
         for name, video in before.items():
             if video.codes[0] // SERIALS in absent and name in after:
-                is_same = replace(after[name], label=None) == replace(video, label=None)
+                is_same = (after[name].codes, after[name].vectors) == (video.codes, video.vectors)
                 require(is_same, "an absent video has changed", name)
+                fits = self._has_masks(absent[video.codes[0] // SERIALS], after[name])
+                is_left = self._may_keep_masks() and after[name].masks == video.masks
+                require(fits or is_left, "an absent video has outdated masks", name)
             elif video.codes[0] // SERIALS in absent:
                 require("removed" in self.said, "an absent video is gone", name)
+
+    def _may_keep_masks(self) -> bool:
+        """Another video may have the name, and a store knows only part of a folder in segments."""
+        layout = self.habits.layout
+        return layout.has_namesakes or (layout.has_segments and layout.videos == "folders")
+
+    def _has_masks(self, recording: world.Recording, video: StoredVideo) -> bool:
+        expected = {recording.encode(serial): v for serial, v in recording.masks.items()}
+        codes = set(video.codes) - self._painted
+        return all(video.masks.get(c, (c, None))[1] == expected.get(c) for c in codes)
 
     def _find_difference(self, recording: world.Recording, found: list[StoredVideo]) -> str | None:
         if len(found) != 1:
@@ -469,10 +577,8 @@ class User:
         codes = list(map(recording.encode, serials))
         if video.codes != codes:
             return "outdated frames"
-        expected = {recording.encode(serial): v for serial, v in recording.masks.items()}
-        for code in set(codes) - self._painted:
-            if video.masks.get(code, (code, None))[1] != expected.get(code):
-                return "outdated masks"
+        if not self._has_masks(recording, video):
+            return "outdated masks"
         return None if video.label == recording.label else "outdated label"
 
     def play(self, rounds: int) -> None:

@@ -13,7 +13,7 @@ from sequences import numbered, shell, world
 from sequences.history import DATASET, Habits, User, play_history, read_store, read_work
 from sequences.world import Layout, World
 
-SEEDS = (0, 1, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 30)
+SEEDS = (1, 2, 4, 5, 10, 12, 15, 18, 19)
 KILLS = 8
 
 

@@ -5,6 +5,7 @@ there. A mask has that code and its version. Nothing here uses vsodpipe.
 """
 
 import csv
+import json
 import os
 import random
 import shutil
@@ -26,7 +27,9 @@ RECORDINGS = 64
 PAINTED = 15
 """The version of a mask that was painted in the dataset."""
 COLOURS = {"linked": 255, "zipped": 255, "converted": 1, "coloured": (0, 0, 200)}
-"""The kinds of masks, and the value of their objects."""
+"""The kinds of mask images, and the value of their objects."""
+EXPORTS = ("shared", "coco", "npy")
+"""The further kinds, which `export_masks` writes from such images."""
 
 
 def draw_frame(code: int) -> np.ndarray:
@@ -143,9 +146,33 @@ class World:
                 save_image(file, frame)
 
     def write_mask(self, recording: Recording, serial: int) -> None:
-        code, value = recording.encode(serial), COLOURS[self.layout.masks]
+        code, value = recording.encode(serial), COLOURS.get(self.layout.masks, 255)
         mask = draw_mask(code, recording.masks[serial], value)
         save_image(Path("masks", recording.mask_place, f"{serial:05d}.png"), mask)
+
+    def export_masks(self) -> str:
+        """Write all masks into one folder, as arrays or as COCO; return the value of `--masks`."""
+        erase(folder := Path("export")), folder.mkdir()
+        images, annotations = [], []
+        for number, file in enumerate(sorted(Path("masks").rglob("*.png"))):
+            mask, place = cv2.imread(str(file), 0), file.parent.relative_to("masks")
+            if self.layout.masks == "shared":
+                shutil.copyfile(file, folder / f"{place.name}_{file.name}")
+            elif self.layout.masks == "npy":
+                (folder / place).mkdir(parents=True, exist_ok=True)
+                np.save(folder / place / f"{file.stem}.npy", mask > 0)
+            else:
+                edges = np.flatnonzero(np.diff(mask.T.ravel() > 0)) + 1
+                runs = {"size": mask.shape, "counts": np.diff([0, *edges, mask.size]).tolist()}
+                name = f"{place}/{file.stem}.jpg"
+                images.append({"id": number, "file_name": name, "height": 16, "width": 8 * BARS})
+                annotations.append({"image_id": number, "category_id": 1, "segmentation": runs})
+        if not images:
+            return "export"
+        categories = [{"id": 1, "name": "bars"}]
+        content = {"images": images, "annotations": annotations, "categories": categories}
+        (folder / "coco.json").write_text(json.dumps(content))
+        return "export/coco.json"
 
     def write_tables(self) -> None:
         """Write the tables that have changed. Segments have the label of their recording."""
@@ -236,8 +263,13 @@ class World:
                     self.write_mask(recording, serial)
         return place
 
-    def correct_mask(self) -> str:
-        recording = self._pick()
+    def correct_archived(self) -> str | None:
+        """Correct a mask of a video whose file is deleted."""
+        absent = [r for r in self.recordings if not (r.place or r.is_removed)]
+        return self.correct_mask(self.chance.choice(absent)) if absent else None
+
+    def correct_mask(self, recording: Recording | None = None) -> str:
+        recording = recording or self._pick()
         serial = self.chance.choice(recording.serials)
         versions = range(recording.masks.get(serial, -1) + 1)
         self.given_up.update((recording.encode(serial), version) for version in versions)
