@@ -187,7 +187,7 @@ sized, corrected   | -    | error   | N.32.2!    | N.32.2!    | error  | error  
 other vectors      | -    | error   | N.32!      | N.32!      | error  | error    | -      | old
 other flow         | -    | error   | N.32!      | N.32!      | error  | error    | -      | old
 added video        | -    | error   | N.32!      | N.32!      | error  | error    | -      | old
-removed video      | -    | N       | N.32!      | N.32!      | error  | error    | -      | old
+removed video      | -    | N       | N.32!      | N.32!      | error  | error    | -      | ok
 damaged            | -    | error   | N.32!      | N.32!      | error  | error    | error  | error
 files deleted      | -    | N       | N          | N          | N      | error    | N      | ok
 some videos        | -    | N       | N          | N          | N      | error    | N      | ok
