@@ -15,7 +15,7 @@ import simplejpeg
 from zarr.abc.buffer import Buffer, NDBuffer
 from zarr.abc.codec import ArrayBytesCodec
 
-from vsodpipe.store import shards, zarr_format
+from vsodpipe.store import shards
 
 if TYPE_CHECKING:
     from zarr.core.array_spec import ArraySpec
@@ -76,7 +76,7 @@ class _StoreGuard:
     """
 
     def _encode_sync(self, chunk: NDBuffer, spec: "ArraySpec") -> Any:
-        if spec.fill_value == zarr_format.UNUSED_FILL_VALUE:
+        if spec.fill_value == shards.UNUSED_FILL_VALUE:
             raise ValueError(f"{JPEG}: {shards.READ_ONLY}")
         return super()._encode_sync(chunk, spec)  # type: ignore[misc]
 

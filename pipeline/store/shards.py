@@ -32,6 +32,9 @@ BLOSC_SETTINGS: dict[Codec, tuple[Literal["lz4hc", "zstd"], int, bool]] = {
     "zstd": ("zstd", 5, False),
 }
 """Compressor, level, and whether the two bytes of int16 are shuffled, of the blosc codecs."""
+UNUSED_FILL_VALUE = 173
+"""The fill value of an array that lacks no frame. When xarray writes an array back, zarr drops the
+frames that have only the fill value, which with 0 would be black frames and empty masks."""
 READ_ONLY = (
     "the lossy arrays of a store are read-only, since encoding them again would change their "
     "values. With xarray, append only your new variables, as in "

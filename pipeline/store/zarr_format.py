@@ -26,9 +26,6 @@ if TYPE_CHECKING:
 
 METADATA_FILE = "zarr.json"
 """The file with the metadata of a store."""
-UNUSED_FILL_VALUE = 173
-"""The fill value of an array that lacks no frame. When xarray writes an array back, zarr drops the
-frames that have only the fill value, which with 0 would be black frames and empty masks."""
 
 
 def name_shard_file(array: str, number: int) -> str:
@@ -61,7 +58,9 @@ def encode_metadata_files(
                 chunks=(1, *shape),
                 shards=(group.shard, *shape),
                 dtype=role.dtype,
-                fill_value=UNUSED_FILL_VALUE if np.all(tables.get(f"has_{array}", True)) else 0,
+                fill_value=shards.UNUSED_FILL_VALUE
+                if np.all(tables.get(f"has_{array}", True))
+                else 0,
                 **_choose_codecs(schema.codec(array, about.compression, "zarr"), about),
                 dimension_names=("frame", *role.dimensions),
                 attributes=schema.array_metadata(array, metadata["flow_vectors"]),
