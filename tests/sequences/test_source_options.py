@@ -136,7 +136,8 @@ def test_a_moved_folder_keeps_its_sources_of_labels(command):
 @pytest.mark.parametrize("videos", ["clips/day1", "moved"])
 def test_moved_masks_keep_their_class(command, videos):
     record("day1/a", 1), record("day2/b", 2)
-    succeed(add_day(command, "day1", "--class 255")), succeed(add_day(command, "day2", "--class 0"))
+    succeed(add_day(command, "day1", "--class 255"))
+    succeed(add_day(command, "day2", "--class 0 --confirm b"))
     os.rename("masks/day1", "labels"), os.rename("clips/day1", videos)
     record("c", 3), os.rename("clips/c.mp4", f"{videos}/c.mp4"), os.rename("masks/c", "labels/c")
     succeed(command.replace("clips --masks masks", f"{videos} --masks labels"))
