@@ -347,6 +347,16 @@ def _compare(
 def _make_mixture_error(
     file: str, own: MaskEncoding, settled: MaskEncoding, values: set[int]
 ) -> UnclearMasksError:
+    if (
+        own.by == "colour"
+        and own.foreground
+        and replace(own, foreground=settled.foreground) == settled
+    ):
+        return UnclearMasksError(
+            f"{redact(shorten_location(file))}: the objects of this video have another contrast "
+            "than those of other videos, so their blurred edges would get another width. Give it a "
+            f"command of its own, or accept that with {spell_options(masks_as='objects')}."
+        )
     if values <= {settled.background, settled.void}:
         remedy = (
             f"If white is void, add {class_values.format_option([str(settled.void)], 'void')}; if "

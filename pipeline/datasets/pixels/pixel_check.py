@@ -49,6 +49,10 @@ MIN_ALIGNMENT = 2.2
 """On an edge, the gradient across a contour is at least this many times that along it."""
 MAX_CHANCE_ALIGNMENT = 1.5
 """A contour that has nothing to do with a frame stays below this ratio."""
+MIN_OWNER_ALIGNMENT = 1.8
+"""The ratio at which a contour that fits no frame of its own video belongs to another one.
+
+Small frames have blurred edges, so it lies below `MIN_ALIGNMENT`."""
 MIN_VOTE_LEAD = 1.1
 """A video votes for a shift if the gradient across its contours is this many times larger there."""
 MIN_SINGLE_LEAD = 1.4
@@ -330,7 +334,7 @@ def _find_owner(video: SampledVideo, suspects: Sequence[SampledVideo]) -> Sample
             continue
         fit = video.measure_fit(candidate, probes)
         if (
-            _compute_alignment(fit) >= MIN_ALIGNMENT
+            _compute_alignment(fit) >= MIN_OWNER_ALIGNMENT
             and fit.across >= MIN_SINGLE_LEAD * baseline_fit.across
         ):
             return candidate

@@ -74,3 +74,15 @@ def test_a_small_object_is_imported(vsodpipe, form, colours, diameters):
     for diameter in diameters:
         masks = np.asarray(dataset.read(f"d{diameter}")["gt"]).squeeze() > 0
         assert measure_iou(masks, draw_discs(diameter)) > 0.85
+
+
+def test_videos_of_another_contrast_stop_with_a_remedy_that_works(vsodpipe):
+    discs = draw_discs(8)
+    for name, colour in {"dim": (128, 0, 0), "dark": (0, 128, 0), "bright": (0, 0, 255)}.items():
+        images = (discs[..., None] * colour).astype(np.uint8)
+        save_jpegs(f"rec/{name}", images // 2)
+        save_jpegs(f"masks/{name}", images)
+    command = ("import", "--own", "mine", "rec", "--masks", "masks")
+    code, _, said = vsodpipe(*command)
+    assert code == 2 and "another contrast" in said and "--masks-as objects" in said, said
+    assert vsodpipe(*command, "--masks-as", "objects")[0] == 0

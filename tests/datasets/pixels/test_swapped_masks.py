@@ -4,8 +4,10 @@ import shlex
 from pathlib import Path
 
 import pytest
+from PIL import Image
 
 import vsodpipe as vp
+from helpers import require_sample
 from helpers.moving_discs import render_discs, save_image
 from helpers.videos import write_file
 
@@ -103,3 +105,17 @@ def test_pack_checks_a_dataset_that_was_not_imported(run):
     write_swapped(frames="datasets/mine/{}/RGB", masks="datasets/mine/{}/GT")
     assert run(require_stop(run, "pack mine"))[0] == 0
     assert run("pack mine")[0] == 0
+
+
+def test_swapped_masks_are_found_on_small_real_frames(vsodpipe):
+    davis = require_sample("davis")
+    for video, other in (("dog", "car-shadow"), ("car-shadow", "dog")):
+        for folder, source, suffix in (
+            ("small", davis / "JPEGImages/480p" / video, "jpg"),
+            ("wrong", davis / "Annotations/480p" / other, "png"),
+        ):
+            Path(folder, video).mkdir(parents=True)
+            for file in sorted(source.glob(f"*.{suffix}"))[:14]:
+                Image.open(file).resize((224, 128)).save(Path(folder, video, file.name))
+    code, _, said = vsodpipe("import", "--own", "tiny", "small", "--masks", "wrong")
+    assert code == 2 and "dog has masks that fit the frames of car-shadow" in said, said
