@@ -1,8 +1,8 @@
 """The *origin* of a store: the dataset folder, list, manifest or store that it was packed from.
 
-`pack` records the path of a list, a selection or a store. A dataset folder is found by its name,
-beside the store or in the data root; its path is recorded only if another folder of that name lies
-beside the store. A store of the user's own videos has no origin.
+`pack` records its path, unless it is the dataset folder beside the store. Stores of earlier
+releases find other dataset folders by their names and frames. A store of the user's own videos has
+no origin.
 """
 
 import os
@@ -12,7 +12,7 @@ from pathlib import Path
 from vsodpipe.datasets import catalogue
 from vsodpipe.datasets.importing.import_record import is_imported
 from vsodpipe.errors import DataError, UsageError
-from vsodpipe.io.files import shorten_path
+from vsodpipe.io.files import locate_project, shorten_path
 from vsodpipe.manifest import inheritance
 from vsodpipe.provenance import copy_changes
 from vsodpipe.provenance.records.mask_choices import contains
@@ -29,22 +29,30 @@ from vsodpipe.store.reader import Store
 def compute_origin_path(dataset: Dataset, url: str) -> str | None:
     """Return the path of a dataset's origin, relative to the parent of the store at `url`.
 
-    Returns None for a whole dataset folder that its name finds, and for a remote store or origin.
+    Returns None for the whole dataset folder beside it, and for a remote store or origin.
     """
     source = dataset.source
-    if "://" in url or dataset.is_remote or not os.path.exists(source.file):
+    if "://" in url or dataset.is_remote:
         return None
     origin = Path(source.file)
-    parent = Path(os.path.realpath(url)).parent
     if source.store is None:
         folder = Path(source.root, dataset.split.original_name)
         if origin.is_dir() or (catalogue.is_dataset(folder) and not dataset.is_part()):
-            beside = parent / folder.name
-            if not (beside.is_dir() and folder.is_dir()) or beside.samefile(folder):
-                return None
-            origin = folder
+            return compute_folder_path(folder, url)
+    return _relate_to_store(os.path.realpath(origin), url) if os.path.exists(origin) else None
+
+
+def compute_folder_path(folder: Path, url: str) -> str | None:
+    """Do the same for a whole dataset folder."""
+    if "://" in url or not folder.is_dir():
+        return None
+    path = _relate_to_store(os.path.join(os.path.realpath(folder.parent), folder.name), url)
+    return None if path == folder.name else path
+
+
+def _relate_to_store(path: str, url: str) -> str | None:
     with suppress(ValueError):  # Windows has no relative path to another drive
-        return Path(os.path.relpath(os.path.realpath(origin), parent)).as_posix()
+        return Path(os.path.relpath(path, Path(os.path.realpath(url)).parent)).as_posix()
     return None
 
 
@@ -79,6 +87,9 @@ def locate_folder(store: Store) -> Path | None:
     # A hold-out split has a name of its own; its `origin` is the dataset that has the folder.
     name = inheritance.read_part(store.metadata, store.url).origin or store.metadata["dataset"]
     folder = catalogue.data_root(None) / name
+    project = None if "://" in store.url else locate_project(Path(os.path.abspath(store.url)))
+    if project and not folder.is_dir():  # the user works in another folder
+        folder = shorten_path(project / "datasets" / name)
     beside = Path(store.url).with_name(name)
     is_beside = "://" not in store.url and beside.is_dir() and not _has_recorded_folder(store)
     # A folder that was not imported may be the source of the import in the data root.

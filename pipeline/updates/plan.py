@@ -183,6 +183,15 @@ def is_renumbered(old: VideoEntry, new: VideoEntry) -> bool:
     return any(old.images[name] != new.images[name] for name in old.images.keys() & new.images)
 
 
+def _list_shifted_labels(old: VideoEntry, new: VideoEntry) -> list[str]:
+    """Return the labels whose files may go to other images, since these have other positions."""
+    if not old.by_position or old.content == new.content:
+        return []
+    positions = {name: position for position, name in enumerate(new.images)}
+    is_shifted = any(positions.get(name, n) != n for n, name in enumerate(old.images))
+    return [key for key in old.by_position if is_shifted and shares_files(old, new, key)]
+
+
 def _inherit_labels(old: VideoEntry, found: VideoEntry) -> VideoEntry:
     """Return a found video with its stored name. Unless renamed, it keeps the unread labels."""
     kept = dict.fromkeys(old.labels, "") if is_renamed(old, found) else old.labels
@@ -247,6 +256,9 @@ def _compare_video(
         kept := [key for key, files in old.labels.items() if files and key not in differing]
     ):
         plan.parted[name] = f"has renumbered frames, but the same {_name_labels(kept, old, new)}"
+    elif shifted := _list_shifted_labels(old, new):
+        labels = _name_labels(shifted, old, new)
+        plan.parted[name] = f"has frames at other positions, by which its {labels} are numbered"
     elif has_left:
         other = [key for key in differing if key in known_keys]
         if other := [key for key in other if not (key == MASKS and is_followed)]:

@@ -32,6 +32,8 @@ class VideoEntry:
     """The same keys -> the `hash_pixels` of these files, if that is known."""
     mask_pixels: str = ""
     """The `hash_all_pixels` of its masks, if that is known."""
+    by_position: tuple[str, ...] = ()
+    """The keys of the `labels` whose files name the position of their frame, as with {index}."""
     values: Mapping[str, str] = field(default_factory=dict)
     """Attribute -> a hash of its value."""
     written: str = ""

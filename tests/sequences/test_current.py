@@ -331,3 +331,30 @@ def test_swapped_objects_are_other_pixels():
     before = hash_all_pixels(files)
     paint("c/1", 0, 5), paint("c/2", 0, 3)
     assert before and hash_all_pixels(files) != before
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("options", ["", "--stride 2"])
+def test_a_store_outside_the_data_root_follows_its_dataset(options, monkeypatch):
+    succeed(IMPORT), succeed(f"{PACK.replace('clips --masks masks', 'lab')} {options}")
+    record("a", 3), record("b", 4), succeed(f"{IMPORT} --confirm '*'")
+    monkeypatch.chdir("..")
+    with pytest.raises(DataError, match="changed"):
+        vp.VideoDataset("project/lab.zarr")
+    succeed("update project/lab.zarr")
+    assert read_widths("project/lab.zarr").keys() == {3, 4}
+
+
+@pytest.mark.slow
+@ROADS
+@pytest.mark.parametrize("option", ["--masks masks", "--masks none --map depth=masks"])
+def test_labels_by_position_do_not_shift_unasked(command, option):
+    shutil.rmtree("clips"), record("a", 1, True, length=5), record("b", 2, True)
+    os.rename("clips/a/00004.png", "last.png"), os.remove("masks/a/00004.png")
+    os.remove("masks/a/00003.png")
+    command = command.replace("--masks masks", f"{option}/{{video}}/{{index}}.png")
+    succeed(command)
+    os.rename("last.png", "clips/a/00004.png"), succeed(command)
+    os.remove("clips/a/00000.png")
+    assert "a has frames at other positions" in refuse(command).error
+    succeed(f"{command} --confirm a")

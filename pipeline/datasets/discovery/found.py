@@ -120,6 +120,11 @@ class Convention:
     """The pattern of its folders, such as `{video}/GT/*`; empty for a pattern or a layout."""
 
     @property
+    def is_by_position(self) -> bool:
+        """Whether its files have the position of their frame, and not its name."""
+        return "{index" in self.source + self.names
+
+    @property
     def is_nameless(self) -> bool:
         """Whether the source has the files of only one video, which do not name it."""
         return bool(self.folders) and "{video}" not in self.source + self.folders + self.names

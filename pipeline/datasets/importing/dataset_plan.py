@@ -128,6 +128,11 @@ def plan_import(
             files = found[entry.path].label_files
             recorded[position] = older_labels.recall_hashes(recorded[position], entry, files)
     recorded = older_records.adopt_skipped_frames(dataset, recorded, entries)
+    conventions = import_record.read_conventions(dataset).items()
+    for position, video in enumerate(recorded):
+        own = ((key, by_name.get(video.name)) for key, by_name in conventions)
+        keys = tuple(key for key, convention in own if convention and convention.is_by_position)
+        recorded[position] = replace(video, by_position=keys if video.images else ())
     return ImportPlan(recorded, found, plan_update(recorded, entries, unread))
 
 

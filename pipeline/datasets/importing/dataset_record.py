@@ -57,7 +57,10 @@ def read_entries(dataset: Path) -> list[VideoEntry]:
 def write_entries(dataset: Path, entries: Iterable[VideoEntry]) -> None:
     """Replace the record of a dataset. Paths inside the project become relative."""
     # A resumed import meets the videos in another order than one that was not interrupted.
-    kept = (replace(entry, is_absent=False) for entry in sorted(entries, key=lambda v: v.name))
+    kept = (
+        replace(entry, is_absent=False, by_position=())
+        for entry in sorted(entries, key=lambda v: v.name)
+    )
     relative = _convert_folders(kept, lambda folder: name_in_project(folder, dataset))
     values = _ENTRIES.dump_python(relative, exclude_defaults=True)
     write_bytes(dataset / record_files.IMPORTED_VIDEOS, json.dumps(values).encode())

@@ -35,7 +35,7 @@ from vsodpipe.provenance.records.store_record import (
     DecodeSettings,
     list_stored_names,
 )
-from vsodpipe.provenance.store_origin import compute_origin_path
+from vsodpipe.provenance.store_origin import compute_folder_path, compute_origin_path
 from vsodpipe.resolve import names, stores
 from vsodpipe.resolve.dataset import Dataset, list_datasets
 from vsodpipe.resolve.store_inputs import has_vector_files
@@ -188,7 +188,10 @@ def plan_completion(command: PackCommand, options: PackOptions, flow_kind: Any) 
         split = build.build_folder_split(screened.dataset, command.root, reporter, reading)
         completed = Dataset.from_folder(split, command.root, options.name)
         completed = _keep_reading(command, completed, target)
-        return open_listed_source(completed, settings, options.skip_bad, screened.unreadable)
+        origin = compute_folder_path(command.root / options.name, target.url)
+        return open_listed_source(
+            completed, settings, options.skip_bad, screened.unreadable, origin
+        )
 
     def decode_without_writing() -> PackSource[Any]:
         engine, _ = flow_job.create_job_engine(to_flow_options(options), reporter)

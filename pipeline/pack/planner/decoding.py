@@ -36,11 +36,14 @@ from vsodpipe.provenance.records.segment_tables import read_tables
 from vsodpipe.provenance.records.source_arguments import merge_arguments, read_arguments
 from vsodpipe.provenance.records.source_list import SourceList
 from vsodpipe.provenance.records.store_record import (
+    ORIGIN,
     DecodeSettings,
     list_stored_names,
 )
+from vsodpipe.provenance.store_origin import compute_folder_path
 from vsodpipe.redaction import redact
 from vsodpipe.resolve import store_names
+from vsodpipe.store.pack_record import read_record
 from vsodpipe.store.reader import Store
 
 
@@ -165,11 +168,15 @@ def _open_source(
     _, split = catalogue.get_group_and_split(card.load_cards(command.root), dataset)
     inherited = replace(options, unlabelled=choice.unlabelled)
     watched_names = () if options.is_dataset or has_tables else options.names
+    origin = read_record(target.metadata).read_detail(ORIGIN, str) if target.decoded else None
+    if is_whole and options.is_dataset:
+        origin = compute_folder_path(command.root / options.name, target.url)
     source = make_source(
         dataset=dataset,
         split=split,
         url=target.url,
         root=command.root,
+        origin=origin,
         videos=listing.add_stamps(videos),
         masks=MaskSettings(
             is_official=is_official, for_new_masks=choice.reading, **inherited.mask_arguments

@@ -230,6 +230,10 @@ class Turnover:
                 checksums = label_checksums.compute_checksums(array, new_files.get(array, ()))
             old_labels[key], new_labels[key] = _join(stored), _join(checksums)
         old_labels[_ROWS], new_labels[_ROWS] = _join_bounds(before), _join_bounds(after)
+        scan = get_scan(before[0])
+        for array, entry in self._stored_maps.items() if scan and not scan.segment else ():
+            if "{index" in "".join([*entry.folders, *entry.names.values()]):
+                old = replace(old, by_position=(*old.by_position, get_array(array).key))
         if old.content != new.content:
             old = replace(old, pixels=self._recall_pixels(before))
             new = replace(new, pixels=_hash_pixels(new_files))

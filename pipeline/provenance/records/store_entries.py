@@ -22,7 +22,7 @@ from vsodpipe.redaction import redact
 from vsodpipe.runtime.background import map_in_threads
 from vsodpipe.updates.hashes import hash_folders
 from vsodpipe.updates.left_labels import KEPT_IMAGES, describe_left
-from vsodpipe.updates.record import VideoEntry, list_ambiguous_stamps
+from vsodpipe.updates.record import MASKS, VideoEntry, list_ambiguous_stamps
 
 STAMP_THREADS = 8
 """Files whose stamps are requested at once."""
@@ -47,9 +47,12 @@ def describe_recording(videos: Sequence[ScannedVideo]) -> VideoEntry:
     # The stamp of a folder is the hash of all its images.
     content = first.stamp if first.frames.files else first.frames.content
     entry = VideoEntry(first.recording, redact(first.url), content, first.stamp, images)
+    convention = first.labels.convention
+    has_positions = first.frames.images and not first.segment
     return replace(
         entry,
         mask_pixels=first.labels.mask_pixels,
+        by_position=(MASKS,) if has_positions and convention and convention.is_by_position else (),
         has_pattern=bool(first.pattern),
         is_unchecked=bool(first.former_urls),
     )

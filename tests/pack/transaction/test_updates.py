@@ -97,7 +97,8 @@ class Project:
 def project(request, vsodpipe, tmp_path, monkeypatch):
     source, place = request.param
     use_small_shards(monkeypatch)
-    # The fresh store lies elsewhere, so only absolute paths are equal in both.
+    # The fresh store lies elsewhere, so no relative path is equal in both.
+    monkeypatch.setattr("vsodpipe.provenance.store_origin._relate_to_store", lambda *_: None)
     monkeypatch.setattr("vsodpipe.provenance.records.relocation.locate_project", lambda _: None)
     bucket = f"memory://{tmp_path.name}"
     project = Project(source, "s.zarr" if place == "disk" else f"{bucket}/s.zarr", vsodpipe)
