@@ -414,8 +414,8 @@ def update(
     """Bring datasets, flow, manifests and stores up to date with your files. It never trains.
 
     Args:
-        path: Dataset folder, manifest or store to update with its inputs; or any result that trace
-            takes, for its data (default: the whole project).
+        path: Dataset folder, manifest or store to update with its inputs; any result that trace
+            takes, for its data; or a project folder (default: the current one).
         confirm: Accept the masks, maps and rows of a video that was moved, replaced or deleted; or
             a list, * is any text.
         dry_run: Only print the plan.

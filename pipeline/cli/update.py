@@ -18,8 +18,8 @@ def update(
     path: Annotated[
         str | None,
         Argument(
-            help="Dataset folder, manifest or store to update with its inputs; or any result that "
-            "trace takes, for its data (default: the whole project)."
+            help="Dataset folder, manifest or store to update with its inputs; any result that "
+            "trace takes, for its data; or a project folder (default: the current one)."
         ),
     ] = None,
     confirm: Annotated[list[str] | None, Option(metavar="VIDEO", help=app.CONFIRM_HELP)] = None,

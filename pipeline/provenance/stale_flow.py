@@ -3,7 +3,9 @@
 from collections.abc import Sequence
 from contextlib import suppress
 from pathlib import Path
+from typing import cast
 
+from vsodpipe import record_files
 from vsodpipe.datasets import catalogue
 from vsodpipe.datasets.hints import flow_hints
 from vsodpipe.datasets.lists.videos import is_list
@@ -29,6 +31,8 @@ def find_flow_faults(folder: Path) -> list[Change]:
     flows = _read_flow_records(videos)
     if any(len(records) < len(videos) for records in flows.values()):
         return [Change("some of its videos have no flow", list_flow_commands(folder))]
+    if not flows and _read_deleted_flow(folder, videos):
+        return [Change("an import has deleted its flow", list_flow_commands(folder))]
     if flows and not _has_current_flow(folder):
         return [Change("its flow was made from other frames", list_flow_commands(folder))]
     return []
@@ -58,7 +62,7 @@ def list_flow_commands(path: Path) -> list[str]:
     with suppress(DataError, UsageError):  # the import that comes first may restore its frames
         videos = catalogue.find(path.name, path.parent, faults={}).videos
     commands = []
-    flows = _read_flow_records(videos)
+    flows = _read_flow_records(videos) or _read_deleted_flow(path, videos)
     first_record = flow_hints.read_first_record(path) if flows else None
     files = first_record.made.get(flow_hints.FILES) if first_record else None
     for name, records in flows.items():
@@ -81,6 +85,25 @@ def _read_flow_records(videos: Sequence[catalogue.VideoFiles]) -> dict[str, list
             if record.get("format") == flow_format.description and not flow_record.is_given(record):
                 flows.setdefault(name, []).append(record)
     return flows
+
+
+def _read_deleted_flow(
+    folder: Path, videos: Sequence[catalogue.VideoFiles]
+) -> dict[str, list[FlowMetadata]]:
+    """Return the same for the flow that an import has deleted, unless other flow has its place."""
+    has_flow = any(
+        video.has_flow_images or video.flow_beside(suffix).is_dir()
+        for video in videos
+        for suffix in flow_hints.VECTOR_FOLDERS
+    )
+    is_deleted = not has_flow and (folder / record_files.DELETED_FLOW).is_file()
+    if not is_deleted or (record := flow_hints.read_first_record(folder)) is None:
+        return {}
+    return {
+        name: [cast(FlowMetadata, record.settings)]
+        for name, flow_format in FLOW_FORMATS.items()
+        if record.settings.get("format") == flow_format.description
+    }
 
 
 def _has_current_flow(folder: Path) -> bool:

@@ -10,9 +10,11 @@ from contextlib import AbstractContextManager, chdir, nullcontext
 from dataclasses import dataclass
 from pathlib import Path
 
-from vsodpipe.datasets.hints.manifest_commands import find_other_project
-from vsodpipe.errors import DataError, UsageError, few, split_shell
-from vsodpipe.io.files import shorten_location
+from vsodpipe import record_files
+from vsodpipe.datasets.hints.manifest_commands import MANIFESTS, find_other_project, read_head
+from vsodpipe.datasets.importing.import_record import is_imported
+from vsodpipe.errors import DataError, UsageError, few, shell, split_shell
+from vsodpipe.io.files import locate_project, shorten_location
 from vsodpipe.provenance.change import Change
 from vsodpipe.provenance.results import Result, sort_inputs_first
 from vsodpipe.report import status as project_status
@@ -88,12 +90,13 @@ class _Updater:
         self._tried: set[tuple[str, ...]] = set()
 
     def trace(self) -> Status:
-        """Return the present plan, as it is in the project of the result's manifests."""
+        """Return the present plan, as it is in the project of the result."""
         path = self._options.path
+        if path is not None and _is_project(Path(path)):
+            self.project, path = Path(os.path.realpath(path)), None
         if self.project is None:
             status = _trace(path)
-            projects = map(_find_other_project, status.updates if path else ())
-            self.project = next(filter(None, projects), None)
+            self.project = _choose_project(status) if path and status.updates else None
             if self.project is None:
                 return status
         location = path if path is None or "://" in path else os.path.abspath(path)
@@ -141,6 +144,9 @@ class _Updater:
         try:
             self._run_command(words)
         except DataError as error:
+            if " --" in str(error) and "vsodpipe " not in str(error):
+                step = shell("vsodpipe", *words)
+                raise DataError(f"{error} Such options are for this step: {step}") from error
             if not (self._options.confirm and split_remedy(str(error))[1]):
                 raise
             self._run_command([*words, *(f"--confirm={video}" for video in self._options.confirm)])
@@ -150,6 +156,25 @@ class _Updater:
         start, videos = split_remedy(message)
         confirmed = list(dict.fromkeys([*self._options.confirm, *videos]))
         return start + format_update(self._options.path, confirmed) if videos else message
+
+
+def _is_project(folder: Path) -> bool:
+    is_result = is_imported(folder) or (folder / record_files.RUN).is_file()
+    return not is_result and any((folder / name).is_dir() for name in (MANIFESTS, "datasets"))
+
+
+def _choose_project(status: Status) -> Path | None:
+    """Return the project that has all results, unless that is the working directory."""
+    if project := next(filter(None, map(_find_other_project, status.updates)), None):
+        return project
+    paths = [Path(os.path.realpath(result.location)) for result in status.results]
+    project = locate_project(paths[-1])
+    if project is None or os.path.realpath(project / MANIFESTS) == os.path.realpath(MANIFESTS):
+        return None
+    # The recorded commands of a manifest that `_find_other_project` has passed work only here.
+    heads = (read_head(path) for path in paths if path.suffix == ".json")
+    is_bound = any("made_by" in head or "converted_by" in head for head in heads)
+    return project if not is_bound and all(p.is_relative_to(project) for p in paths) else None
 
 
 def _find_other_project(result: Result) -> Path | None:

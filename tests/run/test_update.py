@@ -160,6 +160,31 @@ def test_new_videos_get_flow_from_the_engine_file_of_the_others():
     assert Path("datasets/lab/eel/FLOW").is_dir()
 
 
+def test_flow_that_a_new_stride_has_deleted_is_computed_with_its_settings():
+    succeed(IMPORT), succeed("flow lab --engine dis --preset ultrafast")
+    succeed("pack lab --size native"), succeed(f"{IMPORT} --stride 2 --force")
+    assert (
+        "vsodpipe flow lab --engine dis --preset ultrafast" in succeed("update").value["commands"]
+    )
+    assert len(vp.VideoDataset("datasets/lab.zarr", keys=["flow"]).read("cat")["flow"]) == 2
+
+
+@pytest.mark.parametrize("path", ["project", "project/lab.zarr"])
+def test_a_project_is_updated_from_outside(path, monkeypatch):
+    succeed(PACK), paint("cat", 1, 9)
+    monkeypatch.chdir("..")
+    succeed(f"update {path}")
+    assert count_foreground("project/manifests/lab.json", "cat") == 18
+    assert not Path("manifests").exists()
+
+
+def test_advice_on_options_names_their_command():
+    succeed(PACK)
+    Path("clips/bad.mp4").write_bytes(b"no video")
+    error = refuse("update").error
+    assert "--skip-bad" in error and error.endswith("this step: vsodpipe pack lab.zarr")
+
+
 def test_the_copy_of_a_selection_does_not_overwrite_its_original():
     succeed(IMPORT), succeed("manifest lab --video cat --name part")
     shutil.copy("manifests/part.json", "manifests/zz.json")
