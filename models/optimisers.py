@@ -43,7 +43,7 @@ OPTIMISERS = {
 class SchedulePoint:
     """The step whose learning rate a schedule gives. Steps and epochs count from 0 in a stage."""
 
-    options: "Optim"
+    options: Optim
     step: int
     total_steps: int
     epoch: int
@@ -168,7 +168,7 @@ class Optim:
             raise UsageError("recipe key nesterov: needs momentum above 0.")
 
 
-def build_optimiser(network: "nn.Module", options: Optim, *, fused: bool = False) -> "Optimizer":
+def build_optimiser(network: nn.Module, options: Optim, *, fused: bool = False) -> Optimizer:
     """Freeze the frozen groups of `network`, and return an optimiser for the other parameters.
 
     Biases and norm weights have no weight decay unless the recipe enables it. Each of the
@@ -225,7 +225,7 @@ def _is_inside(name: str, module: str) -> bool:
     return name == module or name.startswith(f"{module}.")
 
 
-def set_learning_rate(optimiser: "Optimizer", lr: float, epoch: int) -> None:
+def set_learning_rate(optimiser: Optimizer, lr: float, epoch: int) -> None:
     """Set the learning rate of every group; 0 before its first epoch."""
     for group in optimiser.param_groups:
         group["lr"] = lr * group["factor"] if epoch >= group["from_epoch"] else 0.0

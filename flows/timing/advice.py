@@ -289,7 +289,7 @@ class _TrialRunner:
         return is_unstable
 
 
-def _get_raft(engine: Engine) -> "Raft":
+def _get_raft(engine: Engine) -> Raft:
     return cast("Raft", unwrap_engine(engine))
 
 

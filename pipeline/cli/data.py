@@ -66,7 +66,7 @@ def datasets(
     return Outcome(value, shown=(inventory.describe_card(card, root, states),))
 
 
-def _tabulate_datasets(root: Path, states: Iterable["DatasetState"]) -> Table:
+def _tabulate_datasets(root: Path, states: Iterable[DatasetState]) -> Table:
     """Return a table of what the data root has of each dataset."""
     table = make_table(str(root), ["dataset", "card", "state"], ["videos", "frames", "masks"])
     for state in states:

@@ -76,7 +76,7 @@ def inspect(
         raise typer.Exit(2)
 
 
-def _describe_weights(report: "WeightsReport") -> tuple[str, ...]:
+def _describe_weights(report: WeightsReport) -> tuple[str, ...]:
     from vsodpipe.models.flops import describe_flops
 
     return (
@@ -89,7 +89,7 @@ def _describe_weights(report: "WeightsReport") -> tuple[str, ...]:
     )
 
 
-def _suggest_command(report: "WeightsReport") -> str:
+def _suggest_command(report: WeightsReport) -> str:
     """Return a command that uses the weights of `report`."""
     from vsodpipe import models
 

@@ -95,7 +95,7 @@ class Frame:
     """Further files by kind: built-in maps, as `object_ids`, and user-defined, as `edge.mask`."""
 
     @classmethod
-    def from_files(cls, name: str, files: Mapping[str, str]) -> "Frame":
+    def from_files(cls, name: str, files: Mapping[str, str]) -> Frame:
         """Return the frame that has these `files`, by kind."""
         return cls(**arrange_fields(name, files))
 

@@ -45,11 +45,11 @@ class JpegCodec(ArrayBytesCodec):
         level = {} if self.level is None else {"level": self.level}
         return {"name": JPEG, "configuration": level | dict(self.other_options)}
 
-    def compute_encoded_size(self, input_byte_length: int, chunk_spec: "ArraySpec") -> int:
+    def compute_encoded_size(self, input_byte_length: int, chunk_spec: ArraySpec) -> int:
         """Raise NotImplementedError: the size depends on the image."""
         raise NotImplementedError
 
-    async def _decode_single(self, chunk: Buffer, spec: "ArraySpec") -> NDBuffer:
+    async def _decode_single(self, chunk: Buffer, spec: ArraySpec) -> NDBuffer:
         for name, value in self.other_options:
             if name not in _ENCODER_OPTIONS and value is not None:
                 raise ValueError(f"{JPEG}: the option {name} is not supported. {_REMEDY}")
@@ -65,7 +65,7 @@ class JpegCodec(ArrayBytesCodec):
         image = simplejpeg.decode_jpeg(data, "GRAY" if channels == 1 else "RGB")
         return spec.prototype.nd_buffer.from_numpy_array(image.reshape(spec.shape))
 
-    async def _encode_single(self, chunk: NDBuffer, spec: "ArraySpec") -> Buffer:
+    async def _encode_single(self, chunk: NDBuffer, spec: ArraySpec) -> Buffer:
         raise ValueError(f"{JPEG}: {shards.READ_ONLY} Is this array your own? {_REMEDY}")
 
 
@@ -75,7 +75,7 @@ class _StoreGuard:
     A codec sees no path or attribute, so it knows our arrays by their unusual fill value.
     """
 
-    def _encode_sync(self, chunk: NDBuffer, spec: "ArraySpec") -> Any:
+    def _encode_sync(self, chunk: NDBuffer, spec: ArraySpec) -> Any:
         if spec.fill_value == shards.UNUSED_FILL_VALUE:
             raise ValueError(f"{JPEG}: {shards.READ_ONLY}")
         return super()._encode_sync(chunk, spec)  # type: ignore[misc]

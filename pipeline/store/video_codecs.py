@@ -34,16 +34,16 @@ class H264Codec(ArrayBytesCodec):
     def to_dict(self) -> dict[str, Any]:
         return {"name": H264, "configuration": {}}
 
-    def compute_encoded_size(self, input_byte_length: int, chunk_spec: "ArraySpec") -> int:
+    def compute_encoded_size(self, input_byte_length: int, chunk_spec: ArraySpec) -> int:
         """Raise NotImplementedError: the size depends on the images."""
         raise NotImplementedError
 
-    async def _decode_single(self, chunk: Buffer, spec: "ArraySpec") -> NDBuffer:
+    async def _decode_single(self, chunk: Buffer, spec: ArraySpec) -> NDBuffer:
         out = np.empty(spec.shape, np.uint8)
         h264.decode_image(chunk.to_bytes(), out[0])
         return spec.prototype.nd_buffer.from_numpy_array(out)
 
-    async def _encode_single(self, chunk: NDBuffer, spec: "ArraySpec") -> Buffer:
+    async def _encode_single(self, chunk: NDBuffer, spec: ArraySpec) -> Buffer:
         raise ValueError(f"{H264}: {shards.READ_ONLY}")
 
 
@@ -61,16 +61,16 @@ class BoundedFlowCodec(ArrayBytesCodec):
     def to_dict(self) -> dict[str, Any]:
         return {"name": BOUNDED_FLOW, "configuration": {"max_error": self.max_error}}
 
-    def compute_encoded_size(self, input_byte_length: int, chunk_spec: "ArraySpec") -> int:
+    def compute_encoded_size(self, input_byte_length: int, chunk_spec: ArraySpec) -> int:
         """Raise NotImplementedError: the size depends on the flow."""
         raise NotImplementedError
 
-    async def _decode_single(self, chunk: Buffer, spec: "ArraySpec") -> NDBuffer:
+    async def _decode_single(self, chunk: Buffer, spec: ArraySpec) -> NDBuffer:
         out = np.empty(spec.shape, np.int16)
         bounded_flow.decode_flow(chunk.to_bytes(), out[0])
         return spec.prototype.nd_buffer.from_numpy_array(out)
 
-    async def _encode_single(self, chunk: NDBuffer, spec: "ArraySpec") -> Buffer:
+    async def _encode_single(self, chunk: NDBuffer, spec: ArraySpec) -> Buffer:
         raise ValueError(f"{BOUNDED_FLOW}: {shards.READ_ONLY}")
 
 
