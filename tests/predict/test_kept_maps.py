@@ -82,7 +82,9 @@ def test_corrected_frames_or_flow_get_new_maps(
 ) -> None:
     before = stamps()
     mirror(source, 1)
-    with pytest.raises(DataError, match=r"flow of TINY_train/cube was made from other frames.*Run"):
+    with pytest.raises(
+        DataError, match=r"TINY_train/cube was made from other frames.*vsodpipe update"
+    ):
         stamps()
     flow(source)
     after = stamps()

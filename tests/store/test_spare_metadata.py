@@ -25,6 +25,11 @@ BUCKET = "memory://bucket/lab.zarr"
 PLACES = [DISK, pytest.param(BUCKET, marks=pytest.mark.slow)]
 
 
+@pytest.fixture(autouse=True)
+def work_in_own_folder(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+
+
 def append_scores(url, attributes):
     scores = xarray.Dataset({"score": ("frame", np.arange(3.0))}, attrs=attributes)
     scores.to_zarr(url, mode="a")
