@@ -51,31 +51,15 @@ def plan_decoding(command: PackCommand) -> PackPlan:
     """Return the plan for video files, folders of frames, and options such as `--stride`."""
     review.check_decoding(command)
     url = command.options.out or f"{command.root}/{_choose_store_name(command)}.zarr"
-    target = Target.inspect(url)
-    destination.check_name(target.url, command.options.container)
-    if command.stage is not None and command.options.out is None and target.settings is not None:
-        if not (target.decoded and command.serves_stage(target.decoded)):  # keep it, add another
-            stem, size = target.url.removesuffix(".zarr"), command.stage.data.size
-            target = Target.inspect(store_names.format_sized_store_path(stem, size, "decoded"))
-
-    options, flow_origin = command.options, "as given"
-    if not command.maps_flow(target):
-        options, engine_origin = command.choose_engine(target.decoded, target.url)
-        flow_origin = f"computed by {options.engine} ({engine_origin})" if options.engine else ""
+    target = _choose_target(command, url)
+    options, flow_origin = _choose_flow(command, target)
     stored_tables = read_tables(target.url, target.metadata)
     has_tables = bool(options.segments or stored_tables)
     make_source: Callable[..., WatchedSource] = WatchedSource
     if has_tables:
-        is_table_named = bool(options.segments)
-        tables = choose_tables(command, target)
-        command = tables.command
+        command, make_source = _open_tables(command, target)
         options = replace(command.options, **options.engine_arguments)
-        make_source = partial(
-            SegmentedSource,
-            opened=tables.open_tables(),
-            is_table_named=is_table_named,
-            is_named=tables.is_named,
-        )
+
     has_engine = options.engine is not None
     chosen = command.choose_decode_settings(target, has_engine)
     settings = DecodeSettings(**chosen.values, engine={} if has_engine else None)
@@ -110,6 +94,39 @@ def plan_decoding(command: PackCommand) -> PackPlan:
         warnings=review.warn_of_decoding(command, target, has_engine),
         root=command.root,
         is_engine_new=has_engine and not target.has_flow and bool(command.options.engine_arguments),
+    )
+
+
+def _choose_target(command: PackCommand, url: str) -> Target:
+    """Return the store at `url`, or one beside it if that cannot serve the stage of `--for`."""
+    target = Target.inspect(url)
+    destination.check_name(target.url, command.options.container)
+    if command.stage is None or command.options.out is not None or target.settings is None:
+        return target
+    if target.decoded and command.serves_stage(target.decoded):
+        return target
+    stem, size = target.url.removesuffix(".zarr"), command.stage.data.size
+    return Target.inspect(store_names.format_sized_store_path(stem, size, "decoded"))
+
+
+def _choose_flow(command: PackCommand, target: Target) -> tuple[PackOptions, str]:
+    """Return the options with the engine of the store, and where its flow comes from."""
+    if command.maps_flow(target):
+        return command.options, "as given"
+    options, engine_origin = command.choose_engine(target.decoded, target.url)
+    return options, f"computed by {options.engine} ({engine_origin})" if options.engine else ""
+
+
+def _open_tables(
+    command: PackCommand, target: Target
+) -> tuple[PackCommand, Callable[..., WatchedSource]]:
+    """Return the command with the sources of its tables of segments, and a maker of its source."""
+    tables = choose_tables(command, target)
+    return tables.command, partial(
+        SegmentedSource,
+        opened=tables.open_tables(),
+        is_table_named=bool(command.options.segments),
+        is_named=tables.is_named,
     )
 
 
