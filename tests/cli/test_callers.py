@@ -100,6 +100,7 @@ def test_commands_that_restore_nothing_change_nothing(made, tmp_path, monkeypatc
         ("pack", ("a.mp4",), {"engine": "dis", "size": 32, "out": "a.zarr"}),
         ("store", ("a.zarr",), {"check": True}),
         ("stats", ("a.zarr",), {}),
+        ("update", ("a.zarr",), {}),
         ("unpack", ("a.zarr",), {"out": "unpacked"}),
         ("predict", ("a.mp4",), {"checkpoint": "run"}),
         ("synthetic", ("Made_train",), {"videos": 1}),
