@@ -94,6 +94,16 @@ def require_own_class(
         raise error
 
 
+def refuse_unreached_masks(result: str, videos: Sequence[str]) -> None:
+    """Raise DataError for the `videos` that a `--masks` for a whole result would leave out."""
+    if videos:
+        raise DataError(
+            f"{result}: stays as it is, since --masks cannot reach {few(videos)}, whose whole "
+            "source is gone. Restore it, or put the new masks in place of the old ones and run "
+            "vsodpipe update. To change only the other videos, name their sources."
+        )
+
+
 def describe_gone(sources: Sequence[str]) -> str:
     """Return the end of the line of an update that has not found some `sources`."""
     verb = "is" if len(sources) == 1 else "are"

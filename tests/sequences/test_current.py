@@ -358,3 +358,15 @@ def test_labels_by_position_do_not_shift_unasked(command, option):
     os.remove("clips/a/00000.png")
     assert "a has frames at other positions" in refuse(command).error
     succeed(f"{command} --confirm a")
+
+
+@ROADS
+def test_new_masks_for_all_videos_do_not_skip_an_archived_folder(command):
+    Path("card").mkdir(), Path("clips/b.mp4").rename("card/b.mp4")
+    succeed(command), succeed(command.replace("clips", "card"))
+    shutil.rmtree("card"), shutil.copytree("masks", "v2"), paint("a", 1, 9, folder="v2")
+    whole = "import --own lab" if command == IMPORT else "pack lab.zarr"
+    assert "--masks cannot reach b" in refuse(f"{whole} --masks v2").error
+    assert read_widths(command) == OLD
+    succeed(command.replace("masks masks", "masks v2"))
+    assert read_widths(command) == CORRECTED

@@ -6,6 +6,7 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 
 from vsodpipe import record_files
+from vsodpipe.datasets import source_paths
 from vsodpipe.datasets.catalogue import data_option
 from vsodpipe.datasets.discovery import settling
 from vsodpipe.datasets.discovery.found import derive_video_name
@@ -22,7 +23,12 @@ from vsodpipe.errors import DataError, few, shell
 from vsodpipe.io.files import shorten_location
 from vsodpipe.io.text import make_name_key
 from vsodpipe.runtime.progress import Reporter
-from vsodpipe.updates.confirmation import KEEPS_READING, OVERWRITTEN, require_confirmation
+from vsodpipe.updates.confirmation import (
+    KEEPS_READING,
+    OVERWRITTEN,
+    refuse_unreached_masks,
+    require_confirmation,
+)
 from vsodpipe.updates.left_labels import describe_left, list_heirs
 from vsodpipe.updates.plan import list_moves
 from vsodpipe.updates.record import MASKS, VideoEntry, is_vacated, vacate_path
@@ -70,6 +76,11 @@ def decide_update(
     entries = [_apply_removal(entry, removed, returning) for entry in entries]
     _check_shared_masks(dataset, import_plan, entries)
     _check_shared_maps(import_plan, entries)
+
+    if settings.masks and not sources:
+        gone = (c for c in calls if not any(map(source_paths.has_any_file, c.sources)))
+        unreached = {name for call in gone for name in call.videos or ()} - set(removed)
+        refuse_unreached_masks(str(dataset), [n for n in plan.absent if n in unreached])
 
     values = attributes.plan_update(dataset, entries, import_plan.recorded, plan)
     attributes.check_updates([values])

@@ -20,12 +20,13 @@ from vsodpipe.provenance.records.recorded_sources import (
     list_returning,
     list_sources,
 )
+from vsodpipe.provenance.records.source_list import load_videos
 from vsodpipe.provenance.records.store_entries import STAMP_THREADS
 from vsodpipe.provenance.store_plan import plan_store
 from vsodpipe.runtime.background import map_in_threads
 from vsodpipe.store.reader import Store
 from vsodpipe.store.settings import Container
-from vsodpipe.updates.confirmation import require_confirmation
+from vsodpipe.updates.confirmation import refuse_unreached_masks, require_confirmation
 from vsodpipe.updates.record import MASKS
 
 
@@ -50,6 +51,8 @@ def recall_commands(options: PackOptions) -> list[tuple[PackOptions, Turn]]:
     store = Store(store.url)  # with the name of its dataset, not of its file
     returning = _restore(update)
     first, *others = _name_sources(update, store) or [options]
+    if options.masks and first is not options:
+        refuse_unreached_masks(store.url, _list_unreached(store, [first, *others]))
     if others or returning:
         plan = plan_store(store)
         require_confirmation(store.url, plan.parted, options.confirm, lambda _: ())
@@ -61,6 +64,19 @@ def recall_commands(options: PackOptions) -> list[tuple[PackOptions, Turn]]:
     commands = [*returning, first, *(replace(other, force=False) for other in others)]
     is_recalled = options.masks is None
     return [(command, Turn(is_recalled, command is commands[-1], gone)) for command in commands]
+
+
+def _list_unreached(store: Store, commands: Sequence[PackOptions]) -> list[str]:
+    """Return the absent videos that lie in no source of the `commands`."""
+    if store_origin.open_origin(store) is not None:
+        return []
+    sources = [os.path.abspath(name) for command in commands for name in command.names]
+    return [
+        video.name
+        for video in load_videos(store.url)
+        if video.place.is_gone and video.pattern not in sources
+        if not any(mask_choices.contains(source, video.url) for source in sources)
+    ]
 
 
 def _list_deleted(names: Iterable[str]) -> set[str]:
