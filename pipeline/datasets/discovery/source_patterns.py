@@ -104,7 +104,9 @@ def format_options(videos: Sequence[Matcher], choices: Iterable[str]) -> str:
 def make_choice_error(videos: Sequence[Matcher], readings: Sequence[Reading]) -> DataError:
     """Return the error for files that fit several `readings`."""
     first, second = readings[:2]
-    position = next((n for n in first.files if first.files[n] != second.files.get(n)), 0)
+    is_partly_by_index = has_index(second.pattern) and second.files.keys() < first.files.keys()
+    candidates = second.files if is_partly_by_index else first.files
+    position = next((n for n in candidates if first.files[n] != second.files.get(n)), 0)
     video = videos[position]
     frames = [
         {file: frame for frame, files in reading.files.get(position, {}).items() for file in files}
@@ -116,6 +118,12 @@ def make_choice_error(videos: Sequence[Matcher], readings: Sequence[Reading]) ->
         f"{video.format_file(file)}: may belong to frame {' or '.join(numbers)} of {video.name}."
     )
     choices = [reading.pattern for reading in readings]
+    own = format_options([video], choices[1:]) if is_partly_by_index else ""
+    if own and (common := format_options(videos, choices[:1])):
+        return DataError(
+            f"{cause} If its {video.noun}s count from 0, unlike those of other videos, give it a "
+            f"command of its own, with {own}. Otherwise, add {common}"
+        )
     if options := format_options(videos, choices):
         return DataError(f"{cause} Say which, with {options}")
     if options := format_options([video], choices):

@@ -136,12 +136,12 @@ def _compare_with_index(
     for form in (form for form in forms if read_videos(videos, form).files == plain.files):
         by_index = _read_unmoved(videos, _use_index(form), stored_frames)
         fitting = [n for n in suspects if n in by_index.files]
-        if not fitting or not by_index.files.keys() >= plain.files.keys():
+        if not fitting:
             continue
         signs = max(_count_index_signs(videos[n], by_index.files[n]) for n in fitting)
-        if signs > 1:
+        if signs > 1 and by_index.files.keys() >= plain.files.keys():
             return [by_index]
-        if signs and by_index.files.keys() == plain.files.keys():
+        if signs and by_index.files.keys() <= plain.files.keys():  # tools may be mixed
             return [plain, by_index]
     return [plain]
 

@@ -56,7 +56,19 @@ def test_masks_that_end_one_below_the_frames_of_ffmpeg_are_a_question(run, comma
     assert list_labelled(command) == [[2, 3], [0, 1, 2]]
 
 
-@pytest.mark.parametrize(("of_cat", "of_dog"), [([1, 2], [3]), ([0, 1], [1])])
+def test_a_video_that_counts_from_one_does_not_answer_for_the_others(run):
+    write_frames()
+    write_masks("sam/{v}/{n:05d}.png", [2, 3], ["cat"])
+    write_masks("sam/{v}/{m:05d}.png", [3], ["dog"])
+    said = run(f"{IMPORT} clips --masks sam", 2)
+    assert "may belong to frame 2 or 3 of cat" in said
+    by_index, by_frame = list_offers(said)
+    run(f"{IMPORT} clips/cat {by_index}"), run(f"{IMPORT} clips/dog {by_frame}")
+    assert list_labelled(IMPORT) == [[2, 3], [3]]
+    run(f"{PACK} clips {by_frame}")
+
+
+@pytest.mark.parametrize(("of_cat", "of_dog"), [([1, 3], [3]), ([0, 1], [1])])
 def test_other_ends_follow_the_numbers_of_the_frames(run, of_cat, of_dog):
     write_frames()
     write_masks("sam/{v}/{m:05d}.png", of_cat, ["cat"])
