@@ -99,8 +99,8 @@ def test_settings_are_kept(update: Callable[..., str]) -> None:
     write_clip("elk", "new", "other")
     assert "5 videos, 10 frames" in update("new")
     assert not (DATASET / "elk/GT").exists(), "the masks belong to the other videos"
-    said = update("new", "--stride", 1, "--force")
-    assert "have --stride 1, and ant, bee, cat, dog another" in said
+    said = update("new", "--stride", 1, "--force", code=2)
+    assert "ant, bee, cat, dog would keep another stride than 1" in said
     shutil.rmtree("painted")
     masks = sorted(DATASET.glob("*/GT/*.png"))
     for options in ((), ("--force",)):
