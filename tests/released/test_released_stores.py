@@ -88,8 +88,8 @@ def test_an_hdf5_store_grows(pack):
     assert pack(*FILES, "--format", "hdf5")["kept"]
     shutil.copytree("later", ".", dirs_exist_ok=True)
     assert pack(*FILES, "--format", "hdf5")["computed"] == 1
-    pack(*FILES, "--format", "hdf5", "--out", "fresh.h5")
-    fresh, grown = Store("fresh.h5"), Store("datasets/OLD_train.h5")
+    pack(*FILES, "--format", "hdf5", "--out", "datasets/fresh.h5")
+    fresh, grown = Store("datasets/fresh.h5"), Store("datasets/OLD_train.h5")
     assert grown.metadata == {**fresh.metadata, "keeps_soft_masks": False}
     everything = dict.fromkeys(fresh.arrays, range(len(fresh)))
     assert grown.read_chunks(everything) == fresh.read_chunks(everything)

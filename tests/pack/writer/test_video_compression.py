@@ -198,7 +198,8 @@ def test_a_store_of_large_frames_with_short_shards_grows(pack, monkeypatch):
 
 @pytest.mark.slow
 def test_a_resumed_pack_has_identical_bytes(pack, monkeypatch):
-    pack(*VIDEO, out="once/s.zarr")
+    pack(*VIDEO)
+    Path("s.zarr").rename("once.zarr")
     write_files = shard_writer.ShardWriter.write_files
 
     def stop_at_the_second(self, task, rows):
@@ -210,7 +211,7 @@ def test_a_resumed_pack_has_identical_bytes(pack, monkeypatch):
         patch.setattr(shard_writer.ShardWriter, "write_files", stop_at_the_second)
         pack(*VIDEO, code=130)
     pack(*VIDEO)
-    assert have_same_files(Path("s.zarr"), Path("once/s.zarr"))
+    assert have_same_files(Path("s.zarr"), Path("once.zarr"))
 
 
 @pytest.mark.slow
