@@ -231,7 +231,7 @@ def test_descriptions(server: Server) -> None:
     }
     assert set(server.get("/api/kinds").json) == {
         *("import", "flow", "manifest", "pack", "train", "test", "predict", "eval", "run"),
-        *("stats", "report"),
+        *("stats", "report", "update"),
     }
     page = server.get("/docs").body.decode()
     assert "POST /api/jobs" in page and "http" not in page.replace(server.url, "")

@@ -245,8 +245,10 @@ def write_frames(folder, seed):
 
 def prepare_merged_labels(vsodpipe):
     write_file(Path("clips/cat.mp4"), render_shot(0, 3))
-    Path("clips/head.json").write_text(format_coco("cat"))
-    Path("clips/tail.json").write_text(format_coco("cat").replace("30", "60").replace("8,", "40,"))
+    export = json.loads(format_coco("cat"))
+    for name, frames in {"head": slice(2), "tail": slice(2, 3)}.items():
+        part = {key: export[key][frames] for key in ("images", "annotations")}
+        Path(f"clips/{name}.json").write_text(json.dumps(export | part))
     return "clips", *SMALL
 
 
