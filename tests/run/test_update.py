@@ -214,7 +214,8 @@ def test_an_interrupted_import_is_finished():
 
 @pytest.mark.parametrize("path", ["", "clips/cat.mp4", "missing"])
 def test_nothing_is_called_up_to_date_without_a_result(path):
-    refuse(f"update {path}")
+    error = refuse(f"update {path}").error
+    assert (path or "this folder") in error and "up to date" not in error
 
 
 @pytest.mark.parametrize("word", ["it's $'a' \"b\"", "a\tb\\c'é", "$", "a$'", "", "&&"])
