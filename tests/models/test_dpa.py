@@ -5,7 +5,6 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
-import huggingface_hub
 import numpy as np
 import pytest
 import torch
@@ -27,7 +26,7 @@ from helpers.fill import (
 from vsodpipe import models
 from vsodpipe.errors import UsageError, WeightsError
 from vsodpipe.models import checkpoint, published_weights
-from vsodpipe.models.networks import _backbones, dpa, dpa_pretrain
+from vsodpipe.models.networks import _backbones, _hub, dpa, dpa_pretrain
 from vsodpipe.models.networks._blocks import resize_aligned
 from vsodpipe.predict.inference import frame_predictor as predictor
 
@@ -404,13 +403,13 @@ def test_vgg_files_load_into_both_encoders(tmp_path: Path, monkeypatch: pytest.M
     torch.save({"0.weight": plain["0.weight"]}, tmp_path / "part.pth")
     with pytest.raises(WeightsError, match="as weights of vgg16: 25 tensors missing"):
         models.create("dpa_pretrain", width=8, backbone_weights=str(tmp_path / "part.pth"))
-    file, asked = str(tmp_path / "vgg16-397923af.pth"), []
+    asked = []
 
-    def cached(repo: str, _: str, revision: None) -> str:
+    def fetch(repo, pin):
         asked.append(repo)
-        return file
+        return tmp_path / "vgg16-397923af.pth"
 
-    monkeypatch.setattr(huggingface_hub, "try_to_load_from_cache", cached)
+    monkeypatch.setattr(_hub, "fetch", fetch)
     models.create("dpa_pretrain", width=8, backbone_weights="imagenet")
     assert asked == ["timm/vgg16.tv_in1k"]
 
