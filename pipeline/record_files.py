@@ -98,6 +98,14 @@ Reader: the same commands.
 If deleted: the next update sets the old manifests aside, as if they had been edited.
 """
 
+OTHER_STORES = ".stores"
+"""In `manifests`: the local stores without a manifest that `pack` has written to other folders.
+
+Writer: `pack.maintenance.store_list`.
+Reader: the same module, for `trace` and `update`.
+If deleted: these commands need the path of such a store, until it is packed again.
+"""
+
 SET_ASIDE = ".set-aside"
 """Beside a result: its previous masks, edited manifests, and whatever may exist nowhere else.
 

@@ -14,8 +14,8 @@ from vsodpipe.datasets import catalogue
 from vsodpipe.datasets.hints import manifest_commands
 from vsodpipe.datasets.naming import folders
 from vsodpipe.errors import VsodpipeError, counted, shell
-from vsodpipe.io.files import shorten_path
-from vsodpipe.pack.maintenance import ledger
+from vsodpipe.io.files import locate_project, shorten_path
+from vsodpipe.pack.maintenance import ledger, store_list
 from vsodpipe.provenance import results
 from vsodpipe.provenance.results import Result, StoreResult
 from vsodpipe.report.trace import Status, Step, explain_update, merge_steps
@@ -42,13 +42,13 @@ def trace_data() -> Status:
     root = catalogue.data_root(None)
     graph = results.ResultGraph()
     with refuse_unfinished():
-        files = sorted(manifest_commands.MANIFESTS.glob("*.json"))
+        files = sorted(manifest_commands.MANIFESTS.glob("[!.]*.json"))
         files = [file for file in files if not file.name.endswith(".schema.json")]
         manifests = [part for file in files for part in graph.open_manifest(file)]
         datasets = [graph.open(root / name) for name in catalogue.list_datasets(root)]
         entries = sorted(folders.list_entries(root))
         stores = [graph.open_store(str(p)) for p in entries if p.suffix in folders.STORE_SUFFIXES]
-        stores += _open_stores_here(graph)
+        stores += filter(_is_of_project, _open_other_stores(graph))
         parts = results.sort_inputs_first([*datasets, *manifests, *stores])
         updates = results.find_updates(parts)
     listed = {*datasets, *manifests}
@@ -68,9 +68,16 @@ def trace_data() -> Status:
     return Status(merge_steps(steps), [part for part in parts if part not in of_train], updates)
 
 
-def _open_stores_here(graph: results.ResultGraph) -> Iterator[Result]:
-    """Yield the stores in the working directory, where other programs have zarr arrays too."""
-    for path in sorted(Path().glob("[!.]*.zarr")):
+def _is_of_project(store: Result) -> bool:
+    """Return False for a store outside the project that is made from another, as after a copy."""
+    here = Path.cwd().resolve()
+    paths = [Path(result.location).resolve() for result in results.sort_inputs_first([store])]
+    return paths[-1].is_relative_to(here) or locate_project(paths[0]) in (None, here)
+
+
+def _open_other_stores(graph: results.ResultGraph) -> Iterator[Result]:
+    """Yield the stores outside the data root, where other programs have zarr arrays too."""
+    for path in store_list.list_stores():
         try:
             yield graph.open(Store(str(path)))
         except UnfinishedUpdateError:
