@@ -5,9 +5,7 @@ frames. When torchvision flattens a batch, `collate.py` therefore calls `add_typ
 each tensor as an image, a mask or flow. Operations that cannot be right after loading raise.
 """
 
-import logging
 from collections.abc import Mapping
-from functools import cache
 from typing import Any, ClassVar
 
 from torch import Tensor
@@ -18,8 +16,6 @@ from vsodpipe.errors import UsageError
 from vsodpipe.stream.transforms import fast_types, special_cases, tensor_types
 from vsodpipe.stream.transforms.state import FlowColours, TransformState, use_state
 from vsodpipe.stream.transforms.tensor_types import AuxiliaryImage, Flow
-
-log = logging.getLogger(__name__)
 
 
 class LoadedFlow(Flow):
@@ -85,22 +81,12 @@ def _wrap_plain_tensors(fields: Mapping[str, Any], flow_type: type[Tensor]) -> l
     return [v.as_subclass(choose_type(k)) if type(v) is Tensor else v for k, v in fields.items()]
 
 
-@cache
-def _warn_of_white() -> None:
-    log.warning(
-        "transform after loading: flow images outside 0..1 are padded with a guess of white. To "
-        "change that, pass the transform to VideoDataset(transform=..., normalize_flow=True)."
-    )
-
-
 def _register_kernel(name: str) -> None:
     """Make the functional `name` treat flow as the dataset would that has loaded it."""
 
     def kernel(value: LoadedFlow, *args: Any, **options: Any) -> Any:
-        with use_state(TransformState(value.colours)) as state:
+        with use_state(TransformState(value.colours)):
             result = getattr(F, name)(value.as_subclass(Flow), *args, **options)
-        if state.has_guessed_white:
-            _warn_of_white()
         return result.as_subclass(type(value))
 
     F.register_kernel(name, LoadedFlow)(kernel)

@@ -105,10 +105,6 @@ class TransformRunner:
         self._value_check = ValueCheck((), (), self._message)
         self.allocate: Allocator = Buffers().allocate_output
         """Gives the memory of the transformed images."""
-        self._warn_of_white = WarnOnce(
-            "transform: pads flow images that are neither uint8 nor in 0..1, so it has to guess "
-            "their white. Pad them before you change their range, or use normalize_flow=True."
-        )
         self._warn_of_levels = WarnOnce(
             "transform: {key} is uint8 without a type, and is divided by 255 like an image. Return "
             "it as tv_tensors.Mask to keep its values, or as tv_tensors.Image to end this warning."
@@ -476,8 +472,6 @@ class TransformRunner:
         result = typed_call.call_with_types(transform, sample, types, state)
         if not self._returned_attributes:
             self._returned_attributes.update(state.attributes)
-        if state.has_guessed_white:
-            self._warn_of_white()
         if self._normalize_flow and state.mean_and_std is None:
             raise UsageError(f"normalize_flow: no Normalize got the flow images. {ADD_NORMALIZE}")
         return result

@@ -62,8 +62,6 @@ class TransformState:
     # The kernels set the following fields.
     is_distorted: bool = False
     """Whether a flow image was sheared or warped, which its colours cannot follow."""
-    has_guessed_white: bool = False
-    """Whether a flow image of an unknown range was padded."""
     mean_and_std: tuple[Tensor, Tensor] | None = None
     """What flow images have been normalised with so far, (3, 1, 1) each."""
 

@@ -365,10 +365,11 @@ def _choose_fill(image: Tensor, is_flow: bool) -> list[float] | None:
     if image.dtype == torch.uint8:
         return [255.0] * channels
     if not _has_known_range(image):
-        if state := current_state.get():
-            state.has_guessed_white = True
-        # guess white as the maximum of each channel
-        return image.movedim(-3, 0).flatten(1).amax(1).tolist()
+        raise UsageError(
+            "transform: cannot pad flow images that are neither uint8 nor in 0..1, as their white "
+            "is unknown. Pad them before you change their range, or pass the transform to "
+            "VideoDataset(transform=..., normalize_flow=True)."
+        )
     mean, std = _get_mean_and_std()
     return ((1 - mean) / std).flatten().tolist()
 

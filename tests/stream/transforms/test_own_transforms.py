@@ -13,7 +13,6 @@ from torchvision.transforms import v2
 from vsodpipe.errors import DataError, UsageError
 from vsodpipe.stream.batching.collate import Fields
 from vsodpipe.stream.dataset import VideoDataset
-from vsodpipe.stream.transforms import loaded_types
 from vsodpipe.stream.transforms.runner import TransformRunner
 from vsodpipe.stream.transforms.state import FlowColours
 
@@ -221,15 +220,15 @@ def test_a_crop_beyond_a_flow_image_keeps_its_pixels():
     assert padded[..., 2:-2, 1:-1].equal(make_batch()["flow"] / 255)
 
 
-def test_flow_images_of_an_unknown_range_are_not_changed_silently(caplog):
+def test_flow_images_of_an_unknown_range_are_not_changed_silently():
     to_float = change_key("flow", lambda flow: flow.float())
     with pytest.raises(UsageError, match="neither uint8 nor in 0..1"):
         run(v2.Compose([to_float, FLIP]), turn_flow=True)
-    assert run(v2.Compose([to_float, v2.Pad(1)]))["flow"][..., 0].min() > 240
-    assert caplog.text.count("has to guess their white") == 1
-    loaded_types._warn_of_white.cache_clear()
-    v2.CenterCrop(12)(Fields(to_float(make_batch())))
-    assert caplog.text.count("a guess of white") == 1
+    with pytest.raises(UsageError, match="their white is unknown"):
+        run(v2.Compose([to_float, v2.Pad(1)]))
+    assert run(v2.Compose([v2.Pad(1), to_float]))["flow"][..., 0].min() > 0
+    with pytest.raises(UsageError, match="their white is unknown"):
+        v2.CenterCrop(12)(Fields(to_float(make_batch())))
 
 
 def test_a_batch_on_a_device_still_moves_together():
