@@ -44,6 +44,12 @@ def average_over_annotated(
     return (torch.stack(losses) * valid).sum() / valid.sum().clamp_min(1)
 
 
+def hide_void(logits: Tensor, mask: Tensor, ignore: Tensor) -> tuple[Tensor, Tensor]:
+    """Return `logits` and a `mask` of their size, in which void pixels add nothing to a loss."""
+    is_void = _find_void(ignore, mask)
+    return logits.masked_fill(is_void, VOID_LOGIT), mask.masked_fill(is_void, 0)
+
+
 def _find_void(ignore: Tensor, like: Tensor) -> Tensor:
     """Return which pixels of `like` are mostly void, given `ignore` (N, 1, H, W) of any size."""
     return adaptive_avg_pool(ignore.float(), like.shape[-2:]) > 0.5

@@ -149,13 +149,14 @@ def add_ignored_pixels(model: str, stage: Stage, source: Source) -> Stage:
     """Add the aux input `ignore`, the mask of void pixels, if any training dataset has it.
 
     This only applies to the losses that skip these pixels: the default one, and those of the
-    built-in networks without an `objective`.
+    built-in networks, except where an `objective` makes its own samples from still images.
     """
     data = stage.data
     is_read = "ignore" in (*data.inputs, *data.aux_inputs)
     module = models.load(model)
-    is_published = model in models.list_built_in() and not hasattr(module, "objective")
-    if is_read or not (is_published or getattr(module, "has_default_loss", False)):
+    keeps_samples = "flow" in data.inputs or not hasattr(module, "objective")
+    skips_void = keeps_samples and model in models.list_built_in()
+    if is_read or not (skips_void or getattr(module, "has_default_loss", False)):
         return stage
     recipe_datasets = data.datasets or _find_train_splits(stage, source)
     datasets = (dataset for dataset in list_datasets(source) if dataset.name in recipe_datasets)

@@ -1,10 +1,11 @@
-"""The losses of the published networks do not train void pixels as background."""
+"""The losses of the built-in networks do not train void pixels as background."""
 
 import pytest
 import torch
 
 from vsodpipe import models
 from vsodpipe.models.networks._dbsnet import augment
+from vsodpipe.models.networks._objects import training as objects
 
 
 def compute_gradients(network, sample, side):
@@ -51,3 +52,27 @@ def test_void_pixels_move_with_the_crops_of_dbsnet(monkeypatch):
     }
     cropped = augment.augment_clips(sample)
     assert cropped["gt"].shape != gt.shape and torch.equal(cropped["ignore"], 1 - cropped["gt"])
+
+
+@pytest.mark.parametrize(("network", "side"), [("motion", 8), ("objects", 4)])
+def test_our_own_networks_leave_void_pixels_out(network, side):
+    gt = torch.zeros(2, 1, 1, 16, 16)
+    gt[..., 2:9, 1:6] = 1
+    ignore = torch.zeros_like(gt)
+    ignore[..., 8:] = 1
+    sample = {"gt": gt, "valid": torch.ones(2, 1, dtype=torch.bool), "ignore": ignore}
+    _, gradients = compute_gradients(network, sample, side)
+    assert gradients[..., : side // 2].all() and not gradients[..., side // 2 :].any()
+
+
+def test_void_pixels_move_with_the_crops_of_objects(monkeypatch):
+    monkeypatch.setattr(objects, "ZOOM_PROBABILITY", 1)
+    monkeypatch.setattr(objects, "predict_raw_motion", lambda img, *_: img[:, :1])
+    monkeypatch.setattr(objects._dinov2, "extract_tokens", lambda img, half: img)
+    gt = torch.zeros(1, 3, 1, 96, 160)
+    gt[..., 20:36, 30:50] = 1
+    img = torch.rand(1, 3, 3, 96, 160)
+    sample = {"img": img, "flow": img, "gt": gt, "ignore": 1 - gt, "valid": torch.ones(1, 3) > 0}
+    (example,) = objects.examples_from_clips(sample)
+    mask, ignore = example.image.gt
+    assert mask.mean() > 2 * gt.mean() and torch.allclose(ignore, 1 - mask, atol=1e-5)

@@ -297,6 +297,9 @@ def test_void_in_the_commands_that_keep_no_reading(lab):
     lab.run(FLOW)
     said = lab.run("train dbsnet --manifest lab_train --stage debug --set epochs=1 --workers 0")
     assert "knows no void" not in said and "ignore for the loss: lab_train" in said
+    lab.run(f"{FLOW} --format vectors"), lab.run("pack lab_train --flow both")
+    said = lab.run("train motion --manifest lab_train --stage debug --set steps_per_epoch=2")
+    assert "knows no void" not in said and "ignore for the loss: lab_train" in said
     Path("net.py").write_text(NETWORK)
     assert "knows no void" not in lab.run(f"train net.py --manifest lab_train {TRAINING}")
 

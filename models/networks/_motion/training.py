@@ -10,7 +10,7 @@ import torch
 import torch.nn.functional as F
 from torch import Tensor, nn
 
-from vsodpipe.models.networks._losses import Tensors, soft_iou
+from vsodpipe.models.networks._losses import Tensors, hide_void, soft_iou
 from vsodpipe.models.networks._motion import synthetic_clips
 from vsodpipe.models.networks._motion.colour_model import colour_bins, colour_evidence
 from vsodpipe.models.networks._motion.features import COLOUR_CHANNELS, build_features
@@ -86,12 +86,14 @@ def loss(logits: Tensors, sample: Tensors, weights: Mapping[str, float] = {}) ->
     """Return edge-weighted cross-entropy plus the soft IoU loss, mean over the batch.
 
     `logits` are of the middle frames, (B, 1, 1, h, w); `sample` holds `gt` (B, T, 1, H, W) in 0..1
-    and `valid` (B, T). `weights` can scale `saliency`.
+    and `valid` (B, T), and may mark void pixels in `ignore`. `weights` can scale `saliency`.
     """
     saliency = logits["saliency"][:, 0].float()
     middle = sample["gt"].shape[1] // 2
     valid = sample["valid"][:, middle].float()
     mask = halve_size(sample["gt"].float())[:, middle]
+    if "ignore" in sample:
+        saliency, mask = hide_void(saliency, mask, sample["ignore"][:, middle])
     edges = 1 + EDGE_WEIGHT * (F.avg_pool2d(mask, 5, 1, 2) - mask).abs()
     entropy = F.binary_cross_entropy_with_logits(saliency, mask, reduction="none")
     overlap = soft_iou(saliency.sigmoid(), mask, smooth=5)

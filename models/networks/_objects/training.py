@@ -16,7 +16,7 @@ import torch.nn.functional as F
 from torch import Tensor, nn
 
 from vsodpipe.models.networks import _dinov2
-from vsodpipe.models.networks._losses import soft_iou
+from vsodpipe.models.networks._losses import hide_void, soft_iou
 from vsodpipe.models.networks._motion.resizing import resize
 from vsodpipe.models.networks._motion.synthetic_clips import animate_images
 from vsodpipe.models.networks._objects.crops import WHOLE_FRAME, find_zoom_crop
@@ -62,10 +62,13 @@ def loss(
 ) -> Tensor:
     """Return edge-weighted cross-entropy plus the soft IoU loss of `logits`, mean over images.
 
-    `sample` holds `gt` (..., 1, H, W) in 0..1 and `valid` (...). `weights` can scale `saliency`.
+    `sample` holds `gt` (..., 1, H, W) in 0..1 and `valid` (...), and may mark void pixels in
+    `ignore`. `weights` can scale `saliency`.
     """
     saliency = logits["saliency"].float().flatten(0, -4)
     mask = adaptive_avg_pool(sample["gt"].float().flatten(0, -4), saliency.shape[-2:])
+    if "ignore" in sample:
+        saliency, mask = hide_void(saliency, mask, sample["ignore"].flatten(0, -4))
     edges = 1 + EDGE_WEIGHT * (F.avg_pool2d(mask, 5, 1, 2) - mask).abs()
     entropy = F.binary_cross_entropy_with_logits(saliency, mask, reduction="none") * edges
     losses = entropy.mean((1, 2, 3)) + IOU_WEIGHT * (1 - soft_iou(saliency.sigmoid(), mask, 2))
@@ -83,20 +86,25 @@ def _compute_loss(network: nn.Module, examples: Sequence[Example], stage: Stage)
     brightness = 0.8 + 0.4 * torch.rand(len(img), 1, 1, 1)
     logits = network(img * brightness.to(img.device), prior, tokens + noise.to(tokens.device))
     valid = torch.ones(len(gt), device=gt.device)
-    return loss(logits, {"gt": gt, "valid": valid}, stage.loss_weights)
+    labels = dict(zip(("gt", "ignore"), gt.split(1, 1), strict=False))
+    return loss(logits, {**labels, "valid": valid}, stage.loss_weights)
 
 
 def examples_from_clips(sample: Mapping[str, Tensor]) -> Iterator[Example]:
-    """Yield an annotated frame of each clip in `sample`, or a crop of it, with its real prior."""
-    keys = ("img", "flow", "gt", "valid")
-    for img, flow, gt, valid in zip(*(sample[key] for key in keys), strict=True):
+    """Yield an annotated frame of each clip in `sample`, or a crop of it, with its real prior.
+
+    Void pixels become a second channel of the mask, so that they are cropped with it.
+    """
+    labels = torch.cat([sample[key].float() for key in ("gt", "ignore") if key in sample], 2)
+    clips = zip(sample["img"], sample["flow"], labels, sample["valid"], strict=True)
+    for img, flow, gt, valid in clips:
         size = img.shape[-2:]
         priors = resize(predict_raw_motion(img, flow, size.numel()), size)
         middle = len(img) // 2
         t = middle if valid[middle] else int(valid.float().argmax())
         crop = WHOLE_FRAME
         if sample_bool(ZOOM_PROBABILITY):
-            crop = find_zoom_crop(gt[t] > 0.5, keep_aspect_ratio=True) or WHOLE_FRAME
+            crop = find_zoom_crop(gt[t, :1] > 0.5, keep_aspect_ratio=True) or WHOLE_FRAME
         frame, mask, prior = (crop.apply(x[t]).float() for x in (img, gt, priors))
         image = _encode_image(frame, mask, (ROWS, COLS))
         yield Example(image, resize(prior[None], image.img.shape[-2:])[0])
