@@ -11,7 +11,7 @@ from.
 
 import os
 from collections import Counter
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Container, Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from functools import cache
@@ -203,6 +203,8 @@ def _settle_part(
         is_forced=records.is_forced,
         earlier=earlier,
     )
+    if names and names == known.names and not (read_offset(names) or has_index(names)):
+        _check_added_videos(videos, {url for url in stored if not stored[url].frames}, names)
     samples = [
         source_encoding.VideoMasks(
             video.name,
@@ -217,6 +219,20 @@ def _settle_part(
     recorded = "" if records.is_forced else (earlier.encoding if is_moved else "") or known.encoding
     encoding = source_encoding.settle_encoding(samples, recorded, known.options, is_official)
     return replace(known, names=names, encoding=encoding)
+
+
+def _check_added_videos(videos: Sequence[FoundVideo], added: Container[str], names: str) -> None:
+    """Raise DataError if the masks of an `added` folder may count from 0, as a first run would."""
+    folders = [video for video in videos if video.frames and video.masks is not None]
+    new = [Matcher.from_video(video) for video in folders if video.url in added]
+    new = [video for video in new if video.needs_names]
+    named = [video.named_files for video in new]
+    plain = inference.read_videos(named, names)
+    *_, rival = inference.compare_with_index(named, plain, {})
+    if rival is not plain and len(plain.files) == len(new):
+        every = [*new, *(Matcher.from_video(v) for v in folders if v.url not in added)]
+        plain = inference.read_videos([video.named_files for video in every], names)
+        raise source_patterns.make_choice_error(every, [plain, rival])
 
 
 def _describe_masks(videos: Sequence[FoundVideo], convention: Convention) -> str:

@@ -44,7 +44,7 @@ def infer_readings(
             best = {form for form, score in zip(forms, scores, strict=True) if score == max(scores)}
             distinct = [r for r, form in zip(distinct, forms, strict=True) if form in best]
     if len(distinct) == 1 and not read_offset(distinct[0].pattern):
-        return _compare_with_index(videos, distinct[0], stored_frames)
+        return compare_with_index(videos, distinct[0], stored_frames)
     return distinct
 
 
@@ -126,7 +126,7 @@ def _read_unmoved(
     return Reading(pattern, {n: files[n] for n in unmoved})
 
 
-def _compare_with_index(
+def compare_with_index(
     videos: Sequence[NamedFiles], plain: Reading, stored_frames: Mapping[str, str]
 ) -> list[Reading]:
     """Return the `plain` reading, or that of the same numbers as positions, or both if in doubt."""

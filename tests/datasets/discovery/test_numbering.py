@@ -87,6 +87,20 @@ def test_a_recorded_count_holds_when_masks_come_to_end_one_below(run):
 
 
 @BOTH
+def test_a_later_video_whose_masks_end_one_below_is_a_question(run, command):
+    write_frames(), Path("clips/dog").rename("later")
+    write_masks("sam/{v}/{m:05d}.png", [3], ["cat"])
+    run(f"{command} clips --masks sam")
+    Path("later").rename("clips/dog")
+    write_masks("sam/{v}/{n:05d}.png", [2, 3], ["dog"])
+    said = run(f"{command} clips --masks sam", 2)
+    assert "may belong to frame 2 or 3 of dog" in said
+    (by_index,) = (offer for offer in list_offers(said) if "index" in offer)
+    run(f"{command} clips/dog {by_index}")
+    assert list_labelled(command) == [[3], [2, 3]]
+
+
+@BOTH
 @pytest.mark.parametrize(("number", "offer"), [("{n}", "{index}"), ("{m}", "{index+1}")])
 def test_masks_of_every_fifth_frame_are_paired_by_index(run, command, number, offer):
     write_frames(first=0, step=5)
