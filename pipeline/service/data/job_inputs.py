@@ -1,10 +1,12 @@
 """What the server knows about the inputs of a job, so that a client finds the files to send.
 
-An update reads the masks, maps and tables that its dataset keeps. The planners of `pack` and
-`import` choose them, as they will for the job.
+An update also reads the masks, maps and tables that earlier commands have named. A client of
+`--server` has to send their present versions before the job starts. So this module calls those
+steps of `pack` and `import` that choose them.
 """
 
 import os
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -21,6 +23,7 @@ from vsodpipe.pack.sources.decoded import recordings
 from vsodpipe.provenance.records import attribute_sources, mask_choices, source_list
 from vsodpipe.provenance.records.relocation import Relocator
 from vsodpipe.provenance.records.removed_videos import read_removed
+from vsodpipe.provenance.records.scanned import ScannedVideo
 from vsodpipe.provenance.records.segment_tables import read_tables
 from vsodpipe.provenance.records.stored_maps import read_stored_maps
 from vsodpipe.runtime.option_fields import NONE
@@ -65,7 +68,8 @@ def describe_inputs(
         inputs.removed_names = update.list_left_out(target, sources)
         inputs.attributes += (table.file for table in import_record.read_tables(target))
     elif stores.locate_metadata(target).is_file():
-        _plan_update(inputs, values, Target.inspect(str(target)), settings, client or ClientFiles())
+        store = Target.inspect(str(target))
+        _add_kept_inputs(inputs, values, store, settings, client or ClientFiles())
     labels = [inputs.masks or "", *inputs.maps]
     own_sources = [name for name in sources if not Path(name).is_relative_to(settings.inputs)]
     if own_sources and any(str(settings.inputs) in label for label in labels):
@@ -73,14 +77,14 @@ def describe_inputs(
     return inputs
 
 
-def _plan_update(
+def _add_kept_inputs(
     inputs: JobInputs,
     values: dict[str, Any],
     target: Target,
     settings: Settings,
     client: ClientFiles,
 ) -> None:
-    """Complete `inputs` with what the planner of `pack` takes from the existing store."""
+    """Add to `inputs` the tables, masks and maps that a store reads again without being told."""
     options = PackOptions(
         values["name"],
         values.get("more", ()),
@@ -92,27 +96,19 @@ def _plan_update(
     kept_tables = attribute_sources.read_sources(target.url, target.metadata).tables
     inputs.attributes += (table.file for table in kept_tables)
     inputs.is_decoded = stores.is_decoded(Path(target.url))
-    stored_videos = source_list.load_videos(target.url) if inputs.is_decoded else []
-    gone = {str(settings.data / path) for path in client.gone}
-
-    def is_available(name: str) -> bool:
-        is_sent = client.folder and Path(name).is_relative_to(settings.inputs / client.folder)
-        return name not in gone if is_sent else kept_segments.is_available(name)
-
+    videos = source_list.load_videos(target.url) if inputs.is_decoded else []
     locate = Relocator(target.url).locate_argument
+
     if target.has_segments:
+        is_available = partial(_is_available, settings, client)
         tables = kept_segments.choose_tables(
             command, target, is_available, lambda _: client.lacks_video_column
         )
         command = tables.command
         inputs.segments = [table.file for table in tables.tables.values()]
         inputs.sources = list(tables.added)
-        unread = (
-            t for t in read_tables(target.url, target.metadata) if t.file not in inputs.segments
-        )
-        unread_urls = {url for table in unread for url in table.recordings or ()}
-        stored_videos = [v for v in stored_videos if v.segment and v.url not in unread_urls]
-        inputs.recording_keys = sorted(set(map(recordings.get_search_key, stored_videos)))
+        videos = _select_segments(videos, target, inputs.segments)
+        inputs.recording_keys = sorted(set(map(recordings.get_search_key, videos)))
     elif not (values.get("force") or inputs.segments):  # a recording may have further rows
         removed = [video.relocate(locate) for video in read_removed(target.metadata)]
         inputs.removed = [video.url for video in removed if str(settings.inputs) in video.url]
@@ -123,12 +119,26 @@ def _plan_update(
     inputs.classes = list(choice.reading.classes)
     for array, stored_map in read_stored_maps(target.metadata).items():
         inputs.maps += [f"{get_array(array).key}={locate(path)}" for path in stored_map.folders]
-    for video in stored_videos:
-        if any(
-            mask_choices.contains(source, video.url) or source == video.pattern
-            for source in command.options.names
-        ):
+    sources = command.options.names
+    for video in videos:
+        if any(mask_choices.contains(s, video.url) or s == video.pattern for s in sources):
             inputs.stored_masks += stores.list_label_files(video.labels)
+
+
+def _is_available(settings: Settings, client: ClientFiles, path: str) -> bool:
+    """Return whether the job will find a file, which the client may not have sent yet."""
+    if client.folder and Path(path).is_relative_to(settings.inputs / client.folder):
+        return path not in {str(settings.data / gone) for gone in client.gone}
+    return kept_segments.is_available(path)
+
+
+def _select_segments(
+    videos: list[ScannedVideo], target: Target, tables: list[str]
+) -> list[ScannedVideo]:
+    """Return the stored segments, except those of a table that the job does not read."""
+    unread = (t for t in read_tables(target.url, target.metadata) if t.file not in tables)
+    unread_urls = {url for table in unread for url in table.recordings or ()}
+    return [video for video in videos if video.segment and video.url not in unread_urls]
 
 
 def _list_videos(names: list[str], settings: Settings) -> list[ServerVideo]:
