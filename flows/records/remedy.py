@@ -63,7 +63,7 @@ def explain_unlisted_flow(dataset: str, root: str | Path, manifest: Path | None)
     """Return advice if a dataset has flow images that its `manifest` lacks; else None."""
     if manifest is None or not has_unlisted_flow(dataset, root, manifest):
         return None
-    return f"Its flow is newer than the manifest. {manifest_commands.format_remedy(manifest)}"
+    return f"Its flow is newer than the manifest. {manifest_commands.propose_rewriting(manifest)}"
 
 
 def has_unlisted_flow(dataset: str, root: str | Path, manifest: Path) -> bool:

@@ -25,6 +25,7 @@ from vsodpipe.arrays import STEPS, VECTOR_ARRAYS, Array, get_file_array
 from vsodpipe.attribute_table import AttributeTable
 from vsodpipe.datasets import array_files
 from vsodpipe.datasets.attributes import dataset_file
+from vsodpipe.datasets.hints.manifest_commands import propose_rewriting
 from vsodpipe.datasets.masks import mask_decoding, mask_survey, mask_values, objects
 from vsodpipe.datasets.masks.mask_decoding import MaskEncoding, Pixels
 from vsodpipe.datasets.naming.neighbours import NeighbourIndex
@@ -32,7 +33,7 @@ from vsodpipe.errors import DataError, UsageError
 from vsodpipe.io import images
 from vsodpipe.io.files import read_bytes
 from vsodpipe.io.fingerprints import compute_fingerprints
-from vsodpipe.manifest import freshness, hashing, inheritance, maps, mask_encodings, schema
+from vsodpipe.manifest import hashing, inheritance, maps, mask_encodings, schema
 from vsodpipe.manifest.schema import Frame, Split, Video
 from vsodpipe.manifest.source import Source, name_store_root, require_flow
 from vsodpipe.resolve import snapshot, store_inputs, store_names, stores
@@ -423,7 +424,8 @@ class Dataset:
         if size is not None and values.shape[:2] != size and not self.is_stored:
             remedy = "Give all files of the video one size."
             if self.source.local_file:
-                remedy += f" The manifest is then outdated. {freshness.format_remedy(self.source)}"
+                rewriting = propose_rewriting(self.source.local_file)
+                remedy += f" The manifest is then outdated. {rewriting}"
             like = f"as in {self.source.file}"
             images.check_size(self.locate_file(relative), values.shape[:2], size, like, remedy)
         return values

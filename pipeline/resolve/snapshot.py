@@ -37,7 +37,7 @@ def check_videos(
     if changes := describe_changes(store, fingerprint, split):
         raise DataError(
             f"{store.url}: has changed since {file or 'its manifest'} was written: {changes}. "
-            f"{manifest_commands.format_remedy(file)}"
+            f"{manifest_commands.propose_rewriting(file)}"
         )
 
 

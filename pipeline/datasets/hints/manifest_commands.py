@@ -124,7 +124,7 @@ def format_command(file: Path) -> str:
     return " && ".join(list_commands(file))
 
 
-def format_remedy(file: Path | None) -> str:
+def propose_rewriting(file: Path | None) -> str:
     """Return the last sentence of a message about an outdated manifest; None is one at a URL."""
     return remedy.format_remedy(file) if file and list_commands(file) else remedy.UNRECORDED
 
