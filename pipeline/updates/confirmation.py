@@ -15,8 +15,6 @@ MAX_NAMED = 40
 """Videos that a printed command names one by one; for more, it has `*`."""
 ABSENT = "which its sources no longer have"
 """The words by which a server knows the line of `describe_absent`."""
-KEEPS_READING = f"{IS_ABSENT}, and would keep its masks as they were read until it returns"
-"""A reason for `require_confirmation`."""
 OVERWRITTEN = (
     "would get the values of the video that has its path now (after a renaming, first update "
     "without --attributes)"
@@ -92,6 +90,15 @@ def require_own_class(
         )
         error.videos = names
         raise error
+
+
+def refuse_second_reading(result: str, absent: Sequence[str]) -> None:
+    """Raise DataError for `absent` videos, which a changed `--class` or the like cannot reach."""
+    if absent:
+        raise DataError(
+            f"{result}: stays as it is, since the masks of {few(absent)} would be read otherwise "
+            "than the others. Restore the files of these videos, or first drop them with --remove."
+        )
 
 
 def refuse_unreached_masks(result: str, videos: Sequence[str]) -> None:

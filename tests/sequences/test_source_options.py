@@ -170,24 +170,27 @@ def test_a_table_goes_with_force():
     assert read_labels() == {1: 5, 2: 6}
 
 
-def test_another_reading_stops_at_an_absent_video_of_a_store():
-    start(PACK)
-    os.rename("clips/a.mp4", "a.mp4")
-    assert "until it returns" in refuse("pack lab.zarr --masks-as black").error
-    succeed("pack lab.zarr --masks-as black --confirm a")
-    os.rename("a.mp4", "clips/a.mp4")
-    succeed("pack lab.zarr")
-    assert read_widths() == {1: [46] * 3, 2: [44] * 3}
-
-
-@ROADS
-def test_a_video_that_returns_after_a_new_class_is_outdated(command):
+@pytest.mark.parametrize(
+    ("command", "option"), [(PACK, "--masks-as black"), (PACK, "--class 0"), (IMPORT, "--class 0")]
+)
+def test_another_reading_stops_at_an_absent_video(command, option):
     start(command)
     os.rename("clips/a.mp4", "a.mp4")
-    succeed(f"{make_bare(command)} --class 0 --confirm a")
-    assert read_widths(command) == {1: [2] * 3, 2: [44] * 3}
+    change = f"{make_bare(command)} {option}"
+    assert "masks of a would be read otherwise" in refuse(f"{change} --confirm a").error
+    assert read_widths(command) == {1: [2] * 3, 2: [4] * 3}
+    succeed(f"{make_bare(command)} --remove a"), succeed(change)
+    assert read_widths(command) == {2: [44] * 3}
+
+
+def test_a_video_that_an_earlier_release_has_left_with_its_class_is_outdated(monkeypatch):
+    start(IMPORT)
+    os.rename("clips/a.mp4", "a.mp4")
+    with monkeypatch.context() as patch:
+        patch.setattr("vsodpipe.datasets.importing.own_update._list_with_old_class", lambda *_: [])
+        succeed("import --own lab --class 0")
     os.rename("a.mp4", "clips/a.mp4")
     with pytest.raises(DataError, match=r"changed: a \(gt\)"):
-        read_widths(command)
-    succeed(make_bare(command))
-    assert read_widths(command) == {1: [46] * 3, 2: [44] * 3}
+        read_widths(IMPORT)
+    succeed("update")
+    assert read_widths(IMPORT) == {1: [46] * 3, 2: [44] * 3}

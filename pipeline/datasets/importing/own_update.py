@@ -24,8 +24,8 @@ from vsodpipe.io.files import shorten_location
 from vsodpipe.io.text import make_name_key
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.updates.confirmation import (
-    KEEPS_READING,
     OVERWRITTEN,
+    refuse_second_reading,
     refuse_unreached_masks,
     require_confirmation,
 )
@@ -88,8 +88,9 @@ def decide_update(
         values.old, values.new, is_correction=attributes.is_correction
     )
     by_name = {entry.name: entry for entry in entries}
-    parted = dict.fromkeys(_list_with_old_class(dataset, import_plan, settings), KEEPS_READING)
-    parted |= dict.fromkeys(plan.parted, OVERWRITTEN) if attributes.is_correction else plan.parted
+    with_old_class = _list_with_old_class(dataset, import_plan, settings)
+    refuse_second_reading(str(dataset), [name for name in with_old_class if name not in removed])
+    parted = {n: OVERWRITTEN if attributes.is_correction else why for n, why in plan.parted.items()}
     added = set(plan.added)
     arriving = (e for e in entries if not e.is_removed and (e.name in returning or e.path in added))
     parted |= list_heirs([entry for entry in import_plan.recorded if entry.is_removed], arriving)

@@ -163,9 +163,7 @@ def _open_source(
         stored_choices = mask_sources.hand_over_choice(command, choice, stored_choices, load_stored)
         choice = command.choose_masks(target, stored_choices, conventions)
     videos = _find_masks(command, discovery, choice, found.select_kept(conventions, options.force))
-    outdated = mask_sources.check_new_reading(
-        command, target.url, choice, stored_choices, load_stored
-    )
+    mask_sources.check_new_reading(command, target.url, choice, stored_choices, load_stored)
     if is_whole or has_tables:
         choices = mask_choices.add_choice(stored_choices, choice)
     else:
@@ -201,7 +199,6 @@ def _open_source(
         keep_unlisted=not is_whole,
         reviews_store=command.turn.is_last,
         is_recalled=command.turn.is_recalled,
-        awaiting_reading=outdated,
         gone_urls={*_list_gone_urls(absent_paths, options.names), *command.turn.gone_urls},
         skip_bad=options.skip_bad,
         unreadable=command.screened.unreadable if options.is_dataset else {},

@@ -15,7 +15,7 @@ from vsodpipe.provenance.records.removed_videos import read_removed
 from vsodpipe.provenance.records.scanned import ScannedVideo
 from vsodpipe.provenance.records.source_arguments import read_arguments
 from vsodpipe.redaction import redact
-from vsodpipe.updates.confirmation import KEEPS_READING, require_confirmation
+from vsodpipe.updates.confirmation import refuse_second_reading
 from vsodpipe.updates.record import is_vacated
 
 LoadVideos = Callable[[], Sequence[ScannedVideo]]
@@ -131,16 +131,15 @@ def check_new_reading(
     choice: MaskChoice,
     stored_choices: Sequence[MaskChoice],
     load_stored: LoadVideos,
-) -> set[str]:
-    """Return the absent videos that a changed reading cannot reach. Raises UnconfirmedError."""
+) -> None:
+    """Raise DataError for the absent videos that a changed reading cannot reach."""
     related = (old.reading for old in stored_choices if old.covers(choice.sources))
     is_given = bool(command.options.reading_arguments or command.options.masks_as)
     replaced = [old for old in related if is_given and not old.reads_like(choice.reading)]
-    parted = {
-        video.name: KEEPS_READING
+    absent = [
+        video.name
         for video in (load_stored() if replaced else ())
         if "gt" in video.labels.arrays and video.place.is_gone
         if any(map(video.labels.chosen_reading.reads_like, replaced))
-    }
-    require_confirmation(url, parted, command.options.confirm, lambda _: ())
-    return set(parted)
+    ]
+    refuse_second_reading(url, absent)

@@ -113,8 +113,6 @@ class DecodedSource:
     """Whether the store has named the `videos`, so that this restores no removed one."""
     gone_urls: Collection[str] = ()
     """The stored URLs that the listing of their folder no longer has."""
-    awaiting_reading: Collection[str] = ()
-    """The absent videos whose masks are to be read with the options of `masks` once they return."""
     skip_bad: bool = False
     unreadable: Mapping[str, BadVideo] = field(default_factory=dict)
     """Videos of a dataset that could not even be listed, by name."""
@@ -157,15 +155,10 @@ class DecodedSource:
         stored = drop_left_labels(context.stored, located, self.videos)
         if self.masks.masks == NONE:
             stored = [replace(v, labels=Labels()) if v.url in self._by_url else v for v in stored]
-        stored = [self._renew_options(v) if v.name in self.awaiting_reading else v for v in stored]
         is_removed = naming.add_present_names(context.is_removed, stored)
         return replace(
             context, stored=stored, removed_earlier=removed, is_removed=is_removed
         ), moves
-
-    def _renew_options(self, video: ScannedVideo) -> ScannedVideo:
-        options = self.masks.complete_from(video.labels.chosen_reading)
-        return replace(video, labels=replace(video.labels, options=options, stamp=""))
 
     def list_videos(self, context: ListContext[ScannedVideo]) -> Listing[ScannedVideo]:
         """Return the videos that the store is to have.
