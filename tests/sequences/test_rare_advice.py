@@ -4,6 +4,7 @@ import os
 import re
 import shlex
 import shutil
+import tomllib
 from pathlib import Path
 
 import numpy as np
@@ -39,6 +40,11 @@ def follow(text, lead=": ", **placeholders):
         words = [placeholders.get(word, word) for word in shlex.split(command)[1:]]
         result = succeed(shlex.join(words))
     return result
+
+
+def read_recipe():
+    (file,) = Path("runs").glob("*/recipe.toml")
+    return tomllib.loads(file.read_text())
 
 
 @pytest.fixture
@@ -85,8 +91,10 @@ def test_a_recipe_without_stages_is_replaced_by_the_printed_one():
     succeed(FLOW), succeed("manifest")
     train = f"{TRAINING} --manifest manifests/a.json --recipe mine.toml"
     words = shlex.split(refuse(train).error.partition("Print one: vsodpipe ")[2])
-    Path("mine.toml").write_text(CliRunner().invoke(app, words).stdout)
+    printed = CliRunner().invoke(app, words).stdout
+    Path("mine.toml").write_text(printed)
     succeed(train)
+    assert tomllib.loads(printed).keys() >= read_recipe().keys()
 
 
 def test_a_selection_is_exported_after_a_mask_was_deleted():
@@ -94,7 +102,8 @@ def test_a_selection_is_exported_after_a_mask_was_deleted():
     Path("datasets/A_train/v1/GT/00007.png").unlink()
     export = "export lists/part.json --layout dpa --out exported"
     (command,) = re.findall("vsodpipe (.*)", refuse(export).text)
-    succeed(command), succeed(export)
+    succeed(command)
+    assert succeed(export).value["sets"]["A_train"]["frames"] == LENGTH - 1
 
 
 def test_a_store_is_unpacked_for_a_command_that_needs_files():
@@ -222,8 +231,8 @@ def test_a_damaged_store_is_packed_again_before_a_removal():
 def test_a_training_that_needs_a_store_names_the_pack():
     succeed(FLOW), succeed("manifest")
     train = f"{TRAINING} {MANIFEST} --set data.source=store"
-    follow(refuse(train).error, "Run: ")
-    succeed(train)
+    store = follow(refuse(train).error, "Run: ").value["path"]
+    assert Path(store).name in succeed(train).text
 
 
 @pytest.mark.slow
@@ -247,7 +256,8 @@ def test_a_store_gets_the_map_that_a_training_reads():
     settings = """--set data.source=store --set 'data.aux_inputs=["edge"]'"""
     train = f"{TRAINING} --manifest manifests/lab.json {settings}"
     follow(refuse(train).error, "run: ")
-    succeed(train)
+    assert "lab_train.zarr" in succeed(train).text
+    assert "edge.mask" in Store("datasets/lab_train.zarr").arrays
 
 
 def test_a_manifest_without_its_command_leads_to_one_with_the_new_video(monkeypatch):
