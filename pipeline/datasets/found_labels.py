@@ -3,16 +3,18 @@
 from collections import defaultdict
 from collections.abc import Container, Iterable, Mapping, Sequence
 from contextlib import suppress
+from pathlib import Path
 
 from vsodpipe.arrays import get_file_array
 from vsodpipe.datasets.discovery import locations, settling
 from vsodpipe.datasets.discovery.found import FileSet, FoundVideo, list_masks_with_values
+from vsodpipe.datasets.importing.mask_objects import locate_object_ids
 from vsodpipe.datasets.masks import class_values
 from vsodpipe.datasets.masks.mask_options import MaskReading, are_values
 from vsodpipe.errors import DataError, UsageError, shell
 from vsodpipe.runtime.option_fields import format_flags
 from vsodpipe.updates.confirmation import require_own_class
-from vsodpipe.updates.hashes import hash_labels
+from vsodpipe.updates.hashes import hash_all_pixels, hash_labels
 from vsodpipe.updates.record import MASKS
 
 
@@ -24,6 +26,9 @@ def hash_found_labels(
     `maps` has for the key of each `--map` the files of the videos, by their names.
     """
     groups = [list_label_files(video, maps) for video in videos]
+    for video, group in zip(videos, groups, strict=True):
+        if MASKS in group:
+            group[MASKS] += _list_id_files(video.masks)
     hashes = iter(hash_labels([files for group in groups for files in group.values()]))
     no_labels = dict.fromkeys((key for group in groups for key in group), "")
     labels = [no_labels | dict(zip(group, hashes, strict=False)) for group in groups]
@@ -31,6 +36,22 @@ def hash_found_labels(
         if video.masks and video.masks.original_hash:
             video_labels[MASKS] = video.masks.original_hash
     return labels
+
+
+def hash_mask_files(masks: FileSet) -> str:
+    """Return what `hash_found_labels` gives for local `masks`."""
+    return hash_labels([[*masks.list_files(), *_list_id_files(masks)]])[0]
+
+
+def hash_mask_pixels(video: FoundVideo) -> str:
+    """Return `VideoEntry.mask_pixels` of a video."""
+    return hash_all_pixels([*list_label_files(video).get(MASKS, ()), *_list_id_files(video.masks)])
+
+
+def _list_id_files(masks: FileSet | None) -> list[str]:
+    """Return the files that tell the objects of converted masks apart."""
+    files = (locate_object_ids(Path(mask)) for mask in (masks.origins if masks else ()))
+    return [str(file) for file in files if file.exists()]
 
 
 def list_label_files(

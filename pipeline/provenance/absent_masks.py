@@ -7,11 +7,10 @@ from vsodpipe.datasets.discovery.absent_videos import Absence, MaskSearch, find_
 from vsodpipe.datasets.discovery.found import Conventions, FoundVideo, derive_video_name
 from vsodpipe.datasets.discovery.search import Discovery
 from vsodpipe.datasets.file_model import FrameFiles
-from vsodpipe.datasets.found_labels import hash_found_labels, list_label_files
+from vsodpipe.datasets.found_labels import hash_found_labels, hash_mask_pixels
 from vsodpipe.datasets.importing.annotations.label_targets import AbsentVideo
 from vsodpipe.provenance.records.mask_choices import NO_MASKS, MaskChoice
 from vsodpipe.provenance.records.scanned import ScannedVideo, decompress
-from vsodpipe.updates.hashes import hash_all_pixels
 from vsodpipe.updates.record import MASKS
 
 type FindMasks = Callable[[Discovery, MaskSearch, Conventions], list[FoundVideo]]
@@ -46,8 +45,7 @@ def find_corrections(
         labels = absent[found.url].labels
         if hash_found_labels([found])[0][MASKS] == dict(labels.hashes).get(MASKS):
             continue
-        files = list_label_files(found)[MASKS]
-        if not labels.mask_pixels or labels.mask_pixels != hash_all_pixels(files):
+        if not labels.mask_pixels or labels.mask_pixels != hash_mask_pixels(found):
             own = (c for c in reversed(covering[found.url]) if _describe_search(c) == search)
             yield found, next(own, MaskChoice(sources=[]))
 

@@ -27,6 +27,7 @@ from vsodpipe.datasets.discovery.search import NOTHING_LOCAL, Discovery
 from vsodpipe.datasets.found_labels import (
     drop_unread_labels,
     hash_found_labels,
+    hash_mask_pixels,
     list_label_files,
     list_mask_sources,
 )
@@ -55,7 +56,6 @@ from vsodpipe.provenance.records.source_arguments import read_arguments
 from vsodpipe.provenance.records.stored_maps import locate_stored_maps
 from vsodpipe.runtime.progress import SilentReporter
 from vsodpipe.store.reader import Store
-from vsodpipe.updates.hashes import hash_all_pixels
 from vsodpipe.updates.plan import UpdatePlan, plan_update
 from vsodpipe.updates.record import MASKS, VideoEntry
 
@@ -113,7 +113,7 @@ def _plan_videos(store: Store, videos: Sequence[ScannedVideo]) -> UpdatePlan:
     absent = set(plan.absent)
     if absent:
         _add_corrections(store, videos, plan)
-    for video in videos:  # it was absent when the reading of its masks changed
+    for video in videos:  # it was absent when 0.10 changed the reading of its masks
         if video.labels.convention and not video.labels.stamp and video.name not in absent:
             plan.add_change(video.name, MASKS)
     return plan
@@ -268,8 +268,7 @@ class _SourceSearch:
                     labels = drop_unread_labels(labels, {MASKS: convention.source}, read)
                     labels |= {MASKS: ""} if convention.source in video.searched else {}
                 if video.url in comparable and labels.get(MASKS) != comparable[video.url]:
-                    files = list_label_files(video).get(MASKS, ())
-                    self._mask_pixels[video.url] = hash_all_pixels(files)
+                    self._mask_pixels[video.url] = hash_mask_pixels(video)
                 segments = self._segments.get(video.url)
                 if segments and labels.get(MASKS) != dict(segments[0].labels.hashes).get(MASKS):
                     self.unaffected.update(segment_masks.list_unaffected(store, segments, video))

@@ -53,7 +53,11 @@ def hash_labels(groups: Sequence[Sequence[str]]) -> list[str]:
 
 
 def _hash_label(files: Sequence[str], digests: Sequence[str]) -> str:
-    whole = hash_texts(f"{_read_number(f)}/{d}" for f, d in zip(files, digests, strict=True))
+    numbers = list(map(_read_number, files))
+    if len(set(numbers)) < len(numbers):  # a frame has several files, whose order tells the objects
+        ranks = {file: rank for rank, file in enumerate(sorted(files))}
+        numbers = [f"{ranks[file]} {n}" for file, n in zip(files, numbers, strict=True)]
+    whole = hash_texts(f"{number}/{d}" for number, d in zip(numbers, digests, strict=True))
     # A file that is repeated, such as a blank mask, is also found in other videos.
     telling = (d for d, count in Counter(digests).items() if count == 1 or 2 * count >= len(files))
     marks = sorted(digest[-6:] for digest in telling)

@@ -4,6 +4,7 @@ import os
 from collections import Counter, defaultdict
 from collections.abc import Collection, Container, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
+from itertools import count
 
 from vsodpipe.errors import few
 from vsodpipe.io.files import shorten_location
@@ -187,8 +188,8 @@ def _list_shifted_labels(old: VideoEntry, new: VideoEntry) -> list[str]:
     """Return the labels whose files may go to other images, since these have other positions."""
     if not old.by_position or old.content == new.content:
         return []
-    positions = {name: position for position, name in enumerate(new.images)}
-    is_shifted = any(positions.get(name, n) != n for n, name in enumerate(old.images))
+    before, after = (v.positions or dict(zip(v.images, count())) for v in (old, new))
+    is_shifted = any(after.get(name, position) != position for name, position in before.items())
     return [key for key in old.by_position if is_shifted and shares_files(old, new, key)]
 
 

@@ -22,6 +22,8 @@ class VideoEntry:
     """The size and time of the file. If no other file has them, they stand for `content`."""
     images: Mapping[str, str] = field(default_factory=dict)
     """For a folder: frame name -> a hash of that image. Some images may be missing."""
+    positions: Mapping[str, int] = field(default_factory=dict)
+    """If `images` has only those of some segments: frame name -> its position in the folder."""
     labels: Mapping[str, str] = field(default_factory=dict)
     """`gt` or the key of a map -> a hash of its files.
 

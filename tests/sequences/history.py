@@ -7,6 +7,7 @@ After each update, these rules hold:
 - A stop for `--confirm` has changed nothing.
 - A reader has stopped before the update exactly if that has changed what it reads, and none stops
   afterwards. A dry run, another store of the same videos and the project's original hide nothing.
+  This is also tried after each single edit, with the command `update`.
 - No frame, mask, flow or file of the user is lost, unless the user has given it up.
 - Each printed command works: a remedy ends its error, and a restore brings back what it names.
 """
@@ -212,6 +213,7 @@ class User:
         self._removals: list[str] = []
         self._edited_texts: set[bytes] = set()
         self._painted: set[int] = set()
+        self._has_traded_names = False
         self._notes = count()
 
     # Edits of the results. Each returns what it concerned, or None.
@@ -278,6 +280,7 @@ class User:
             return
         if subject := getattr(self if hasattr(self, name) else self.world, name)():
             self.log.append(f"# {name} {subject}")
+            self._has_traded_names |= name in ("swap", "renumber", "reuse_name")
 
     # Commands
 
@@ -381,8 +384,6 @@ class User:
         if force and self.chance.random() < 0.5 and self._can_change_stride():
             self._stride = 3 - self._stride
         commands = self.list_commands(force)
-        if Path(STORE).exists() and self.chance.random() < 0.3:
-            self._try_update()
         self._distract(commands[0])
         readers = self._open_readers()
         before, stored_before = read_work(), read_store(STORE)
@@ -398,6 +399,7 @@ class User:
         self._check_readers(readers if is_plain else {})
         self._named_tables = set(self.world.tables)
         self._removals = []
+        self._has_traded_names = False
         self.world.note_places()
         self.check_nothing_lost(before, removed, force)
         self._check_result()
@@ -445,7 +447,13 @@ class User:
             require(changed or not old_stop or is_excused, "a needless stop", old_stop)
 
     def _may_stop_needlessly(self, url: str, stop: str) -> bool:
-        """An archive is compared as a whole, and a video also with the frames that are left out."""
+        """An archive is compared as a whole, and a video also with the frames that are left out.
+
+        Links and the rows of a copy lead to another video until its new name is recorded.
+        """
+        has_links = self.habits.command == "import" and self.habits.layout.videos == "folders"
+        if self._has_traded_names and (has_links or self.habits.has_copy):
+            return True
         is_part = url == SPLIT or self._stride > 1
         is_archive = "changed files: " in stop and ".zip" in stop
         return is_archive or (is_part and "differs from its sources" in stop)
@@ -458,12 +466,14 @@ class User:
                 require(all(kept), "lost flow", command)
 
     def _try_update(self) -> None:
+        self.list_commands()
+        readers = self._open_readers()
         with self.try_out("update"):
             if self.type("update").value is None:
                 require(self._is_excused(), "update fails", self.log[-1])
                 return
             self._check_pairing(read_store(self.result))
-            self._check_readers({})
+            self._check_readers(readers)
 
     def _is_excused(self) -> bool:
         """Return whether the last error is about the user's files, and not about the command."""
@@ -593,6 +603,7 @@ class User:
                 )
                 for name in edits:
                     self.edit(name)
+                    self._try_update()
                 self.update()
         except Exception as error:
             error.add_note("\n".join(self.log))

@@ -19,6 +19,7 @@ from sequences.numbered import (
     SEGMENTS,
     move,
     paint,
+    read_clips,
     read_widths,
     record,
     save,
@@ -370,3 +371,91 @@ def test_new_masks_for_all_videos_do_not_skip_an_archived_folder(command):
     assert read_widths(command) == OLD
     succeed(command.replace("masks masks", "masks v2"))
     assert read_widths(command) == CORRECTED
+
+
+def read_ids(command):
+    """Return the object IDs in one row of the first frame of the video `a`."""
+    return read_clips(command, "object_ids")[1]["object_ids"][0].squeeze()[4, :8].tolist()
+
+
+@pytest.mark.slow
+@ROADS
+@pytest.mark.parametrize("option", ["objects", "objects/{video}/{object}/{frame}.png"])
+def test_swapped_folders_of_objects_are_noticed(command, option):
+    for video in "ab":
+        paint(f"{video}/1", 0, 6, "objects"), paint(f"{video}/2", 0, 3, "objects")
+    succeed(command.replace("masks masks", f"masks {option}"))
+    assert read_ids(command) == [2, 2, 2, 1, 1, 1, 0, 0]
+    for old, new in ("13", "21", "32"):
+        move(f"a/{old}", f"a/{new}", "objects")
+    assert_outdated(command)
+    succeed("update")
+    assert read_ids(command) == [1, 1, 1, 2, 2, 2, 0, 0]
+
+
+@pytest.mark.slow
+@ROADS
+def test_an_export_that_only_divides_its_objects_otherwise_is_noticed(command):
+    def export_objects(border):
+        for video in "ab":
+            Path("labels", video).mkdir(parents=True, exist_ok=True)
+            middle = (border if video == "a" else 3) / 48
+            boxes = ((0, 0, middle), (1, middle, 6 / 48))
+            rows = (f"{label} {a} 0 {b} 0 {b} 0.5 {a} 0.5\n" for label, a, b in boxes)
+            Path("labels", video, "00000.txt").write_text("".join(rows))
+
+    export_objects(2), succeed(command.replace("masks masks", "masks labels"))
+    before, widths = read_ids(command), read_widths(command)
+    export_objects(4)
+    assert_outdated(command)
+    succeed("update")
+    assert read_ids(command) != before and read_widths(command) == widths
+
+
+@pytest.mark.slow
+@ROADS
+def test_the_tracks_of_cvat_do_not_shift_unasked(command):
+    shutil.rmtree("clips"), record("a", 1, True, length=5)
+    polygon = '<polygon frame="{}" outside="{}" points="0,0;6,0;6,9;0,9"/>'.format
+    Path("a.xml").write_text(
+        "<annotations><meta><original_size><width>48</width><height>32</height></original_size>"
+        f'</meta><track id="0" label="cat">{polygon(1, 0)}{polygon(2, 1)}</track></annotations>'
+    )
+    command = command.replace("masks masks", "masks a.xml")
+    succeed(command)
+    os.remove("clips/a/00000.png")
+    assert "a has frames at other positions" in refuse(command).error
+    succeed(f"{command} --confirm a")
+
+
+@pytest.mark.slow
+def test_labels_by_position_do_not_shift_in_segments():
+    shutil.rmtree("clips"), record("a", 1, True, length=6), os.remove("masks/a/00005.png")
+    shutil.rmtree("masks/b"), write_table("a,2,5", header="video,start_frame,end_frame")
+    command = SEGMENTS.replace("masks masks", "masks masks/{video}/{index}.png")
+    succeed(command)
+    shutil.copy("clips/a/00005.png", "clips/a/00006.png"), succeed(command)
+    os.remove("clips/a/00000.png")
+    assert "a has frames at other positions" in refuse(command).error
+    succeed(f"{command} --confirm a")
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("store", ["stores/lab.zarr", "lab.h5", "../fast/lab.zarr"])
+def test_an_update_finds_a_store_wherever_it_was_packed(store):
+    container = "hdf5" if store.endswith(".h5") else "zarr"
+    succeed(IMPORT), succeed(f"pack lab --size native --format {container} --out {store}")
+    paint("a", 1, 9)
+    assert succeed("trace").value["commands"][-1].endswith(store.removeprefix("../"))
+    succeed("update")
+    assert read_widths(store) == CORRECTED
+    shutil.move(store, "backup"), paint("a", 1, 5)
+    assert succeed("update").value["commands"] == ["vsodpipe import --own lab"]
+
+
+@pytest.mark.slow
+def test_a_copy_of_a_project_does_not_update_the_store_of_its_original(monkeypatch):
+    succeed(IMPORT), succeed("pack lab --size native --out ../fast/lab.zarr")
+    shutil.copytree(".", "../copy", symlinks=True), paint("a", 1, 9)
+    monkeypatch.chdir("../copy")
+    assert succeed("update").value["commands"] == []

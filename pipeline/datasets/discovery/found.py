@@ -122,7 +122,8 @@ class Convention:
     @property
     def is_by_position(self) -> bool:
         """Whether its files have the position of their frame, and not its name."""
-        return "{index" in self.source + self.names
+        is_placed_by_tool = bool(self.folders) and not self.names
+        return is_placed_by_tool or "{index" in self.source + self.names
 
     @property
     def is_nameless(self) -> bool:

@@ -9,14 +9,14 @@ from vsodpipe import record_files
 from vsodpipe.datasets.discovery.absent_videos import Absence, MaskSearch, find_absent_masks
 from vsodpipe.datasets.discovery.found import FoundVideo, derive_video_name
 from vsodpipe.datasets.discovery.search import Discovery
-from vsodpipe.datasets.found_labels import hash_found_labels, list_label_files
+from vsodpipe.datasets.found_labels import hash_found_labels, hash_mask_pixels, list_label_files
 from vsodpipe.datasets.importing import findings, import_record, older_records
 from vsodpipe.datasets.importing.annotations.label_targets import AbsentVideo
 from vsodpipe.datasets.importing.import_record import ImportCall
 from vsodpipe.datasets.importing.import_types import ImportCommand, ImportSettings
 from vsodpipe.datasets.naming import folders
 from vsodpipe.io import derived, images
-from vsodpipe.updates.hashes import hash_all_pixels, hash_pixels
+from vsodpipe.updates.hashes import hash_pixels
 from vsodpipe.updates.plan import has_same_pixels
 from vsodpipe.updates.record import MASKS, VideoEntry
 
@@ -82,7 +82,7 @@ def find_corrections(
         if labels == old.labels:
             continue
         files = list_label_files(video)[MASKS]
-        new = replace(old, labels=labels, mask_pixels=hash_all_pixels(files), written="")
+        new = replace(old, labels=labels, mask_pixels=hash_mask_pixels(video), written="")
         if not has_same_pixels(old, new):
             own = (c for c in reversed(covering[old.path]) if _describe_search(c) == search)
             call = next(own, ImportCall())

@@ -21,6 +21,7 @@ from vsodpipe.datasets.discovery.settling import choose_options
 from vsodpipe.datasets.found_labels import (
     drop_unread_labels,
     hash_found_labels,
+    hash_mask_pixels,
     list_label_files,
     list_mask_sources,
 )
@@ -42,7 +43,7 @@ from vsodpipe.errors import DataError, UsageError
 from vsodpipe.io import archive, images
 from vsodpipe.runtime.option_fields import NONE
 from vsodpipe.runtime.progress import SilentReporter
-from vsodpipe.updates.hashes import hash_all_pixels, hash_pixels
+from vsodpipe.updates.hashes import hash_pixels
 from vsodpipe.updates.plan import UpdatePlan, compare_videos, list_moves, plan_update
 from vsodpipe.updates.recognition import has_same_frames, recognise_videos
 from vsodpipe.updates.record import MASKS, VideoEntry
@@ -214,7 +215,7 @@ def _add_mask_pixels(
         entry = source.entry
         if not entry.labels.get(MASKS) or (only_looks and entry.content not in comparable):
             return source
-        pixels = known.get(entry.labels[MASKS]) or hash_all_pixels(source.label_files[MASKS])
+        pixels = known.get(entry.labels[MASKS]) or hash_mask_pixels(source.video)
         return replace(source, entry=replace(entry, mask_pixels=pixels))
 
     return {path: complete(source) for path, source in found.items()}
@@ -271,7 +272,7 @@ def list_gone_sources(dataset: Path) -> list[str]:
 
 
 def _list_with_old_reading(dataset: Path, import_plan: ImportPlan) -> Iterator[str]:
-    """Yield the videos that have returned since the reading of their masks changed."""
+    """Yield the videos that have returned since 0.10 changed the reading of their masks."""
     conventions = import_record.read_conventions(dataset).get(MASKS, {})
     for entry in import_plan.plan.entries:
         source = import_plan.found.get(entry.path)

@@ -231,7 +231,7 @@ class Turnover:
             old_labels[key], new_labels[key] = _join(stored), _join(checksums)
         old_labels[_ROWS], new_labels[_ROWS] = _join_bounds(before), _join_bounds(after)
         scan = get_scan(before[0])
-        for array, entry in self._stored_maps.items() if scan and not scan.segment else ():
+        for array, entry in self._stored_maps.items() if scan else ():
             if "{index" in "".join([*entry.folders, *entry.names.values()]):
                 old = replace(old, by_position=(*old.by_position, get_array(array).key))
         if old.content != new.content:

@@ -40,19 +40,20 @@ def describe_recording(videos: Sequence[ScannedVideo]) -> VideoEntry:
     """Return the entry of one result of `group_recordings`, without labels and values."""
     first = videos[0]
     images: dict[str, str] = {}
+    positions: dict[str, int] = {}
     for frames in (video.frames for video in videos if video.frames.files):
-        images |= (
-            decompress(frames.images) if frames.images else older_records.recall_images(frames)
-        )
+        own = decompress(frames.images) if frames.images else older_records.recall_images(frames)
+        images |= own
+        positions.update(zip(own, frames.candidates if frames.span else (), strict=False))
     # The stamp of a folder is the hash of all its images.
     content = first.stamp if first.frames.files else first.frames.content
-    entry = VideoEntry(first.recording, redact(first.url), content, first.stamp, images)
+    entry = VideoEntry(first.recording, redact(first.url), content, first.stamp, images, positions)
     convention = first.labels.convention
-    has_positions = first.frames.images and not first.segment
+    has_positions = first.frames.images and convention and convention.is_by_position
     return replace(
         entry,
         mask_pixels=first.labels.mask_pixels,
-        by_position=(MASKS,) if has_positions and convention and convention.is_by_position else (),
+        by_position=(MASKS,) if has_positions else (),
         has_pattern=bool(first.pattern),
         is_unchecked=bool(first.former_urls),
     )

@@ -8,6 +8,7 @@ from pathlib import Path
 from vsodpipe.datasets.discovery.absent_videos import MaskSearch
 from vsodpipe.datasets.discovery.found import Conventions, FoundVideo
 from vsodpipe.datasets.discovery.search import Discovery
+from vsodpipe.datasets.found_labels import hash_mask_pixels
 from vsodpipe.pack.source import ListContext
 from vsodpipe.pack.sources.decoded import conventions, label_hashes, mask_matching
 from vsodpipe.pack.sources.decoded.label_exports import find_lasting_masks
@@ -50,7 +51,7 @@ def _read_masks(
 ) -> dict[str, ScannedVideo]:
     """Return the whole video or the segments of one recording by name, with its present masks."""
     (hashes,) = label_hashes.hash_videos([source])
-    hash_pixels = cache(partial(label_hashes.hash_mask_pixels, source))
+    hash_pixels = cache(partial(hash_mask_pixels, source))
     recording = None
     corrected = {}
     for video in videos:

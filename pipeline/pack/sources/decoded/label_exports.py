@@ -17,6 +17,7 @@ from pathlib import Path
 from vsodpipe.datasets.discovery import patterns, search
 from vsodpipe.datasets.discovery.found import Convention, FileSet, FoundVideo
 from vsodpipe.datasets.discovery.mask_source import MaskRequest
+from vsodpipe.datasets.found_labels import hash_mask_files
 from vsodpipe.datasets.importing import mask_objects
 from vsodpipe.datasets.importing.annotations import annotation_masks
 from vsodpipe.datasets.naming import folders
@@ -32,7 +33,6 @@ from vsodpipe.provenance.records.converted_labels import CONVERTED_FOLDER, encod
 from vsodpipe.provenance.records.mask_choices import NO_MASKS
 from vsodpipe.redaction import redact
 from vsodpipe.runtime.progress import Reporter
-from vsodpipe.updates.hashes import hash_labels
 
 
 def find_lasting_masks(
@@ -108,7 +108,7 @@ def _save_video_masks(masks: FileSet, folder: Path) -> FileSet:
     for entry in masks.placed:  # files whose frame and object are known already
         stems[entry.file] = f"{entry.frame}_{entry.object}" if entry.object else entry.frame
     if "://" not in masks.source:
-        masks = replace(masks, original_hash=hash_labels([masks.list_files()])[0])
+        masks = replace(masks, original_hash=hash_mask_files(masks))
     copies = _sync_mask_folder(folder, stems, converted=masks.origins)
     origins = {copy: masks.origins.get(file, file) for file, copy in copies.items()}
     if masks.placed and patterns.is_pattern(masks.source):

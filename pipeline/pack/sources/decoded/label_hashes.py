@@ -5,11 +5,9 @@ from contextlib import suppress
 from dataclasses import replace
 
 from vsodpipe.datasets.discovery.found import FoundVideo
-from vsodpipe.datasets.found_labels import hash_found_labels, list_label_files
+from vsodpipe.datasets.found_labels import hash_found_labels
 from vsodpipe.errors import DataError
 from vsodpipe.provenance.records.scanned import Labels, ScannedVideo
-from vsodpipe.updates.hashes import hash_all_pixels
-from vsodpipe.updates.record import MASKS
 
 Hashes = tuple[tuple[str, str], ...]
 
@@ -29,10 +27,6 @@ def outdate_labels(video: ScannedVideo | None, hashes: Hashes) -> ScannedVideo |
     if video is None or not (hashes and video.labels.hashes) or hashes == video.labels.hashes:
         return video
     return replace(video, labels=replace(video.labels, stamp=""))
-
-
-def hash_mask_pixels(video: FoundVideo) -> str:
-    return hash_all_pixels(list_label_files(video).get(MASKS, ()))
 
 
 def add_hashes(

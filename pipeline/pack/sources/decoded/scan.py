@@ -17,6 +17,7 @@ from numpy.typing import NDArray
 
 from vsodpipe.datasets.discovery import locations
 from vsodpipe.datasets.discovery.found import FoundVideo
+from vsodpipe.datasets.found_labels import hash_mask_pixels
 from vsodpipe.datasets.naming.neighbours import NeighbourIndex
 from vsodpipe.errors import DataError, UsageError
 from vsodpipe.flows import shots
@@ -119,7 +120,7 @@ class Scanner:
             stored = replace(stored, frames=frames, labels=replace(stored.labels, stamp=""))
         source = replace(source, stamp=stamp)
         scanned_labels = mask_matching.scan_labels(source, frames, self.masks, stored, cached)
-        hash_pixels = partial(label_hashes.hash_mask_pixels, source)
+        hash_pixels = partial(hash_mask_pixels, source)
         scanned_labels = label_hashes.add_hashes(scanned_labels, hashes, stored, hash_pixels)
         return ScannedVideo(source.url, source.name, stamp, frames, scanned_labels, source.pattern)
 

@@ -13,6 +13,7 @@ from numpy.typing import NDArray
 
 from vsodpipe.datasets.discovery import locations
 from vsodpipe.datasets.discovery.found import FoundVideo
+from vsodpipe.datasets.found_labels import hash_mask_pixels
 from vsodpipe.datasets.naming import frame_names
 from vsodpipe.datasets.segments import Segment, SegmentRow
 from vsodpipe.errors import DataError, UsageError
@@ -111,7 +112,7 @@ class RecordingScanner:
             labels = RecordingLabels(source, frames_of[good_rows[0].segment], self.masks)
         stored_by_name = {video.name: video for video in stored}
         (hashes,) = label_hashes.hash_videos([source])
-        hash_pixels = cache(partial(label_hashes.hash_mask_pixels, source))
+        hash_pixels = cache(partial(hash_mask_pixels, source))
         for _, name, segment, _ in good_rows:
             frames = frames_of[segment]
             old = label_hashes.outdate_labels(stored_by_name.get(name), hashes)
