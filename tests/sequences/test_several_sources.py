@@ -135,12 +135,13 @@ def test_a_changed_class_reaches_the_videos_that_had_the_old_one_and_no_others(c
 def test_a_changed_class_stops_while_a_video_is_absent(command):
     record("a", 1), record("b", 2), paint_classes("a"), paint_classes("b")
     succeed(f"{command} --class 24")
-    Path("clips/b.mp4").unlink()
+    Path("clips/b.mp4").rename("b.mp4")
     before = hash_results()
     error = refuse(f"{update(command)} --class 26").error
-    assert "b is absent" in error and hash_results() == before
-    succeed(error.partition(": vsodpipe ")[2])
-    assert read_widths(command) == {1: [0, 7, 0], 2: [5, 0, 0]}
+    assert "masks of b would be read otherwise" in error and hash_results() == before
+    Path("b.mp4").rename("clips/b.mp4")
+    succeed(f"{update(command)} --class 26")
+    assert read_widths(command) == {1: [0, 7, 0], 2: [0, 7, 0]}
 
 
 @ROADS
