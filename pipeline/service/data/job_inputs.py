@@ -23,7 +23,6 @@ from vsodpipe.pack.sources.decoded import recordings
 from vsodpipe.provenance.records import attribute_sources, mask_choices, source_list
 from vsodpipe.provenance.records.relocation import Relocator
 from vsodpipe.provenance.records.removed_videos import read_removed
-from vsodpipe.provenance.records.scanned import ScannedVideo
 from vsodpipe.provenance.records.segment_tables import read_tables
 from vsodpipe.provenance.records.stored_maps import read_stored_maps
 from vsodpipe.runtime.option_fields import NONE
@@ -107,7 +106,8 @@ def _add_kept_inputs(
         command = tables.command
         inputs.segments = [table.file for table in tables.tables.values()]
         inputs.sources = list(tables.added)
-        videos = _select_segments(videos, target, inputs.segments)
+        unread_urls = _list_unread_recordings(target, inputs.segments)
+        videos = [video for video in videos if video.segment and video.url not in unread_urls]
         inputs.recording_keys = sorted(set(map(recordings.get_search_key, videos)))
     elif not (values.get("force") or inputs.segments):  # a recording may have further rows
         removed = [video.relocate(locate) for video in read_removed(target.metadata)]
@@ -132,13 +132,10 @@ def _is_available(settings: Settings, client: ClientFiles, path: str) -> bool:
     return kept_segments.is_available(path)
 
 
-def _select_segments(
-    videos: list[ScannedVideo], target: Target, tables: list[str]
-) -> list[ScannedVideo]:
-    """Return the stored segments, except those of a table that the job does not read."""
+def _list_unread_recordings(target: Target, tables: list[str]) -> set[str]:
+    """Return the recordings of a store whose segments are in none of the job's `tables`."""
     unread = (t for t in read_tables(target.url, target.metadata) if t.file not in tables)
-    unread_urls = {url for table in unread for url in table.recordings or ()}
-    return [video for video in videos if video.segment and video.url not in unread_urls]
+    return {url for table in unread for url in table.recordings or ()}
 
 
 def _list_videos(names: list[str], settings: Settings) -> list[ServerVideo]:
