@@ -5,7 +5,10 @@ import gc
 import os
 import sys
 import tempfile
+from collections import defaultdict
+from collections.abc import Iterator
 from contextlib import suppress
+from itertools import count
 
 import pytest
 
@@ -34,6 +37,16 @@ os.fsync = lambda descriptor: None
 
 # Imports make no garbage, and there are hundreds of thousands of objects to look through.
 gc.disable()
+
+
+@pytest.hookimpl(tryfirst=True)  # before `-m` selects
+def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
+    """Mark the slow cases of each `sweep(n)` as `exhaustive`, except for every n-th one."""
+    positions: defaultdict[str, Iterator[int]] = defaultdict(count)
+    for item in items:
+        if (sweep := item.get_closest_marker("sweep")) and item.get_closest_marker("slow"):
+            if next(positions[item.nodeid.partition("[")[0]]) % sweep.args[0]:
+                item.add_marker("exhaustive")
 
 
 def pytest_collection_finish() -> None:

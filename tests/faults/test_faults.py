@@ -74,6 +74,7 @@ def error_of(ended: Ended) -> str:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("name", slow_except(KILLED, COMMANDS))
+@pytest.mark.sweep(2)
 def test_a_killed_command_continues(zygote: Zygote, world: World, name: str) -> None:
     done = kill_often(zygote, world, name, kills=2, seed=1)
     assert done.kills >= 2 and done.faults == []
@@ -306,6 +307,7 @@ def test_a_file_that_is_written_twice_at_once(tmp_path: Path) -> None:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("name", power.NAMES)
+@pytest.mark.sweep(2)
 def test_a_power_failure_loses_no_finished_work(zygote, world, name):
     count = 2 if name == "pack-hdf5" else 8  # opening such a file starts a process
     assert power.cut_power_often(zygote, world, name, count).faults == []

@@ -51,6 +51,7 @@ def copied(target: Path) -> Path:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("what", slow_except(["truncate"], ["truncate", "drop", "delay", "refuse"]))
+@pytest.mark.sweep(3)
 def test_a_store_survives_a_bad_network(
     source: Source, tmp_path: Path, between: Proxy, what: str
 ) -> None:
@@ -73,6 +74,7 @@ def test_a_store_survives_a_bad_network(
 
 @pytest.mark.slow
 @pytest.mark.parametrize("requests", slow_except([20], [4, 9, 16, 20, 30]))
+@pytest.mark.sweep(3)
 def test_pack_continues_after_a_lost_connection(
     source: Source, tmp_path: Path, between: Proxy, monkeypatch: pytest.MonkeyPatch, requests: int
 ) -> None:
@@ -93,6 +95,7 @@ def test_pack_continues_after_a_lost_connection(
 
 @pytest.mark.parametrize("requests", slow_except([5], [2, 5, 8, 11]))
 @pytest.mark.slow
+@pytest.mark.sweep(4)
 def test_pack_with_force_continues_after_a_lost_connection(
     source: Source, tmp_path: Path, between: Proxy, monkeypatch: pytest.MonkeyPatch, requests: int
 ) -> None:

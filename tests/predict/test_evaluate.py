@@ -217,6 +217,7 @@ ONE, ALL = ("car-shadow",), ("blackswan", "car-shadow", "dog")
     ("names", "frames"),
     slow_except([(ONE, "trim")], [(ONE, "trim"), (ALL, "trim"), (ALL, "all")]),
 )
+@pytest.mark.sweep(3)
 def test_totals_of_real_davis_equal_the_reference(
     davis: Path, tmp_path: Path, quiet: Reporter, names: tuple[str, ...], frames: str
 ) -> None:

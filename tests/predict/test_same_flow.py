@@ -98,6 +98,7 @@ TEST = "test net.py --checkpoint run --dataset s --manifest"
         pytest.param([IMPORT, FLOW, "pack s --format hdf5 --flow both --size 32"], "s", marks=SLOW),
     ],
 )
+@pytest.mark.sweep(2)
 def test_every_step_has_the_flow_of_the_training(run, commands, data, form):
     check_every_step(run, commands, data, form)
 

@@ -109,6 +109,7 @@ SHORT = [("soft", ("car-shadow",)), ("hard", ("car-shadow",))]
 @pytest.mark.parametrize(
     ("kind", "names"), slow_except(SHORT, [*SHORT, *((kind, VIDEOS) for kind in KINDS)])
 )
+@pytest.mark.sweep(3)
 def test_scores_of_the_davis_fixture(kind: str, names: tuple[str, ...]) -> None:
     scores, expected = scores_of(kind, names), EXPECTED["results"][kind]
     for choice, frames in (("all", slice(None)), ("trim", slice(1, -1))):

@@ -146,6 +146,7 @@ def test_every_option_is_listed(command, changes):
 @pytest.mark.parametrize("is_wide", [False, True])
 @pytest.mark.parametrize("form", EVAL_FORMATS)
 @pytest.mark.parametrize("option", EVAL_CHANGES)
+@pytest.mark.sweep(3)
 def test_an_option_of_eval(project, option, form, is_wide):
     shared, added = EVAL_CHANGES[option]
     if option == "curves":

@@ -19,6 +19,7 @@ KILLS = 8
 
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", SEEDS)
+@pytest.mark.sweep(3)
 def test_a_history(seed):
     assert play_history(seed) == "ok"
 
@@ -117,6 +118,7 @@ def delete_mask_and_pack(user):
         (Habits("import", Layout("folders", "converted")), delete_mask_and_pack),
     ],
 )
+@pytest.mark.sweep(2)
 def test_no_work_is_lost_by_a_kill(tmp_path, monkeypatch, forks, habits, edit):
     (project := tmp_path / "project").mkdir()
     monkeypatch.chdir(project)

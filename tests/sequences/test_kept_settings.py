@@ -155,6 +155,7 @@ QUICK = {("void", "decoded videos"), ("masks_as", "manifest"), ("classes", "stor
         for road in ROADS
     ],
 )
+@pytest.mark.sweep(3)
 def test_a_reading_is_given_once(lab, field, road):
     option, *truth = READINGS[field]
     command, *names = ROADS[road]

@@ -25,12 +25,14 @@ They have every value, but only about half of the pairs; the slow tests have the
 
 
 @pytest.mark.parametrize("number", slow_except(DEFAULT_NUMBERS, range(len(COMBINATIONS))))
+@pytest.mark.sweep(3)
 def test_from_files_to_metrics(number):
     travel(COMBINATIONS[number])
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("row", [r for r in COMBINATIONS if r["form"] in IMPORTED and r["gap"]][:8])
+@pytest.mark.sweep(4)
 def test_from_imported_flow_to_metrics(row):
     flow = {"stride": 1, "gap": 1, "tail": "repeat", "colour": "frame", "image_format": "jpg"}
     travel(row | flow | {"origin": "given to import"})
@@ -38,6 +40,7 @@ def test_from_imported_flow_to_metrics(row):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("row", [row for row in COMBINATIONS if row["form"] == "video files"])
+@pytest.mark.sweep(4)
 def test_from_segments_to_metrics(row):
     # The given flow of the reference would lead out of the segments at their ends.
     travel(row | {"segments": True, "origin": "engine"})
@@ -56,6 +59,7 @@ WITHOUT_OBJECT = [
     ("masks", "form"),
     slow_except([("palette", "video files")], WITHOUT_OBJECT),
 )
+@pytest.mark.sweep(4)
 def test_a_video_without_an_object(masks, form):
     changes = {"masks": masks, "without_object": True, "origin": "engine", "interruption": "none"}
     if form == "segments":
@@ -75,6 +79,7 @@ def test_a_video_without_an_object(masks, form):
         ({"form": "davis", "way": "flow and pack", "update": "corrected masks"}, {}),
     ],
 )
+@pytest.mark.sweep(4)
 def test_through_a_server_to_metrics(wanted, changes, tmp_path):
     """The journey has a folder of its own, so the server has only what it is sent."""
     plugin = {

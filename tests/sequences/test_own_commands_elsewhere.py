@@ -47,6 +47,7 @@ def test_a_recording_keeps_its_own_masks():
 @pytest.mark.filterwarnings("ignore::DeprecationWarning", "ignore::ResourceWarning")
 @pytest.mark.usefixtures("s3_server")
 @pytest.mark.parametrize("store", ["lab.zarr", "s3://bucket/lab.zarr"])
+@pytest.mark.sweep(2)
 def test_a_video_in_a_bucket_keeps_its_own_masks(store):
     bucket = fsspec.filesystem("s3", skip_instance_cache=True)
     record("a", 1), record("b", 2), correct("a", 8)
@@ -82,6 +83,7 @@ def test_a_video_that_was_named_by_its_url_stays_once_it_is_deleted():
 
 @pytest.mark.slow
 @pytest.mark.parametrize("start", ["import --own lab", "pack --size native --out lab.zarr"])
+@pytest.mark.sweep(2)
 def test_a_video_on_a_server_keeps_its_own_masks(start, tmp_path, monkeypatch):
     pytest.importorskip("starlette", reason="the extra serve is not installed")
     from helpers.serving import serving

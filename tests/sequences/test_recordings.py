@@ -129,6 +129,7 @@ class Editor:
 
 
 @pytest.mark.parametrize("seed", slow_except([0], range(8)))
+@pytest.mark.sweep(4)
 def test_no_edit_moves_a_recording_or_loses_a_video(seed):
     record(*NAMES)
     editor = Editor(seed)

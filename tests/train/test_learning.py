@@ -65,6 +65,7 @@ SLOW = {"rgb.vgg": ParameterGroup(lr=0.03), "flow.vgg": ParameterGroup(lr=0.03)}
         ("smcf", {"width": 2, "group": 2}, {"lr": 2e-2}, 45, 3),
     ],
 )
+@pytest.mark.sweep(2)
 def test_two_frames_are_learnt(
     name: str,
     options: dict[str, Any],

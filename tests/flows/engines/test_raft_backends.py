@@ -76,6 +76,7 @@ def interpret_network(name):
 @needs_triton
 @pytest.mark.slow
 @pytest.mark.parametrize("name", NAMES)
+@pytest.mark.sweep(2)
 def test_the_cuda_backend_gives_the_flow_of_torchvision(name):
     run_in_new_process(f"interpret_network({name!r})", TRITON_INTERPRET="1")
 

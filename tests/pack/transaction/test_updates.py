@@ -442,6 +442,7 @@ def test_shards_of_an_abandoned_plan_do_not_enter_the_store(project, monkeypatch
 
 @pytest.mark.slow
 @pytest.mark.parametrize("method", ["write", "move"])
+@pytest.mark.sweep(3)
 def test_an_update_continues_from_every_step(project, monkeypatch, method):
     project.create()
     for count in itertools.count(1):

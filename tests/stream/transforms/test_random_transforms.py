@@ -152,6 +152,7 @@ def list_steps(A):
 
 @pytest.mark.parametrize("library", slow_except([None], [None, "albumentations"]))
 @pytest.mark.parametrize("seed", slow_except([0, 1], range(24)))
+@pytest.mark.sweep(5)
 def test_a_composition_is_true_by_warping_or_is_refused(seed, library, monkeypatch):
     monkeypatch.setenv("NO_ALBUMENTATIONS_UPDATE", "1")  # or its import asks PyPI
     right, wrong = list_steps(library and pytest.importorskip(library))
