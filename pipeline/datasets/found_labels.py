@@ -38,11 +38,6 @@ def hash_found_labels(
     return labels
 
 
-def hash_mask_files(masks: FileSet) -> str:
-    """Return what `hash_found_labels` gives for local `masks`."""
-    return hash_labels([[*masks.list_files(), *_list_id_files(masks)]])[0]
-
-
 def hash_mask_pixels(video: FoundVideo) -> str:
     """Return `VideoEntry.mask_pixels` of a video."""
     return hash_all_pixels([*list_label_files(video).get(MASKS, ()), *_list_id_files(video.masks)])

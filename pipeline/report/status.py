@@ -48,7 +48,8 @@ def trace_data() -> Status:
         datasets = [graph.open(root / name) for name in catalogue.list_datasets(root)]
         entries = sorted(folders.list_entries(root))
         stores = [graph.open_store(str(p)) for p in entries if p.suffix in folders.STORE_SUFFIXES]
-        stores += filter(_is_of_project, _open_other_stores(graph))
+        stores += _open_stores_here(graph)
+        stores += filter(_is_of_project, map(graph.open_store, store_list.list_noted_stores()))
         parts = results.sort_inputs_first([*datasets, *manifests, *stores])
         updates = results.find_updates(parts)
     listed = {*datasets, *manifests}
@@ -69,15 +70,16 @@ def trace_data() -> Status:
 
 
 def _is_of_project(store: Result) -> bool:
-    """Return False for a store outside the project that is made from another, as after a copy."""
+    """Return False for an outside store whose data comes from another project, as after a copy."""
     here = Path.cwd().resolve()
-    paths = [Path(result.location).resolve() for result in results.sort_inputs_first([store])]
-    return paths[-1].is_relative_to(here) or locate_project(paths[0]) in (None, here)
+    origin = results.sort_inputs_first([store])[0]
+    is_inside = Path(store.location).resolve().is_relative_to(here)
+    return is_inside or locate_project(Path(origin.location).resolve()) in (None, here)
 
 
-def _open_other_stores(graph: results.ResultGraph) -> Iterator[Result]:
-    """Yield the stores outside the data root, where other programs have zarr arrays too."""
-    for path in store_list.list_stores():
+def _open_stores_here(graph: results.ResultGraph) -> Iterator[Result]:
+    """Yield the stores in the working directory, where other programs have zarr arrays too."""
+    for path in sorted(Path().glob("[!.]*.zarr")):
         try:
             yield graph.open(Store(str(path)))
         except UnfinishedUpdateError:

@@ -96,8 +96,9 @@ def refuse_second_reading(result: str, absent: Sequence[str]) -> None:
     """Raise DataError for `absent` videos, which a changed `--class` or the like cannot reach."""
     if absent:
         raise DataError(
-            f"{result}: stays as it is, since the masks of {few(absent)} would be read otherwise "
-            "than the others. Restore the files of these videos, or first drop them with --remove."
+            f"{result}: stays as it is, since the masks of {few(absent)} would keep their old "
+            "options, unlike the others. Restore the files of these videos, or first drop them "
+            "with --remove."
         )
 
 

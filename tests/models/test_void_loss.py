@@ -76,3 +76,9 @@ def test_void_pixels_move_with_the_crops_of_objects(monkeypatch):
     (example,) = objects.examples_from_clips(sample)
     mask, ignore = example.image.gt
     assert mask.mean() > 2 * gt.mean() and torch.allclose(ignore, 1 - mask, atol=1e-5)
+
+    logits = torch.zeros(1, 1, *mask.shape, requires_grad=True)
+    stage = models.stages("objects")["videos"]
+    objects.objective(lambda *_: {"saliency": logits}, sample, stage, 0).backward()
+    is_trained = logits.grad[0, 0] != 0
+    assert is_trained.any() and is_trained.float().mean() < 0.9

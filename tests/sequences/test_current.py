@@ -1,5 +1,6 @@
 """A reader stops exactly if an update would change what it reads."""
 
+import errno
 import json
 import os
 import re
@@ -12,6 +13,7 @@ import numpy as np
 import pytest
 
 import vsodpipe as vp
+from helpers.slow import slow_except
 from sequences.numbered import (
     IMPORT,
     PACK,
@@ -25,9 +27,9 @@ from sequences.numbered import (
     save,
     write_table,
 )
-from sequences.shell import refuse, succeed
+from sequences.shell import refuse, run_command, succeed
 from vsodpipe.cli.main import main
-from vsodpipe.errors import DataError
+from vsodpipe.errors import DataError, unwritable
 from vsodpipe.provenance.records import source_list
 from vsodpipe.updates.hashes import hash_all_pixels
 
@@ -378,9 +380,10 @@ def read_ids(command):
     return read_clips(command, "object_ids")[1]["object_ids"][0].squeeze()[4, :8].tolist()
 
 
-@pytest.mark.slow
 @ROADS
-@pytest.mark.parametrize("option", ["objects", "objects/{video}/{object}/{frame}.png"])
+@pytest.mark.parametrize(
+    "option", slow_except(["objects"], ["objects", "objects/{video}/{object}/{frame}.png"])
+)
 def test_swapped_folders_of_objects_are_noticed(command, option):
     for video in "ab":
         paint(f"{video}/1", 0, 6, "objects"), paint(f"{video}/2", 0, 3, "objects")
@@ -393,7 +396,6 @@ def test_swapped_folders_of_objects_are_noticed(command, option):
     assert read_ids(command) == [1, 1, 1, 2, 2, 2, 0, 0]
 
 
-@pytest.mark.slow
 @ROADS
 def test_an_export_that_only_divides_its_objects_otherwise_is_noticed(command):
     def export_objects(border):
@@ -412,7 +414,6 @@ def test_an_export_that_only_divides_its_objects_otherwise_is_noticed(command):
     assert read_ids(command) != before and read_widths(command) == widths
 
 
-@pytest.mark.slow
 @ROADS
 def test_the_tracks_of_cvat_do_not_shift_unasked(command):
     shutil.rmtree("clips"), record("a", 1, True, length=5)
@@ -428,7 +429,6 @@ def test_the_tracks_of_cvat_do_not_shift_unasked(command):
     succeed(f"{command} --confirm a")
 
 
-@pytest.mark.slow
 def test_labels_by_position_do_not_shift_in_segments():
     shutil.rmtree("clips"), record("a", 1, True, length=6), os.remove("masks/a/00005.png")
     shutil.rmtree("masks/b"), write_table("a,2,5", header="video,start_frame,end_frame")
@@ -440,8 +440,9 @@ def test_labels_by_position_do_not_shift_in_segments():
     succeed(f"{command} --confirm a")
 
 
-@pytest.mark.slow
-@pytest.mark.parametrize("store", ["stores/lab.zarr", "lab.h5", "../fast/lab.zarr"])
+@pytest.mark.parametrize(
+    "store", slow_except(["stores/lab.zarr"], ["stores/lab.zarr", "lab.h5", "../fast/lab.zarr"])
+)
 def test_an_update_finds_a_store_wherever_it_was_packed(store):
     container = "hdf5" if store.endswith(".h5") else "zarr"
     succeed(IMPORT), succeed(f"pack lab --size native --format {container} --out {store}")
@@ -459,3 +460,21 @@ def test_a_copy_of_a_project_does_not_update_the_store_of_its_original(monkeypat
     shutil.copytree(".", "../copy", symlinks=True), paint("a", 1, 9)
     monkeypatch.chdir("../copy")
     assert succeed("update").value["commands"] == []
+
+
+def test_an_update_names_a_damaged_store_in_another_folder():
+    succeed(IMPORT), succeed("pack lab --size native --out stores/lab.zarr")
+    Path("stores/lab.zarr/zarr.json").write_text("{")
+    said = run_command(["update"], codes=(2,)).text
+    assert "stores/lab.zarr" in said and "up to date" not in said
+
+
+def test_a_store_that_cannot_be_noted_is_packed_with_a_note(monkeypatch):
+    def refuse_writing(path, *_):
+        error = PermissionError(errno.EACCES, "Permission denied")
+        raise unwritable(path, error) from error
+
+    succeed(IMPORT)
+    monkeypatch.setattr("vsodpipe.pack.maintenance.store_list.write_bytes", refuse_writing)
+    said = succeed("pack lab --size native --out stores/lab.zarr").text
+    assert "update needs the path of this store" in said and read_widths("stores/lab.zarr") == OLD

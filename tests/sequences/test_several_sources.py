@@ -138,7 +138,7 @@ def test_a_changed_class_stops_while_a_video_is_absent(command):
     Path("clips/b.mp4").rename("b.mp4")
     before = hash_results()
     error = refuse(f"{update(command)} --class 26").error
-    assert "masks of b would be read otherwise" in error and hash_results() == before
+    assert "masks of b would keep their old" in error and hash_results() == before
     Path("b.mp4").rename("clips/b.mp4")
     succeed(f"{update(command)} --class 26")
     assert read_widths(command) == {1: [0, 7, 0], 2: [0, 7, 0]}

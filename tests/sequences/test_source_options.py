@@ -177,7 +177,7 @@ def test_another_reading_stops_at_an_absent_video(command, option):
     start(command)
     os.rename("clips/a.mp4", "a.mp4")
     change = f"{make_bare(command)} {option}"
-    assert "masks of a would be read otherwise" in refuse(f"{change} --confirm a").error
+    assert "masks of a would keep their old" in refuse(f"{change} --confirm a").error
     assert read_widths(command) == {1: [2] * 3, 2: [4] * 3}
     succeed(f"{make_bare(command)} --remove a"), succeed(change)
     assert read_widths(command) == {2: [44] * 3}

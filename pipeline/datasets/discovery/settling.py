@@ -11,7 +11,7 @@ from.
 
 import os
 from collections import Counter
-from collections.abc import Callable, Container, Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from functools import cache
@@ -204,7 +204,8 @@ def _settle_part(
         earlier=earlier,
     )
     if names and names == known.names and not (read_offset(names) or has_index(names)):
-        _check_added_videos(videos, {url for url in stored if not stored[url].frames}, names)
+        added = (v for v in videos if v.url in stored and not stored[v.url].frames)
+        _check_added_videos(added, names)
     samples = [
         source_encoding.VideoMasks(
             video.name,
@@ -221,18 +222,15 @@ def _settle_part(
     return replace(known, names=names, encoding=encoding)
 
 
-def _check_added_videos(videos: Sequence[FoundVideo], added: Container[str], names: str) -> None:
-    """Raise DataError if the masks of an `added` folder may count from 0, as a first run would."""
-    folders = [video for video in videos if video.frames and video.masks is not None]
-    new = [Matcher.from_video(video) for video in folders if video.url in added]
-    new = [video for video in new if video.needs_names]
-    named = [video.named_files for video in new]
+def _check_added_videos(videos: Iterable[FoundVideo], names: str) -> None:
+    """Raise DataError if the masks of new folders may count from 0, as a first run would."""
+    matchers = (Matcher.from_video(v) for v in videos if v.frames and v.masks is not None)
+    added = [video for video in matchers if video.needs_names]
+    named = [video.named_files for video in added]
     plain = inference.read_videos(named, names)
     *_, rival = inference.compare_with_index(named, plain, {})
-    if rival is not plain and len(plain.files) == len(new):
-        every = [*new, *(Matcher.from_video(v) for v in folders if v.url not in added)]
-        plain = inference.read_videos([video.named_files for video in every], names)
-        raise source_patterns.make_choice_error(every, [plain, rival])
+    if rival is not plain and len(plain.files) == len(added):
+        raise source_patterns.make_choice_error(added, [plain, rival], has_earlier_videos=True)
 
 
 def _describe_masks(videos: Sequence[FoundVideo], convention: Convention) -> str:

@@ -101,10 +101,16 @@ def format_options(videos: Sequence[Matcher], choices: Iterable[str]) -> str:
     return " or ".join(options)
 
 
-def make_choice_error(videos: Sequence[Matcher], readings: Sequence[Reading]) -> DataError:
-    """Return the error for files that fit several `readings`."""
+def make_choice_error(
+    videos: Sequence[Matcher], readings: Sequence[Reading], *, has_earlier_videos: bool = False
+) -> DataError:
+    """Return the error for files that fit several `readings`.
+
+    If the source `has_earlier_videos`, these keep the first reading.
+    """
     first, second = readings[:2]
-    is_partly_by_index = has_index(second.pattern) and second.files.keys() < first.files.keys()
+    is_part = has_earlier_videos or second.files.keys() < first.files.keys()
+    is_partly_by_index = is_part and has_index(second.pattern)
     candidates = second.files if is_partly_by_index else first.files
     position = next((n for n in candidates if first.files[n] != second.files.get(n)), 0)
     video = videos[position]

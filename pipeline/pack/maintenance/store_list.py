@@ -1,7 +1,7 @@
-"""Find the local stores of the project in the working directory, for `trace` and `update`.
+"""The list of the local stores that `pack` has written to other folders, for `trace` and `update`.
 
-Other folders are never searched, since they may hold backups. So `pack` notes each store that it
-has written there. A store of decoded videos needs no such note, as it has a manifest.
+These commands search only the data root and the working directory, since other folders may hold
+backups. A store of decoded videos is not listed, as its manifest names it.
 """
 
 import json
@@ -12,7 +12,7 @@ from vsodpipe import record_files
 from vsodpipe.datasets import catalogue
 from vsodpipe.datasets.hints.manifest_commands import MANIFESTS
 from vsodpipe.errors import DataError
-from vsodpipe.io.files import lock_path, name_in_project, read_json, shorten_path, write_bytes
+from vsodpipe.io.files import lock_path, name_in_project, read_json, shorten_location, write_bytes
 
 _RECORD = MANIFESTS / record_files.OTHER_STORES
 _REMEDY = "Delete the file, and repeat pack for each store that lies in another folder."
@@ -31,10 +31,10 @@ def note_store(url: str) -> None:
             write_bytes(_RECORD, json.dumps(list(names)).encode())
 
 
-def list_stores() -> list[Path]:
-    """Return the noted stores that still exist, and what may be a store in this folder."""
-    noted = (Path(os.path.normpath(MANIFESTS.resolve() / name)) for name in _read_names())
-    return [*sorted(Path().glob("[!.]*.zarr")), *map(shorten_path, filter(Path.exists, noted))]
+def list_noted_stores() -> list[str]:
+    """Return the paths of the listed stores that still exist."""
+    paths = (os.path.normpath(MANIFESTS.resolve() / name) for name in _read_names())
+    return [shorten_location(path) for path in paths if os.path.exists(path)]
 
 
 def _read_names() -> list[str]:

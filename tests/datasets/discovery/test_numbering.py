@@ -94,7 +94,7 @@ def test_a_later_video_whose_masks_end_one_below_is_a_question(run, command):
     Path("later").rename("clips/dog")
     write_masks("sam/{v}/{n:05d}.png", [2, 3], ["dog"])
     said = run(f"{command} clips --masks sam", 2)
-    assert "may belong to frame 2 or 3 of dog" in said
+    assert "may belong to frame 2 or 3 of dog" in said and "a command of its own" in said
     (by_index,) = (offer for offer in list_offers(said) if "index" in offer)
     run(f"{command} clips/dog {by_index}")
     assert list_labelled(command) == [[3], [2, 3]]

@@ -17,7 +17,7 @@ from pathlib import Path
 from vsodpipe.datasets.discovery import patterns, search
 from vsodpipe.datasets.discovery.found import Convention, FileSet, FoundVideo
 from vsodpipe.datasets.discovery.mask_source import MaskRequest
-from vsodpipe.datasets.found_labels import hash_mask_files
+from vsodpipe.datasets.found_labels import hash_found_labels
 from vsodpipe.datasets.importing import mask_objects
 from vsodpipe.datasets.importing.annotations import annotation_masks
 from vsodpipe.datasets.naming import folders
@@ -33,6 +33,7 @@ from vsodpipe.provenance.records.converted_labels import CONVERTED_FOLDER, encod
 from vsodpipe.provenance.records.mask_choices import NO_MASKS
 from vsodpipe.redaction import redact
 from vsodpipe.runtime.progress import Reporter
+from vsodpipe.updates.record import MASKS
 
 
 def find_lasting_masks(
@@ -63,7 +64,7 @@ def find_lasting_masks(
             MaskRequest(source, work, unpack, classes, is_required, conventions)
         )
         saved_masks = {
-            v.url: _save_video_masks(v.masks, _locate_mask_folder(v.masks.source, v, root, classes))
+            v.url: _save_video_masks(v, _locate_mask_folder(v.masks.source, v, root, classes))
             for v in videos
             if v.masks is not None and _must_be_saved(v.masks)
         }
@@ -100,15 +101,17 @@ def _locate_mask_folder(source: str, video: FoundVideo, root: Path, classes: Seq
     return Path(os.path.abspath(export / _hash_path(video.url, root) / video.name))
 
 
-def _save_video_masks(masks: FileSet, folder: Path) -> FileSet:
-    """Save the `masks` of a video in `folder`, and return them with their new paths."""
+def _save_video_masks(video: FoundVideo, folder: Path) -> FileSet:
+    """Save the masks of a video in `folder`, and return them with their new paths."""
+    masks = video.masks
+    assert masks is not None
     stems = {file: Path(file).stem for file in masks.list_files()}
     if len(set(stems.values())) < len(stems):  # objects have folders of their own
         stems = {file: f"{stem}_{Path(file).parent.name}" for file, stem in stems.items()}
     for entry in masks.placed:  # files whose frame and object are known already
         stems[entry.file] = f"{entry.frame}_{entry.object}" if entry.object else entry.frame
     if "://" not in masks.source:
-        masks = replace(masks, original_hash=hash_mask_files(masks))
+        masks = replace(masks, original_hash=hash_found_labels([video])[0][MASKS])
     copies = _sync_mask_folder(folder, stems, converted=masks.origins)
     origins = {copy: masks.origins.get(file, file) for file, copy in copies.items()}
     if masks.placed and patterns.is_pattern(masks.source):
